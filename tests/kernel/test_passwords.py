@@ -13,12 +13,17 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
+from tests.kernel.forged_frames import is_delivered, socket_of
 from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay
+from weave_cli.errors import HostProblem
+from weave_cli.host.iptables import ensure_rules_without_router
+from weave_cli.host.network import ensure_network, tear_down
+from weave_cli.host.rules import FirewallFacts
 from weave_cli.names import PeerName, pack_peer_name
-from weave_cli.router.overlay.vni_header import VXLAN_HEADER
+from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config
 
 PASSWORD = "correct horse"
 _ALL_PROTOCOLS = 3
@@ -148,24 +153,41 @@ def test_frames_are_sealed_but_between_sides_that_trust(
 def test_forged_frames_in_clear_reach_no_container_of_a_sealed_network(
     router: Callable[[], Router], underlay: Underlay, is_trusting: bool, port: int
 ) -> None:
-    one, stranger = router(), underlay.host()
-    trust = [f"--trusted-subnets={stranger.address}/32"] if is_trusting else []
+    one, friend, stranger = router(), underlay.host(), underlay.host()
+    host = one.host
+    trust = [f"--trusted-subnets={friend.address}/32,{host.address}/32"] if is_trusting else []
     one.start(password_option(one, PASSWORD), *trust)
-    container = one.host.container()
-    data = os.urandom(64)
-    frame = bytes.fromhex("ffffffffffff0a000000009988b6") + data
-    with udp_socket(stranger.namespace) as sender:
-        ear = call_in(
-            container, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(_ALL_PROTOCOLS))
-        )
-        with ear:
-            ear.settimeout(0.2)
-            heard = []
-            for _ in range(10):
-                sender.sendto(VXLAN_HEADER + frame, (one.host.address, port))
-                with contextlib.suppress(TimeoutError):
-                    heard.append(ear.recv(65536))
-    assert any(data in one_heard for one_heard in heard) == is_trusting
+    container = host.container()
+
+    def reaches(sender, address=host.address) -> bool:
+        return is_delivered(socket_of(65534, sender.namespace), (address, port), container)
+
+    assert (reaches(friend), reaches(stranger)) == (is_trusting, False)
+    assert not reaches(host) and not reaches(host, "255.255.255.255")
+    one.kill()
+    # As `weave expose` does while the router is stopped.
+    rules = host.run("iptables -S"), host.run("iptables -t raw -S")
+    call_in(host.namespace, lambda: ensure_rules_without_router(FirewallFacts()))
+    assert (host.run("iptables -S"), host.run("iptables -t raw -S")) == rules
+    host.run("iptables -F")
+    assert (reaches(friend), reaches(stranger)) == (is_trusting, False)
+    if is_trusting:
+        one.start()  # without a password
+        assert reaches(stranger)
+    else:
+        call_in(host.namespace, tear_down)
+    assert host.run("ip xfrm policy") == ""
+
+
+def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, mocker) -> None:
+    host = underlay.host()
+    mocker.patch("weave_cli.host.network.ensure_rules", side_effect=HostProblem("no iptables"))
+    config = make_network_config(
+        DataPlaneSettings(name=PeerName(0x7A0000000001), mesh_port=6783, clear_sources=())
+    )
+    with pytest.raises(HostProblem, match="no iptables"):
+        call_in(host.namespace, lambda: ensure_network(config))
+    assert host.run("ip link show up type vxlan") == ""
 
 
 def test_frames_by_sleeve_in_clear_come_from_trusted_hosts_only(

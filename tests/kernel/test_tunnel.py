@@ -12,10 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.kernel.namespaces import Host, Underlay, call_in
+from tests.kernel.forged_frames import is_delivered, socket_of
+from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
+from weave_cli.router.overlay.wireguard import tunnel_address
 
 
 class TunnelRouter(Router):
@@ -115,6 +117,27 @@ def test_trusted_hosts_and_others_reach_each_other(
     for container in containers:
         for here in routers:
             ping(underlay, container, here.host.number)
+
+
+def test_users_cannot_send_into_the_tunnel(router: Callable[[], TunnelRouter]) -> None:
+    one, two = router(), router()
+    one.start(password_option(one, PASSWORD))
+    two.start(password_option(two, PASSWORD), one.host.address)
+    wait_for(one, "wireguard")
+    wait_for(two, "wireguard")
+    far = two.host.container()
+    here, there = (tunnel_address(0x7A0000000000 + each.host.number) for each in (one, two))
+    reached = [
+        is_delivered(socket_of(user, one.host.namespace, here), (there, 6785), far) for user in (0, 65534)
+    ]
+    assert reached == [True, False]
+    # What they send after `weave expose` passes, although the VXLAN packet belongs to their socket.
+    assert one.ask("POST", "/expose/10.32.1.9/16")[0] < 300
+    with socket_of(65534, one.host.namespace) as sender, udp_socket(far, port=5000) as receiver:
+        for data in (b"waits for ARP", b"goes at once"):
+            sender.sendto(data, ("10.32.2.1", 5000))
+            assert receiver.recv(100) == data
+    assert "made again" not in one.log()
 
 
 _VPN = (

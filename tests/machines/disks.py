@@ -41,6 +41,7 @@ _PACKAGES: Final = (
     "systemd-sysv",
     "udev",
     "ufw",
+    "wireguard-tools",
 )
 _UNUSED_FOR_S: Final = 24 * 3600.0
 

@@ -19,7 +19,11 @@ from tests.machines.matrix import DEBIAN_12, DEBIAN_13, DEBIAN_UNSTABLE, Row
 _HERE: Final = Path(__file__).parent
 _REPOSITORY: Final = _HERE.parents[1]
 #: What runs inside the machine.
-_FILES: Final = (_REPOSITORY / "tests/kernel/namespaces.py", *sorted((_HERE / "wireguard").glob("*.py")))
+_FILES: Final = (
+    _REPOSITORY / "tests/kernel/namespaces.py",
+    _REPOSITORY / "tests/kernel/forged_frames.py",
+    *sorted((_HERE / "wireguard").glob("*.py")),
+)
 _ROWS: Final = (
     Row(userland=DEBIAN_12, kernel="bullseye", firewall="none"),
     Row(userland=DEBIAN_12, kernel="bookworm", firewall="none"),
@@ -40,6 +44,6 @@ def machine(row: Row, lab: Lab) -> Iterator[Machine]:
 @pytest.mark.timeout(4 * 3600)
 @pytest.mark.parametrize("row", _ROWS, ids=str)
 def test_wireguard_encrypts_between_hosts_with_a_password(machine: Machine) -> None:
-    for scenario in ("switching", "reconnecting"):
+    for scenario in ("switching", "guards", "reconnecting"):
         command = f"cd /run/scenarios && python -m tests.machines.wireguard.{scenario}"
         sys.stdout.write(f"{machine.run(command, timeout=3600)}\n")

@@ -55,7 +55,7 @@ def bridge(monkeypatch: pytest.MonkeyPatch) -> Bridge:
     monkeypatch.setattr(operation_expose, "read_exposures", made.read_exposures)
     monkeypatch.setattr(operation_expose, "ensure_exposed", made.cidrs.extend)
     monkeypatch.setattr(operation_expose, "remove_exposed", made.remove)
-    monkeypatch.setattr(operation_expose, "ensure_rules", made.ensure_rules)
+    monkeypatch.setattr(operation_expose, "ensure_rules_without_router", made.ensure_rules)
     return made
 
 

@@ -30,6 +30,7 @@ from weave_cli.host.rules import (
     plan_repair,
     removable_chains,
     wanted_chains,
+    with_router_facts,
 )
 from weave_cli.names import JOINT_PREFIX
 
@@ -65,6 +66,11 @@ def ensure_rules(facts: FirewallFacts) -> bool:
     """Make our chains and jumps right; True when something had to be changed. Cheap when nothing had to."""
     backend = find_backend()
     return make_rules(backend, _with_host_state(facts, backend))
+
+
+def ensure_rules_without_router(facts: FirewallFacts) -> None:
+    """The same while the router is stopped; the rules that follow from its options stay."""
+    ensure_rules(with_router_facts(facts, list_rules(find_backend())))
 
 
 def find_repairs(facts: FirewallFacts, backend: str) -> list[str]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import random
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -16,14 +17,15 @@ from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_link_local
 from weave_cli.host.bridge_ports import find_port_mtu
 from weave_cli.host.identity import choose_peer_name
-from weave_cli.host.iptables import ensure_rules, remove_rules
+from weave_cli.host.iptables import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.netlink import Link, list_links, open_netlink, remove_link
 from weave_cli.host.rules import FirewallFacts
-from weave_cli.host.sysctls import ensure_sysctls
+from weave_cli.host.sysctls import ensure_sysctls, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
 from weave_cli.host.underlay import read_underlay_mtu
 from weave_cli.host.veth import is_link_present
 from weave_cli.host.vxlan import ensure_vxlan, remove_vxlan_devices
+from weave_cli.host.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.wireguard import Tunnel, TunnelSettings, ensure_tunnel, read_tunnel_port, remove_tunnel
 from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
 from weave_cli.router.overlay.device_macs import bridge_mac
@@ -87,6 +89,8 @@ class HostNetwork:
     rules_changed: bool
     tunnel: Tunnel | None = None
     tunnel_problem: str = ""
+    guard_problem: str = ""
+    """Why nothing but the firewall keeps unencrypted VXLAN out."""
 
 
 def ensure_network(config: HostNetworkConfig) -> HostNetwork:
@@ -99,9 +103,12 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     bridge = ensure_bridge(config.bridge_mac, mtu)
     if config.tunnel is None and is_link_present(TUNNEL_DEVICE):
         remove_tunnel()
+    # Both guards before the VXLAN device: it accepts frames from anybody as soon as it is up.
+    rules_changed = ensure_rules(config.firewall)
+    tunnel, tunnel_problem = _try_tunnel(config.tunnel if config.makes_tunnel else None, underlay_mtu)
+    guard_problem = _try_guard(config)
     port_mtu = find_port_mtu(BRIDGE, mtu)
     vxlan = ensure_vxlan(config.vxlan_mac, port_mtu, config.udp_port, tunnel=config.tunnel)
-    tunnel, tunnel_problem = _try_tunnel(config.tunnel if config.makes_tunnel else None, underlay_mtu)
     tap = ensure_tap_port(port_mtu)
     refused = ensure_sysctls()
     remove_link_local()
@@ -113,22 +120,38 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         vxlan_index=vxlan.index,
         tap_index=None if tap is None else tap.index,
         refused_sysctls=tuple(refused),
-        rules_changed=ensure_rules(config.firewall),
+        rules_changed=rules_changed,
+        guard_problem=guard_problem,
         tunnel=tunnel,
         tunnel_problem=tunnel_problem,
     )
 
 
 def release_ports(config: HostNetworkConfig) -> None:
-    """Remove devices that an earlier run left on UDP ports which other devices get now.
+    """Remove devices that an earlier run left on UDP ports which other devices get now, or nothing guards.
 
     Whether VXLAN or WireGuard has a port depends on the password and on trusted subnets. VXLAN devices of
     isolated networks are created again with their networks. Raises HostProblem.
     """
     if is_link_present(TUNNEL_DEVICE) and read_tunnel_port() == config.udp_port:
         remove_tunnel()
-    if config.tunnel is not None:
-        remove_vxlan_devices(config.tunnel.udp_port)
+    remove_vxlan_devices(except_port=config.udp_port)
+
+
+def _try_guard(config: HostNetworkConfig) -> str:
+    """Why the VXLAN port has no guard beside the firewall, although there is a password."""
+    trusted = config.firewall.clear_sources
+    try:
+        if trusted is None:
+            remove_guard()
+        elif refused := set_sysctls({f"ipv4/conf/{TUNNEL_DEVICE}/disable_policy": "1"}):
+            remove_guard()  # it would block the tunnel, too
+            return f"cannot set sysctl {refused[0]}"
+        else:
+            ensure_guard(config.udp_port, trusted)
+    except OSError as problem:
+        return "" if trusted is None else f"cannot add an IPsec policy: {problem}"
+    return ""
 
 
 def _try_tunnel(wanted: TunnelSettings | None, underlay_mtu: int) -> tuple[Tunnel | None, str]:
@@ -147,7 +170,7 @@ def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
         name = choose_peer_name(random.SystemRandom())
         ensure_bridge(bridge_mac(name), _choose_mtu(mtu, read_underlay_mtu(), VXLAN_OVERHEAD))
         ensure_sysctls()
-        ensure_rules(firewall)
+        ensure_rules_without_router(firewall)
 
 
 def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
@@ -163,11 +186,14 @@ def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
 
 def tear_down() -> list[str]:
     """Remove everything, with the veth pairs of containers; returns the names of removed devices."""
-    remove_rules()
     tunnels = [TUNNEL_DEVICE] if remove_tunnel() else []
     with open_netlink() as netlink:
         ours = [link for link in list_links(netlink) if _is_ours(link)]
-        return tunnels + [link.name for link in ours if remove_link(netlink, link)]
+        removed = [link.name for link in ours if remove_link(netlink, link)]
+    remove_rules()  # only now: they guard the devices
+    with suppress(OSError):  # whoever cannot remove policies has added none
+        remove_guard()
+    return tunnels + removed
 
 
 def list_our_devices() -> list[str]:

@@ -7,11 +7,12 @@ find. Rules are written exactly as `iptables -S` prints them back: equality of l
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
 from weave_cli.contracts.kernel_ports import choose_ports
 from weave_cli.names import (
@@ -38,6 +39,10 @@ _FROM_CONTAINERS: Final = "WEAVE-FROM-CONTAINERS"
 #: Of the interfaces that containers of this host speak through.
 _COMMON_PREFIXES: Final = ("docker", "weave", "br-")
 _UNTRACKED_TUNNEL: Final = f"-o {TUNNEL_DEVICE} -j CT --notrack"
+#: Any user can bind a socket to the tunnel's address. For the ports, see vxlan.py.
+_FORGED_FOR_TUNNEL: Final = (
+    f"-o {TUNNEL_DEVICE} -p udp -m udp --sport 1024:65535 -m owner --socket-exists ! --uid-owner 0 -j DROP"
+)
 _BRIDGED_RETURN: Final = "-m physdev --physdev-is-bridged -j RETURN"
 
 
@@ -221,12 +226,16 @@ def _rules_for_vxlan_in_clear(facts: FirewallFacts) -> list[str]:
     outside the tunnel.
     """
     sources = facts.clear_sources
-    if sources is None or any(source.prefix_len == 0 for source in sources):
+    if sources is None:
         return []
     vxlan = _to_vxlan(facts)
+    # This host's own address is usually a trusted one, and any of its users can send from there.
+    local = [f"{vxlan} -m addrtype --src-type LOCAL -j DROP"] if sources else []
     # RETURN, not ACCEPT: whether the host wants them at all is for its own rules to say.
     trusted = (f"-s {source} {vxlan} -j RETURN" for source in dict.fromkeys(sources))
-    return [*trusted, f"{vxlan} -j DROP"]
+    if any(source.prefix_len == 0 for source in sources):
+        return local
+    return [*local, *trusted, f"{vxlan} -j DROP"]
 
 
 def _to_vxlan(facts: FirewallFacts) -> str:
@@ -272,7 +281,11 @@ def _untracked_rules(facts: FirewallFacts) -> tuple[str, ...]:
 
 def _tunnel_output_rules(facts: FirewallFacts) -> tuple[str, ...]:
     """Frames for the tunnel leave by it or not at all, even if another program's routing rule comes first."""
-    return (_UNTRACKED_TUNNEL, f"-d {TUNNEL_SUBNET} ! -o {TUNNEL_DEVICE} {_to_vxlan(facts)} -j DROP")
+    return (
+        _FORGED_FOR_TUNNEL,
+        _UNTRACKED_TUNNEL,
+        f"-d {TUNNEL_SUBNET} ! -o {TUNNEL_DEVICE} {_to_vxlan(facts)} -j DROP",
+    )
 
 
 def _dns_guard(facts: FirewallFacts) -> Chain:
@@ -306,6 +319,26 @@ def _tunnel_chain(mesh_port: int, clear_sources: Sequence[Cidr]) -> Chain:
     (other,) = {mesh_port + 1, mesh_port + 2} - {own}
     rule = f"-i {TUNNEL_DEVICE} -p udp -m udp --dport {other} -j REDIRECT --to-ports {own}"
     return Chain("WEAVE-TUNNEL", "PREROUTING", (rule,), NAT, comes_first=False)
+
+
+def with_router_facts(facts: FirewallFacts, listing: Sequence[str]) -> FirewallFacts:
+    """Add what only the router knew, from the rules that it left: commands must not take its guards away.
+
+    `listing`: what `iptables -S` printed.
+    """
+
+    def find(pattern: str) -> list[str]:
+        return [found[1] for line in listing if (found := re.fullmatch(f"-A {pattern}", line))]
+
+    for port in find(rf"{_MESH_PORTS} -p tcp -m tcp --dport (\d+) -j DROP"):
+        facts = replace(facts, mesh_port=int(port))
+    for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
+        facts = replace(facts, dns_listens=address)
+    if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
+        return facts
+    if not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP"):
+        return replace(facts, clear_sources=(Cidr(0, 0),))
+    return replace(facts, clear_sources=tuple(map(parse_cidr, find(r"WEAVE-INPUT -s (\S+) .* -j RETURN"))))
 
 
 def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:

@@ -5,6 +5,7 @@ fdb.py.
 from __future__ import annotations
 
 import errno
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.contracts.isolated_networks import SHARED_VNI, VXLAN_PREFIX
@@ -20,9 +21,25 @@ from weave_cli.router.overlay.wireguard import WIREGUARD_OVERHEAD
 #: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
 #: peers, like those for unknown addresses.
 _MOST_ENTRIES: Final = 65_536
+#: Source ports that only root can bind. They tell the kernel's packets from forged ones (see rules.py), which
+#: their owner does not: after `weave expose`, that is the user who sent the packet inside.
+_PRIVILEGED_PORTS: Final = (768, 1024)
+#: The kernel chooses.
+_ANY_PORTS: Final = (0, 0)
 
 if TYPE_CHECKING:
     from pyroute2 import IPRoute
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Config:
+    """What a device is created with."""
+
+    vni: int
+    udp_port: int
+    local: str | None
+    source_ports: tuple[int, int]
+    learns: bool = True
 
 
 def ensure_vxlan(
@@ -41,6 +58,8 @@ def ensure_vxlan(
     UDP port, number or address. Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
     """
     local = None if tunnel is None else tunnel.vxlan_source
+    source_ports = _PRIVILEGED_PORTS if tunnel is not None and vni == SHARED_VNI else _ANY_PORTS
+    wanted = _Config(vni=vni, udp_port=udp_port, local=local, source_ports=source_ports)
     if tunnel is not None:
         # Containers that run since before there was a password send larger packets: the kernel tells them so,
         # or cuts them. A smaller device would drop them.
@@ -48,11 +67,11 @@ def ensure_vxlan(
     with open_netlink() as netlink:
         master = get_bridge(netlink, bridge)
         old = find_link(netlink, name)
-        if old is not None and not _is_as_wanted(netlink, old, vni, udp_port, local):
+        if old is not None and (old.kind != "vxlan" or _read_config(netlink, old) != wanted):
             remove_link(netlink, old)
             old = None
         if old is None:
-            _create(netlink, name, mac, mtu, vni, udp_port, local)
+            _create(netlink, name, mac, mtu, wanted)
         device = get_link(netlink, name)
         with explained(f"set up the VXLAN device {name}"):
             if device.mac != mac:
@@ -68,43 +87,48 @@ def ensure_vxlan(
         return get_link(netlink, name)
 
 
-def remove_vxlan_devices(udp_port: int) -> None:
-    """Remove ours that use this UDP port. Raises HostProblem."""
+def remove_vxlan_devices(*, except_port: int) -> None:
+    """Remove ours that use another UDP port. Raises HostProblem."""
     names = [name for name in list_names().values() if name.startswith((VXLAN_DEVICE, VXLAN_PREFIX))]
     with open_netlink() as netlink:
         for name in names:
             link = find_link(netlink, name)
-            if link is not None and link.kind == "vxlan" and _read_config(netlink, link)["PORT"] == udp_port:
+            if (
+                link is not None
+                and link.kind == "vxlan"
+                and _read_config(netlink, link).udp_port != except_port
+            ):
                 remove_link(netlink, link)
 
 
-def _is_as_wanted(netlink: IPRoute, link: Link, vni: int, udp_port: int, local: str | None) -> bool:
-    wanted = {"ID": vni, "PORT": udp_port, "LEARNING": 1, "LOCAL": local}
-    return link.kind == "vxlan" and _read_config(netlink, link) == wanted
-
-
-def _read_config(netlink: IPRoute, link: Link) -> dict[str, Any]:
+def _read_config(netlink: IPRoute, link: Link) -> _Config:
     with explained(f"read the VXLAN device {link.name}"):
         (message,) = netlink.link("get", index=link.index)
     data: Any = message.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
-    return {key: data.get_attr(f"IFLA_VXLAN_{key}") for key in ("ID", "PORT", "LEARNING", "LOCAL")}
+    ports = data.get_attr("IFLA_VXLAN_PORT_RANGE")
+    return _Config(
+        vni=data.get_attr("IFLA_VXLAN_ID"),
+        udp_port=data.get_attr("IFLA_VXLAN_PORT"),
+        local=data.get_attr("IFLA_VXLAN_LOCAL"),
+        source_ports=(ports["low"], ports["high"]),
+        learns=bool(data.get_attr("IFLA_VXLAN_LEARNING")),
+    )
 
 
-def _create(
-    netlink: IPRoute, name: str, mac: str, mtu: int, vni: int, udp_port: int, local: str | None
-) -> None:
-    with explained(f"create the VXLAN device {name} on UDP port {udp_port}"):
+def _create(netlink: IPRoute, name: str, mac: str, mtu: int, config: _Config) -> None:
+    with explained(f"create the VXLAN device {name} on UDP port {config.udp_port}"):
         netlink.link(
             "add",
             ifname=name,
             kind="vxlan",
             address=mac,
             mtu=mtu,
-            vxlan_id=vni,
-            vxlan_port=udp_port,
+            vxlan_id=config.vni,
+            vxlan_port=config.udp_port,
+            vxlan_port_range={"low": config.source_ports[0], "high": config.source_ports[1]},
             vxlan_learning=1,
             vxlan_limit=_MOST_ENTRIES,
-            **({} if local is None else {"vxlan_local": local}),
+            **({} if config.local is None else {"vxlan_local": config.local}),
         )
 
 

@@ -49,7 +49,7 @@ def create_bridge(settings: Settings, reporter: Reporter) -> None:
 def attach_bridge(settings: Settings, name: str | None, reporter: Reporter) -> None:
     """Connect another bridge, by default Docker's, to the weave bridge; repeating it does no harm."""
     from weave_cli.host.bridge import read_exposures
-    from weave_cli.host.iptables import ensure_rules
+    from weave_cli.host.iptables import ensure_rules_without_router
     from weave_cli.host.veth import join_bridges
     from weave_cli.operations.bridge import firewall_facts
 
@@ -67,7 +67,7 @@ def attach_bridge(settings: Settings, name: str | None, reporter: Reporter) -> N
         join_bridges(f"{JOINT_PREFIX}{other}", f"{OTHER_JOINT_PREFIX}{other}", other)
         # A running router adds the rules itself when it next checks the firewall.
         if not RouterClient(settings.http_address).is_ready():
-            ensure_rules(firewall_facts(settings, read_exposures()))
+            ensure_rules_without_router(firewall_facts(settings, read_exposures()))
 
 
 def attach_router(settings: Settings, reporter: Reporter) -> None:

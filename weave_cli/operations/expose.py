@@ -13,7 +13,7 @@ from weave_cli.addresses import AddressSpec, Cidr, FromSubnet
 from weave_cli.api.sync import RouterClient, RouterUnreachable
 from weave_cli.errors import HostProblem, RouterProblem
 from weave_cli.host.bridge import ensure_exposed, read_exposed, read_exposures, remove_exposed
-from weave_cli.host.iptables import ensure_rules
+from weave_cli.host.iptables import ensure_rules_without_router
 from weave_cli.host.rules import Exposure
 from weave_cli.interrupts import FINISHED, unbroken, undone_by
 from weave_cli.names import EXPOSE_OWNER
@@ -90,13 +90,13 @@ def _expose_here(settings: Settings, exposure: Exposure, reporter: Reporter) -> 
     ensure_bridge(settings, reporter)
     others = (one for one in read_exposures() if one.cidr != exposure.cidr)
     ensure_exposed([exposure.cidr])
-    ensure_rules(firewall_facts(settings, (*others, exposure)))
+    ensure_rules_without_router(firewall_facts(settings, (*others, exposure)))
 
 
 def _hide_here(settings: Settings, cidr: Cidr) -> None:
     others = tuple(one for one in read_exposures() if one.cidr != cidr)
     if remove_exposed(cidr):
-        ensure_rules(firewall_facts(settings, others))
+        ensure_rules_without_router(firewall_facts(settings, others))
 
 
 def _undo_on_failure(

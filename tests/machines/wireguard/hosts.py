@@ -133,7 +133,8 @@ class Host:
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
     def log(self) -> str:
-        return (self._directory / "log").read_text()
+        file = self._directory / "log"
+        return file.read_text() if file.exists() else ""
 
     def wait_for(self, overlay: str, *others: Host, seconds: float = 300) -> None:
         """Until it carries what goes to all of these hosts, at the addresses that they have now."""

@@ -20,7 +20,7 @@ from weave_cli.host.firewalld import find_zone
 from weave_cli.host.interfaces import find_interface_address
 from weave_cli.host.nftables import list_docker_bridges
 from weave_cli.host.port_trial import Path, find_path, try_ports
-from weave_cli.host.rules import DNS_PORT
+from weave_cli.host.rules import DNS_PORT, with_router_facts
 from weave_cli.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.operations.bridge import firewall_facts
 
@@ -35,6 +35,8 @@ def read_firewall(around: Circumstances) -> FirewallState:
         clear_sources=around.clear_sources,
         dns_listens=find_guarded_address(around.report, listing),
     )
+    if not around.router_runs:
+        wanted = with_router_facts(wanted, listing)
     port = around.port
     kernel_ports = (("udp", each) for each in list_kernel_ports(port, around.clear_sources))
     ports = (("tcp", port), ("udp", port), *kernel_ports)

@@ -93,6 +93,8 @@ class HostUpkeep:
         self._compare_mtus(network)
         if network.refused_sysctls:
             log.warning("cannot set sysctls: %s", ", ".join(network.refused_sysctls))
+        if network.guard_problem:
+            log.warning("only the firewall keeps unencrypted frames out: %s", network.guard_problem)
         return network
 
     def _compare_mtus(self, network: HostNetwork) -> None:

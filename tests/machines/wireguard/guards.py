@@ -1,0 +1,59 @@
+"""Nothing gets around the tunnel: not by another VPN, a user of the host, or a flushed firewall."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.kernel.forged_frames import is_delivered, socket_of
+from tests.machines.wireguard.hosts import Conversation, Host, report, run, three_hosts, wait
+from weave_cli.router.overlay.wireguard import tunnel_address
+
+
+def start_another_vpn(one: Host, two: Host) -> None:
+    """wg-quick with a default route, whose routing rules come before all that it finds."""
+    configuration = Path("/run/office.conf")
+    configuration.touch(mode=0o600)
+    configuration.write_text(
+        f"[Interface]\nAddress = 10.7.0.2/24\nPrivateKey = {run('wg genkey')}"
+        "[Peer]\nAllowedIPs = 0.0.0.0/0\nEndpoint = 10.9.0.254:51820\n"
+        f"PublicKey = {run('wg genkey | wg pubkey')}"
+    )
+    there = f"ip netns exec {one.name}"
+    run(f"{there} iptables -t mangle -A POSTROUTING -o office -p udp --dport 6784:6785")
+    talk = Conversation(one, two)
+    for _ in range(2):
+        run(f"{there} wg-quick up {configuration}")
+        assert " dev office " in run(f"{there} ip route get 10.6.0.1")
+        wait(lambda: one.reaches(two), "containers reach each other beside wg-quick", 30)
+        one.wait_for("wireguard", two)
+        run(f"{there} wg-quick down {configuration}")
+    talk.end()
+    counted = run(f"{there} iptables -t mangle -v -S POSTROUTING 1")
+    assert " -c 0 0" in counted, f"frames went into the other VPN: {counted}"
+
+
+def forge_frames(one: Host, two: Host) -> None:
+    here, there = (tunnel_address(0x7A0000000000 + host.number) for host in (one, two))
+    reached = [
+        is_delivered(socket_of(user, one.name, here), (there, 6785), two.container) for user in (0, 65534)
+    ]
+    assert reached == [True, False], f"root and nobody send into the tunnel: {reached}"
+    two.stop()
+    run(f"ip netns exec {two.name} nft flush ruleset")
+    run(f"ip -n nat route add {there} via {two.address}")
+    for address in (two.address, there):
+        assert not is_delivered(socket_of(0, "nat"), (address, 6785), two.container), f"{address} is open"
+    assert one.reaches(two), "the tunnel is blocked"
+    report("no forged frame arrives")
+
+
+if __name__ == "__main__":
+    with three_hosts() as (first, second, _):
+        first.start()
+        second.start(first)
+        first.wait_for("wireguard", second)
+        second.wait_for("wireguard", first)
+        first.add_container()
+        second.add_container()
+        start_another_vpn(first, second)
+        forge_frames(first, second)
