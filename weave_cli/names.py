@@ -46,6 +46,8 @@ PLUGIN_CONTAINER: Final = "weaveplugin"
 PROXY_CONTAINER: Final = "weaveproxy"
 STATE_VOLUME: Final = "weavedb"
 STATE_DIRECTORY: Final = "/weavedb"
+#: Below the state: the plugin's databases, which are hidden from the router.
+PLUGIN_STATE: Final = "plugin"
 IMAGE_REPOSITORY: Final = "weave-cli"
 LABEL: Final = "works.weave"
 COMPONENT_LABEL: Final = "works.weave.component"

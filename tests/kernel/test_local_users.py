@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import ctypes
+import subprocess
 import sys
 from pathlib import Path
 
@@ -34,3 +36,18 @@ def test_only_root_of_the_host_may_be_a_peer_there(underlay: Underlay, tmp_path:
             assert answers == ["b'weave'", "refused"]
     finally:
         router.kill()
+
+
+_LOOK_OUTSIDE = """
+import os
+from weave_cli.host.privileges import isolate_from_other_processes
+print(os.path.isdir(f"/proc/{os.getppid()}/root/run"))
+isolate_from_other_processes()
+print(os.path.isdir(f"/proc/{os.getppid()}/root/run"))
+"""
+
+
+def test_isolated_process_gets_no_files_through_other_processes() -> None:
+    has_landlock = ctypes.CDLL(None).syscall(444, None, None, 1) > 0  # asks for its version
+    seen = subprocess.check_output([sys.executable, "-c", _LOOK_OUTSIDE], text=True).split()
+    assert seen == ["True", str(not has_landlock)]

@@ -118,9 +118,9 @@ def test_who_carries_frames_has_no_rights_left(router: Callable[..., Router]) ->
     one = router()
     one.start()
     (child,) = Path(f"/proc/{one.pid}/task/{one.pid}/children").read_text().split()
-    eventually(lambda: rights(int(child))["Uid"] == ["65534"] * 4, one.log)
+    eventually(lambda: rights(int(child))["Uid"] == ["65528"] * 4, one.log)
     ours, carrier = (rights(int(pid)) for pid in (one.pid, child))
-    assert carrier["Gid"] == ["65534"] * 4
+    assert carrier["Gid"] == ["65528"] * 4
     assert {carrier[kind] for kind in ("CapPrm", "CapEff", "CapAmb")} == {0}
     assert ours["NoNewPrivs"] == carrier["NoNewPrivs"] == ["1"]
     # KILL, SETGID, SETUID, NET_BIND_SERVICE, NET_ADMIN, NET_RAW, DAC_READ_SEARCH and DAC_OVERRIDE

@@ -82,7 +82,7 @@ class Observer:
 
     def _observe(self) -> Host:
         docker = _UnixConnection(str(self._host.outside("/run/docker.sock")))
-        router = _UnixConnection(str(self._host.outside("/run/weave/router.sock")))
+        router = _UnixConnection(str(self._host.outside("/run/weave/router/router.sock")))
         try:
             owned = router.read("/ip")["owned"] or ()
             report = router.read("/report")

@@ -52,6 +52,12 @@ def test_only_root_changes_the_router(two_hosts: tuple[LabHost, LabHost]) -> Non
     one.run("weave expose && docker run --rm --net weave busybox true")
     one.run("weave launch-proxy", timeout=120)
     one.run("eval $(weave env) && docker run --rm busybox ip addr show ethwe")
+    # The router, which parses what other hosts send, has no way to Docker or to the plugin's database.
+    seen = one.run(
+        "cd /proc/$(docker inspect -f '{{.State.Pid}}' weave)/root"
+        " && find run weavedb -type s -o -name '*.db'"
+    )
+    assert set(seen.split()) == {"run/weave/router/router.sock", "weavedb/router.sock", "weavedb/weave.db"}
     # Weave Scope and scripts look for both in the report.
     template = "{{.Plugin.DriverName}} {{json .Proxy.Addresses}}"
     shown = 'weave ["unix:///var/run/weave/weave.sock"]'
@@ -68,6 +74,11 @@ def test_root_may_ask_for_the_old_way(host: LabHost) -> None:
     assert host.run(f"curl {_STATUS} -X POST {_TCP}/forget") == "200"
     nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     assert host.run(f"{nobody} curl {_STATUS} -X POST {_TCP}/forget") == "403"
+    # A host without plugin and proxy has the socket's usual name after a boot, too.
+    host.run(
+        "weave stop-plugin; rm /run/weave/router.sock; systemd-tmpfiles --create /etc/tmpfiles.d/weave.conf"
+    )
+    assert host.run(f"curl {_STATUS} {_SOCKET}/status") == "200"
 
 
 def test_doctor_warns_of_what_is_open_for_everybody(host: LabHost) -> None:

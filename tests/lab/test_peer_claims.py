@@ -49,7 +49,7 @@ def test_who_carries_frames_is_nobody(two_hosts: tuple[LabHost, LabHost]) -> Non
     launch_joined(two_hosts, "--password-file /run/weave-password")
     process = one.run("pgrep -f weave_cli.router.sleeve")
     status = one.run(f"grep -E '^(Uid|CapEff|NoNewPrivs)' /proc/{process}/status").split()
-    assert status == [*("Uid:", *["65534"] * 4), "CapEff:", "0" * 16, "NoNewPrivs:", "1"]
+    assert status == [*("Uid:", *["65528"] * 4), "CapEff:", "0" * 16, "NoNewPrivs:", "1"]
     for host, name in ((one, "c1"), (two, "c2")):
         host.run(f"docker run -d --init --net weave --name {name} -h {name}.weave.local busybox sleep 1d")
     address = two.run("docker exec c2 hostname -i")

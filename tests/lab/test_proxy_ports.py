@@ -72,3 +72,30 @@ def test_the_proxy_is_reached_from_where_docker_is(host: LabHost) -> None:
         host.run("weave stop-proxy")
     finally:
         host.restart_engine()
+
+
+_AUTHORIZATION_PLUGIN: Final = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+class Allow(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.wfile.write(b'HTTP/1.0 200 OK\\r\\n\\r\\n{"Implements": ["authz"], "Allow": true}')
+HTTPServer(("127.0.0.1", 7171), Allow).serve_forever()
+"""
+
+
+def test_no_port_leads_around_an_authorization_plugin_unless_asked_for(host: LabHost) -> None:
+    host.run("weave setup && cat >/tmp/plugin.py", stdin=_AUTHORIZATION_PLUGIN, timeout=120)
+    host.run("python /tmp/plugin.py >/dev/null 2>&1 &")
+    host.run("mkdir -p /etc/docker/plugins; echo tcp://127.0.0.1:7171 >/etc/docker/plugins/policy.spec")
+    try:
+        host.stop_engine()
+        host.start_engine("-H", _SOCKET, "-H", "tcp://127.0.0.1:2375", "--authorization-plugin=policy")
+        told = host.run("DOCKER_HOST=tcp://127.0.0.1:2375 weave launch-proxy 2>&1", timeout=120)
+        assert "authorization plugin policy" in told and "-H tcp://" in told
+        assert host.sh("docker -H tcp://127.0.0.1:12375 ps").status == 1
+        told = host.run("weave stop-proxy; weave launch-proxy -H tcp://127.0.0.1:12375 2>&1", timeout=120)
+        assert "WARNING: Docker's authorization plugin policy" in told
+        assert host.run("docker -H tcp://127.0.0.1:12375 ps -q") != ""
+    finally:
+        host.replace()

@@ -92,7 +92,7 @@ def test_host_that_lost_power_comes_back_with_its_containers(joined: TwoHosts) -
     until(lambda: one.sh("weave status").status == 0, 60, "the router answers after the boot")
     assert one.run("weave report -f '{{.Router.Name}}'") == name
     until(lambda: is_joined(one) and is_joined(two), 60, "the hosts are connected again")
-    shared = "test -f /run/xtables.lock -a /run/xtables.lock -ef /run/weave/xtables.lock"
+    shared = "test -f /run/xtables.lock -a /run/xtables.lock -ef /run/weave/router/xtables.lock"
     until(lambda: one.sh(shared).status == 0, 20, "host and router share the lock of iptables-legacy")
     until(lambda: all(address(one, each) for each in before), 60, "the containers are on the network again")
     assert {container: address(one, container) for container in before} == before

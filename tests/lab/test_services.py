@@ -73,6 +73,18 @@ def test_no_container_is_left_down(booting: LabHost) -> None:
     host.boot()
     comes_up(host)
     host.run("docker run --rm --net=weave $(weave dns-args) busybox nslookup always.weave.local")
+    host.run("curl -sf --unix-socket /run/weave/router.sock http://localhost/status")
+    _router_is_confined(host)
+
+
+def _router_is_confined(host: LabHost) -> None:
+    inside = "nsenter -m -t $(pgrep -of 'weave_cli[.]router ')"
+    assert host.run(f"{inside} find /run -type s") == "/run/weave/router/router.sock"
+    journal = "/var/lib/weave-service/plugin/plugin.db"
+    host.run(f"test -f {journal} && {inside} test ! -e {journal}")
+    for directory in ("/etc", "/root", "/usr"):
+        host.run(f"{inside} test ! -w {directory}")
+    assert "cannot set sysctls" not in host.run("journalctl -u weave-router")
 
 
 def test_commands_act_on_services(booting: LabHost) -> None:

@@ -39,7 +39,7 @@ def test_router_command_without_options_describes_the_host() -> None:
         "--dns-listen-address=172.17.0.1:53",
         "--dns-follows-bridge",
         "--control-socket=/weavedb/router.sock",
-        "--control-socket=/run/weave/router.sock",
+        "--control-socket=/run/weave/router/router.sock",
         "--resolv-conf=/weave/host/etc/resolv.conf",
         "--follow-host-names",
     )
@@ -122,7 +122,7 @@ def test_router_sees_nothing_of_the_host_but_its_identity() -> None:
     mounts = make_router_spec(RouterOptions(), read_settings({}), host, image="weave-cli:1").mounts
     assert {mount.source: mount.is_read_only for mount in mounts} == {
         "weavedb": False,
-        "/run/weave": False,
+        "/run/weave/router": False,
         "/proc/sys/net": False,
         "/etc/machine-id": True,
     }

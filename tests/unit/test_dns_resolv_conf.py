@@ -201,3 +201,17 @@ def test_the_copy_that_was_written_last_counts(host: Host, tmp_path: Path) -> No
     host.path("/etc/resolv.conf").unlink()
     leave_copies(host.root, directory)
     assert left.read_text() == "nameserver 10.0.0.1\n"
+
+
+def test_links_of_the_router_do_not_lead_the_plugin_to_other_files(tmp_path: Path) -> None:
+    etc, left, elsewhere = (tmp_path / name for name in ("etc", "left", "elsewhere"))
+    for directory in (etc, left, elsewhere):
+        directory.mkdir()
+    (etc / "hosts").write_text("10.0.0.2 host2")
+    (left / "hosts.new").symlink_to(elsewhere / "file")
+    leave_copies(tmp_path, left)
+    assert (left / "hosts").read_text() == "10.0.0.2 host2"
+    (tmp_path / "link").symlink_to(elsewhere)
+    with pytest.raises(NotADirectoryError):
+        leave_copies(tmp_path, tmp_path / "link")
+    assert list(elsewhere.iterdir()) == []

@@ -19,7 +19,7 @@ from weave_cli.contracts.refusals import RefusedProgram
 from weave_cli.doctor.checks.refusals import RefusalFacts, check_refusals
 from weave_cli.errors import HostProblem, RouterProblem
 from weave_cli.host.tcp_owner import find_tcp_owner, find_tcp_program
-from weave_cli.router.http import server
+from weave_cli.router.http import connections
 from weave_cli.router.http.access import find_page, is_change
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import InitialRing
@@ -187,24 +187,45 @@ async def read_status(router: ApiRouter) -> bytes:
 async def test_unfinished_requests_keep_nobody_out(
     path: Path, monkeypatch: pytest.MonkeyPatch, beginning: bytes
 ) -> None:
-    monkeypatch.setattr(server, "MOST_CONNECTIONS", 30)
+    monkeypatch.setattr(connections, "MOST_CONNECTIONS", 30)
     async with read_only_router(path) as router:
         silent = [await asyncio.open_connection("127.0.0.1", router.server.port) for _ in range(60)]
         for _, writer in silent:
             writer.write(beginning)
         assert await read_status(router) == b"HTTP/1.1 200 OK\r\n"
-        assert len(router.server._pending) <= 30
+        await until(lambda: sum(reader.at_eof() or bool(reader.exception()) for reader, _ in silent) >= 30)
         for _, writer in silent:
             writer.close()
 
 
+async def test_user_with_most_connections_loses_them(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connections, "MOST_CONNECTIONS", 10)
+    monkeypatch.setattr(connections, "find_user", lambda one: int(one.get_extra_info("peername")[0][-1]))
+
+    async def ask(reader, writer) -> None:
+        writer.write(b"GET /domain HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await reader.readuntil(b"200 OK")
+
+    async with read_only_router(path) as router:
+        opened = []
+        for user in (1, *[2] * 20, 3):
+            opened.append(
+                await asyncio.open_connection(
+                    "127.0.0.1", router.server.port, local_addr=(f"127.0.0.{user}", 0)
+                )
+            )
+            await ask(*opened[-1])
+        await ask(*opened[0])
+        for _, writer in opened:
+            writer.close()
+
+
 async def test_unfinished_request_ends_in_time(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "_HEAD_S", 0.2)
+    monkeypatch.setattr(connections, "_HEAD_S", 0.2)
     async with read_only_router(path) as router:
         reader, writer = await asyncio.open_connection("127.0.0.1", router.server.port)
         writer.write(b"GET /status HTTP/1.1\r\n")
         assert await reader.read() == b""
-        await until(lambda: not router.server._pending)
         writer.close()
 
 

@@ -40,6 +40,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     monkeypatch.setattr(launch, "registering_addresses", lambda *_: nullcontext())
     monkeypatch.setattr(launch, "read_bridge", lambda: None)
     monkeypatch.setattr(launch, "accept_bridges", lambda _: None)
+    monkeypatch.setattr(launch, "prepare_run_directory", lambda _: None)
     monkeypatch.setattr(launch, "warn_of_firewall", lambda *_: None)
     monkeypatch.setattr(launch, "tear_down", lambda _: made.calls.append("tear down"))
     monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)

@@ -48,7 +48,7 @@ def test_service_command_keeps_options_and_peers() -> None:
             "--state-dir=/var/lib/weave-service",
             "--resolv-conf=/etc/resolv.conf",
             "--http-addr=127.0.0.1:7784",
-            "--control-socket=/run/weave/router-127.0.0.1:7784.sock",
+            "--control-socket=/run/weave/router/router-127.0.0.1:7784.sock",
         ),
         *("host2", "host3:7000"),
     )
@@ -64,7 +64,7 @@ def test_container_command_resumes() -> None:
         *("--password-file=/weave/password", "--resolv-conf=/weave/host/etc/resolv.conf"),
         *("--follow-host-names", "--http-addr=127.0.0.1:7784"),
         "--control-socket=/weavedb/router-127.0.0.1:7784.sock",
-        "--control-socket=/run/weave/router-127.0.0.1:7784.sock",
+        "--control-socket=/run/weave/router/router-127.0.0.1:7784.sock",
         "--resume",
     )
     assert plugin_container_arguments(plan().plugin or ()) == _PLUGIN[3:]

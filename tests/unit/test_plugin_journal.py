@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -142,3 +144,17 @@ def test_finds_the_network_of_an_endpoint(path: str) -> None:
     assert not journal.has_endpoints("n1")
     assert journal.list_networks() == [("n1", FACTS)]
     journal.close()
+
+
+@pytest.mark.parametrize("log_directory", ["", "plugin"], ids=["killed", "move-interrupted"])
+def test_database_of_an_earlier_release_moves_with_its_log(tmp_path: Path, log_directory: str) -> None:
+    volume = tmp_path / "volume"
+    (volume / "plugin").mkdir(parents=True)
+    with closing(Journal(str(tmp_path / "plugin.db"))) as running:
+        running.save_endpoint("e1", "n1", "10.32.0.1/12")
+        shutil.copy(tmp_path / "plugin.db", volume)
+        shutil.copy(tmp_path / "plugin.db-wal", volume / log_directory)
+    for start in range(2):
+        with closing(Journal(str(volume / "plugin/plugin.db"))) as moved:
+            assert moved.find_network_id("e1") == "n1"
+        (volume / "plugin.db").touch(exist_ok=start > 0)  # it is gone, and a later one counts for nothing

@@ -124,7 +124,7 @@ class AsyncRouterClient:
     async def _ask_by(self, path: str | None, call: Call[T], limit: aiohttp.ClientTimeout) -> Answer:
         url = URL(self._base + call.target, encoded=True)
         async with self._opened(path).request(
-            call.method, url, data=call.body, headers=call.headers, timeout=limit
+            call.method, url, data=call.body, headers=call.headers, timeout=limit, allow_redirects=False
         ) as response:
             return Answer(
                 status=response.status,

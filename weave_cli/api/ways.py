@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 
-from weave_cli.contracts.control_socket import RUN_DIRECTORY, control_socket
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.contracts.host_files import on_host
 from weave_cli.names import DOCKER_DIRECTORY, STATE_DIRECTORY
 
@@ -18,9 +18,11 @@ def find_control_socket(address: str) -> str | None:
     The plugin's containers have the state of a router in a container, and the host's /run, where Docker's
     socket is; all others see the host.
     """
+    # Routers of earlier releases have the second one only.
+    paths = control_socket(address, ROUTER_DIRECTORY), control_socket(address)
     places = (
         control_socket(address, STATE_DIRECTORY),
-        str(on_host(control_socket(address))),
-        control_socket(address, f"{DOCKER_DIRECTORY}/{RUN_DIRECTORY.rpartition('/')[2]}"),
+        *(str(on_host(path)) for path in paths),
+        *(f"{DOCKER_DIRECTORY}{path.removeprefix('/run')}" for path in paths),
     )
     return next((place for place in places if os.access(place, os.R_OK | os.W_OK)), None)

@@ -101,6 +101,7 @@ class EngineFacts:
     is_in_swarm: bool
     maps_user_ids: bool
     """Whether it runs with userns-remap."""
+    authorization_plugins: tuple[str, ...] = ()
 
 
 def read_engine_facts(client: Docker) -> EngineFacts:
@@ -112,4 +113,5 @@ def read_engine_facts(client: Docker) -> EngineFacts:
         has_cluster_store=bool(info.get("ClusterStore")),
         is_in_swarm=swarm.get("LocalNodeState") in ("active", "pending", "locked"),
         maps_user_ids="name=userns" in (info.get("SecurityOptions") or ()),
+        authorization_plugins=tuple((info.get("Plugins") or {}).get("Authorization") or ()),
     )

@@ -26,7 +26,7 @@ from weave_cli.containers.engine_http import call, open_connection, open_stream,
 from weave_cli.containers.extra_options import add_to_host_config, parse_extra_options
 from weave_cli.containers.helper_request import HelperRequest, pack_request
 from weave_cli.containers.specs import STOP_GRACE_S
-from weave_cli.contracts.control_socket import RUN_DIRECTORY
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY
 from weave_cli.errors import DockerProblem
 from weave_cli.names import COMPONENT_LABEL, LABEL, PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.settings import Settings
@@ -151,7 +151,7 @@ def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
             "Binds": [
                 f"{PLUGIN_SOCKET_DIRECTORY}:{PLUGIN_SOCKET_DIRECTORY}",
                 f"/proc/sys/net:{SYSCTL_NET_MOUNT}",
-                f"{RUN_DIRECTORY}:{RUN_DIRECTORY}",  # the lock of iptables
+                f"{ROUTER_DIRECTORY}:{ROUTER_DIRECTORY}",  # the lock of iptables
             ],
             "Mounts": [
                 {"Type": "bind", "Source": settings.docker_socket, "Target": settings.docker_socket},

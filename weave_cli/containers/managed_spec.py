@@ -16,7 +16,14 @@ from typing import Any, Final
 
 from weave_cli import __version__
 from weave_cli.containers.specs import PluginOptions
-from weave_cli.names import DOCKER_DIRECTORY, STATE_DIRECTORY, SWARM_DRIVER, SWARM_SOCKET, SYSCTL_NET_MOUNT
+from weave_cli.names import (
+    DOCKER_DIRECTORY,
+    PLUGIN_STATE,
+    STATE_DIRECTORY,
+    SWARM_DRIVER,
+    SWARM_SOCKET,
+    SYSCTL_NET_MOUNT,
+)
 from weave_cli.settings import RESTARTED, Settings
 
 #: Variables with the version of weave that created it, and the image's content hash (images.recipe).
@@ -55,7 +62,7 @@ def make_config(options: PluginOptions, settings: Settings, host: ManagedHost) -
         "documentation": "weave help launch-plugin",
         "entrypoint": [
             *("python", "-m", "weave_cli.plugin", "--managed"),
-            f"--journal={STATE_DIRECTORY}/{SWARM_JOURNAL}",
+            f"--journal={STATE_DIRECTORY}/{PLUGIN_STATE}/{SWARM_JOURNAL}",
             *options.arguments,
         ],
         "workdir": "/",

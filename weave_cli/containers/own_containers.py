@@ -75,6 +75,7 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             devices=[f"{device}:{device}:rwm" for device in spec.devices],
             binds=[str(mount) for mount in spec.mounts if not mount.is_nonrecursive],
             mounts=[_nonrecursive_mount(client, mount) for mount in spec.mounts if mount.is_nonrecursive],
+            tmpfs=dict.fromkeys(spec.hidden, "ro"),
             log_config=LogConfig(type=LogConfig.types.JSON, config=LOG_LIMITS),
         )
         add_to_host_config(host_config, spec.extra)

@@ -12,7 +12,7 @@ from typing import Final
 
 from weave_cli import __version__
 from weave_cli.containers.extra_options import ExtraOptions, parse_extra_options
-from weave_cli.contracts.control_socket import RUN_DIRECTORY, control_socket
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.names import (
     COMPONENT_LABEL,
     DOCKER_DIRECTORY,
@@ -22,6 +22,7 @@ from weave_cli.names import (
     PASSWORD_FILE,
     PLUGIN_CONTAINER,
     PLUGIN_SOCKET_DIRECTORY,
+    PLUGIN_STATE,
     STATE_DIRECTORY,
     SYSCTL_NET_MOUNT,
     TUN_CONTROL,
@@ -38,7 +39,7 @@ _ROUTER_CAPABILITIES: Final = (
     "NET_ADMIN",  # bridge, VXLAN and TAP devices, forwarding entries, firewall
     "NET_RAW",  # gratuitous ARP
     "NET_BIND_SERVICE",  # port 53 on Docker's bridge
-    # The process that carries frames becomes nobody; to end it takes a right, then.
+    # The process that carries frames gives up root; to end it takes a right, then.
     "SETUID",
     "SETGID",
     "KILL",
@@ -93,6 +94,8 @@ class ContainerSpec:
     environment: tuple[tuple[str, str], ...]
     capabilities: tuple[str, ...]
     mounts: tuple[Mount, ...]
+    hidden: tuple[str, ...] = ()
+    """Directories within mounts that are empty and read-only for it."""
     devices: tuple[str, ...] = ()
     """Device files of the host, available at the same paths."""
 
@@ -197,7 +200,7 @@ def make_router_spec(
             *_router_arguments(options, settings, host),
             # For the plugin, which has the state, too; and for everybody who sees the host.
             f"--control-socket={control_socket(settings.http_address, STATE_DIRECTORY)}",
-            f"--control-socket={control_socket(settings.http_address)}",
+            f"--control-socket={control_socket(settings.http_address, ROUTER_DIRECTORY)}",
             *([] if password is None else [f"--password-file={PASSWORD_FILE}"]),
             f"--resolv-conf={RESOLVER_FILE}",
             *([] if has_own_names else [FOLLOW_NAMES]),
@@ -208,13 +211,14 @@ def make_router_spec(
         devices=(TUN_CONTROL,),  # TAP device for sleeve
         mounts=(
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
-            Mount(source=RUN_DIRECTORY, target=RUN_DIRECTORY),
+            Mount(source=ROUTER_DIRECTORY, target=ROUTER_DIRECTORY),
             Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
             *(
                 Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True)
                 for path in host.identity_files
             ),
         ),
+        hidden=(f"{STATE_DIRECTORY}/{PLUGIN_STATE}",),
         extra=extra,
         restarts=options.restarts,
         # The reader strips one newline, so the password itself may end with one.

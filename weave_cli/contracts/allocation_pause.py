@@ -1,6 +1,6 @@
 """No new addresses while a command tells the router which ones are in use.
 
-The command holds a lock on a file of the host's /run/weave, which the router sees, too. So the pause ends
+The command holds a lock on a file of the host's /run, which the router sees, too. So the pause ends
 with the command at the latest, and can begin before the router runs.
 """
 
@@ -13,10 +13,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.control_socket import RUN_DIRECTORY
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY
 from weave_cli.contracts.host_files import on_host
 
-_LOCK: Final = f"{RUN_DIRECTORY}/allocation.lock"
+_LOCK: Final = f"{ROUTER_DIRECTORY}/allocation.lock"
 
 
 @contextmanager
@@ -24,7 +24,7 @@ def pause_allocation(path: Path | None = None) -> Iterator[None]:
     """Let the router of this host give out no new addresses meanwhile. Raises OSError."""
     path = path or on_host(_LOCK)
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
         # Any user who can open the file could hold the lock for ever.
         os.fchmod(descriptor, 0o600)

@@ -2,7 +2,7 @@
 
 Without it, two programs that change the rules at once lose changes, or fail. It is the file
 /run/xtables.lock, which may not be there yet, and goes with each reboot; Docker would then mount a new
-directory in its place. So the same file has a second name in /run/weave, which the router has mounted, and in
+directory in its place. So the same file has a second name in the router's directory below /run, and in
 our image the first name is a link to the second. Commands and the plugin see the host's /run and make it so.
 """
 
@@ -14,14 +14,14 @@ import os
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.control_socket import RUN_DIRECTORY
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY
 from weave_cli.contracts.host_names import HOST_FILES
 
 log = logging.getLogger(__name__)
 
 #: Where iptables-legacy looks, on the host and in the image.
 LOCK: Final = "/run/xtables.lock"
-SHARED_LOCK: Final = f"{RUN_DIRECTORY}/xtables.lock"
+SHARED_LOCK: Final = f"{ROUTER_DIRECTORY}/xtables.lock"
 
 _LOOK_EVERY_S: Final = 5.0
 
@@ -37,7 +37,7 @@ def share_lock(root: Path = Path("/")) -> None:
     os.close(os.open(lock, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600))
     if shared.exists() and shared.samefile(lock):
         return
-    shared.parent.mkdir(mode=0o755, exist_ok=True)
+    shared.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     fresh = shared.with_name(f"{shared.name}.{os.getpid()}")
     os.link(lock, fresh)
     fresh.replace(shared)

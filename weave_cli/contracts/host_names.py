@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -76,12 +77,19 @@ def leave_copies(root: Path = HOST_FILES, left: Path = _COPIES, *, is_first: boo
     is_first: an older copy may be there, which has to become the newest even if it is right.
     """
     left.mkdir(exist_ok=True)
-    for path in (_RESOLV_CONF, _HOSTS):
-        text, copy = read_host_file(path, root), _copy_of(path, left)
-        if text is not None and (is_first or _read(copy) != text):
-            fresh = copy.with_suffix(".new")
-            fresh.write_text(text)
-            fresh.replace(copy)
+    # The router can write here: its links must not lead us to files of the host.
+    directory = os.open(left, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        for path in (_RESOLV_CONF, _HOSTS):
+            text, copy = read_host_file(path, root), _copy_of(path, Path(f"/proc/self/fd/{directory}"))
+            if text is not None and (is_first or _read(copy) != text):
+                fresh = copy.with_suffix(".new")
+                fresh.unlink(missing_ok=True)
+                with fresh.open("x") as file:
+                    file.write(text)
+                fresh.replace(copy)
+    finally:
+        os.close(directory)
 
 
 async def keep_copies() -> None:

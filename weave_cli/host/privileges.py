@@ -30,6 +30,10 @@ _VERSION_3: Final = 0x20080522
 _PR_CAPBSET_READ: Final = 23
 _PR_CAPBSET_DROP: Final = 24
 _PR_SET_NO_NEW_PRIVS: Final = 38
+# System calls and a right from landlock(7).
+_LANDLOCK_CREATE_RULESET: Final = 444
+_LANDLOCK_RESTRICT_SELF: Final = 446
+_LANDLOCK_MAKE_BLOCK: Final = 1 << 11
 
 
 class _Header(ctypes.Structure):
@@ -65,6 +69,23 @@ def limit_privileges(kept: Iterable[Capability]) -> None:
         part.permitted &= mask
         part.inheritable &= mask
     _call(library.capset, ctypes.byref(header), sets)
+
+
+def isolate_from_other_processes() -> None:
+    """Give up access to processes that we did not start: their /proc/PID/root is a way out of any sandbox.
+
+    Every Landlock ruleset has this effect; ours only forbids making block devices. Does nothing where the
+    kernel lacks Landlock. Call `limit_privileges` first; raises OSError.
+    """
+    library = ctypes.CDLL(None, use_errno=True)
+    forbidden = ctypes.c_uint64(_LANDLOCK_MAKE_BLOCK)
+    size = ctypes.c_size_t(ctypes.sizeof(forbidden))
+    ruleset = library.syscall(_LANDLOCK_CREATE_RULESET, ctypes.byref(forbidden), size, 0)
+    if ruleset >= 0:
+        try:
+            _call(library.syscall, _LANDLOCK_RESTRICT_SELF, ruleset, 0)
+        finally:
+            os.close(ruleset)
 
 
 def _call(function: ctypes._NamedFuncPointer, *arguments: object) -> None:

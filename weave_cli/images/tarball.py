@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.control_socket import RUN_DIRECTORY
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY
 from weave_cli.contracts.firewall_lock import LOCK, SHARED_LOCK
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
@@ -22,7 +22,7 @@ from weave_cli.names import STATE_DIRECTORY, SYSCTL_NET_MOUNT
 _DIRECTORIES: Final = {
     "/run": 0o755, "/tmp": 0o1777, "/etc": 0o755, "/proc": 0o755, "/sys": 0o755, "/dev": 0o755,
     STATE_DIRECTORY: 0o700, SYSCTL_NET_MOUNT: 0o755, "/weave/host": 0o755, "/run/docker/plugins": 0o755,
-    RUN_DIRECTORY: 0o755,
+    RUN_DIRECTORY: 0o755, ROUTER_DIRECTORY: 0o755,
 }  # fmt: skip
 _TEXTS: Final = {
     "/etc/passwd": "root:x:0:0:root:/:/sbin/nologin\n",

@@ -9,7 +9,7 @@ from weave_cli.addresses import Cidr
 from weave_cli.contracts.firewall_advice import BridgeTrial
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import HostProblem
-from weave_cli.host import firewalld, network, network_managers
+from weave_cli.host import firewalld, network, network_managers, run_directory
 from weave_cli.host.bridge import read_bridge
 from weave_cli.host.bridge_trial import try_bridge
 from weave_cli.host.iptables import list_our_chains
@@ -52,6 +52,7 @@ def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
 def tear_down(reporter: Reporter) -> None:
     """Remove bridges, interfaces and firewall rules, and their configuration in other programs."""
     network.tear_down()
+    run_directory.remove_files()
     _warn_on_failure(firewalld.release_bridges, reporter, NoticeCode.FIREWALL)
     _warn_on_failure(network_managers.remove_files, reporter, NoticeCode.NOTE)
 
@@ -63,6 +64,7 @@ def list_bridge_removals() -> Iterator[PlannedAction]:
     for zone, name in firewalld.list_bindings():
         yield removal("interface", name, f"from firewalld's zone {zone}")
     yield from removals("file", network_managers.list_files)
+    yield from removals("file", run_directory.list_files)
 
 
 def firewall_facts(settings: Settings, exposures: tuple[Exposure, ...] = ()) -> FirewallFacts:

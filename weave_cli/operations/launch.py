@@ -19,6 +19,7 @@ from weave_cli.containers.specs import PluginOptions, RouterOptions, make_plugin
 from weave_cli.contracts.host_files import real_host_path
 from weave_cli.error_codes import NoticeCode
 from weave_cli.host.bridge import read_bridge
+from weave_cli.host.run_directory import prepare_run_directory
 from weave_cli.names import DEFAULT_RANGE, PLUGIN_CONTAINER, image_name
 from weave_cli.operations import launch_services, services
 from weave_cli.operations.bridge import accept_bridges, tear_down, warn_of_firewall
@@ -99,7 +100,7 @@ def _launch_containers(
     if settings.wants_plugin and plugin_id is None:
         check_network(client, plugin)
     running = None if proxy is None else find_running_proxy(client)
-    places = [] if proxy is None or running is not None else check_places(proxy, settings, reporter)
+    places = [] if proxy is None or running is not None else check_places(client, proxy, settings, reporter)
     proxy_id = None if running is None else running.id
     with _undo_router_on_failure(client, settings, reporter), ExitStack() as undoings:
         router_id = _serve_router(client, settings, router, password, reporter)
@@ -128,6 +129,7 @@ def _serve_router(
     api = RouterClient(settings.http_address)
     with _undo_router_on_failure(client, settings, reporter):
         accept_bridges(reporter)
+        prepare_run_directory(settings.http_address)
         with registering_addresses(client, api, reporter):
             container_id = start_container(client, spec, reporter)
             wait_until(api.is_ready, client, container_id, settings.router_container, reporter)

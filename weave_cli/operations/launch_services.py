@@ -21,6 +21,7 @@ from weave_cli.containers.specs import PluginOptions, RouterOptions, make_plugin
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host import systemd
+from weave_cli.host.run_directory import prepare_run_directory
 from weave_cli.interrupts import undone_by
 from weave_cli.names import PLUGIN_CONTAINER, ROUTER_CONTAINER, image_name
 from weave_cli.operations import service_units, services
@@ -102,7 +103,9 @@ def launch_plugin(client: Docker, settings: Settings, options: PluginOptions, re
 
 def serve_router(client: Docker, command: tuple[str, ...], reporter: Reporter) -> None:
     """Start the installed unit, and wait until it is ready."""
-    api = RouterClient(service_units.find_http_address(command))
+    address = service_units.find_http_address(command)
+    api = RouterClient(address)
+    prepare_run_directory(address)
     reporter.progress(f"starting {ROUTER_UNIT}")
     with undone_by(partial(services.stop, ROUTER_UNIT)):
         with registering_addresses(client, api, reporter):

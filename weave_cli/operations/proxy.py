@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from weave_cli.containers import lookup
-from weave_cli.containers.client import Docker
+from weave_cli.containers.client import Docker, read_engine_facts
 from weave_cli.containers.facts import OurContainer
 from weave_cli.containers.proxy_spec import ProxyOptions, ProxyTls, make_proxy_spec
 from weave_cli.contracts.host_files import on_host, real_host_path
@@ -39,14 +39,28 @@ _LOOPBACK: Final = "127.0.0.1"
 def launch_proxy(client: Docker, settings: Settings, options: ProxyOptions, reporter: Reporter) -> str:
     """Start the proxy and wait until it listens; returns the container ID."""
     check_not_running(client, PROXY_CONTAINER, "proxy")
-    places = check_places(options, settings, reporter)
+    places = check_places(client, options, settings, reporter)
     ensure_image(client, reporter)
     return serve_proxy(client, settings, options, places, reporter)
 
 
-def check_places(options: ProxyOptions, settings: Settings, reporter: Reporter) -> list[Place]:
+def check_places(
+    client: Docker, options: ProxyOptions, settings: Settings, reporter: Reporter
+) -> list[Place]:
     """Where it will listen; raises UsageProblem or HostProblem if it cannot."""
-    places = [parse_place(text) for text in options.listen] or find_usual_places(settings, reporter)
+    places = [parse_place(text) for text in options.listen]
+    wants_port = any(place.path is None for place in places) if places else not _uses_socket(settings)
+    if wants_port and (plugins := read_engine_facts(client).authorization_plugins):
+        # Docker takes a user's name from the TLS certificate only, and the proxy reaches it by its socket.
+        reason = f"Docker's authorization plugin {plugins[0]} cannot tell who uses the proxy"
+        if not places:
+            reporter.notice(
+                f"The proxy listens at unix://{PROXY_SOCKET} only, as {reason}."
+                f" To open a port anyway: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
+            )
+            return [Place(path=PROXY_SOCKET)]
+        reporter.notice(f"WARNING: {reason}: its clients may do what users of Docker's socket may.")
+    places = places or find_usual_places(settings, reporter)
     for place in places:
         if place.path is None:
             preflight.check_proxy_port(place.port, place.address or ANYWHERE)
@@ -85,8 +99,7 @@ def find_usual_places(
     settings: Settings, reporter: Reporter, *, read: Callable[[Settings], DaemonApi] = read_daemon
 ) -> list[Place]:
     """Where the user reaches Docker, and nowhere else than Docker. Raises the errors of read_daemon."""
-    scheme, _, _ = settings.client_host.partition("://")
-    if settings.endpoint.is_socket and scheme in ("", "unix"):
+    if _uses_socket(settings):
         return [Place(path=PROXY_SOCKET)]
     docker = read(settings).addresses
     if not docker:
@@ -105,6 +118,11 @@ def find_usual_places(
             f" For all addresses of the host: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
         )
     return places
+
+
+def _uses_socket(settings: Settings) -> bool:
+    """Whether the user reaches Docker by a unix socket."""
+    return settings.endpoint.is_socket and settings.client_host.partition("://")[0] in ("", "unix")
 
 
 def choose_addresses(client: str, docker: Sequence[str]) -> list[str]:

@@ -14,14 +14,18 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.containers.specs import FOLLOW_NAMES, RESOLVER_FILE
-from weave_cli.contracts.control_socket import control_socket
+from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, control_socket
+from weave_cli.contracts.firewall_lock import LOCK
 from weave_cli.names import (
     GLOBAL_DRIVER,
     MESH_DRIVER,
     PASSWORD_FILE,
     PLUGIN_SOCKET_DIRECTORY,
+    PLUGIN_STATE,
     STATE_DIRECTORY,
+    TUN_CONTROL,
 )
+from weave_cli.settings import RESTARTED
 
 ROUTER_UNIT: Final = "weave-router.service"
 PLUGIN_UNIT: Final = "weave-plugin.service"
@@ -32,7 +36,7 @@ DROP_IN: Final = "docker.service.d/weave.conf"
 #: Takes the place of the volume. Weave Net for Kubernetes uses /var/lib/weave.
 SERVICE_STATE: Final = "/var/lib/weave-service"
 SERVICE_PASSWORD: Final = f"{SERVICE_STATE}/password"
-SERVICE_JOURNAL: Final = f"{SERVICE_STATE}/plugin.db"
+SERVICE_JOURNAL: Final = f"{SERVICE_STATE}/{PLUGIN_STATE}/plugin.db"
 
 _HEAD: Final = "# Written by `weave install-service`.\n"
 _DOCUMENTATION: Final = "Documentation=man:systemd.service(5)"
@@ -43,6 +47,29 @@ _ROUTER_RIGHTS: Final = (
     f"CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_KILL {_READS_ANYWHERE}"
 )
 _PLUGIN_RIGHTS: Final = f"CAP_NET_ADMIN CAP_NET_RAW {_READS_ANYWHERE}"
+
+#: Below /run: where /etc/resolv.conf may be a link to.
+_RESOLVERS: Final = ("systemd/resolve", "NetworkManager", "resolvconf", "netconfig", "connman")
+#: The router parses what other hosts send. It runs as root, who owns the sockets of Docker and systemd
+#: and the host's files: so it gets a /run of its own, and can write little else. See systemd.exec(5).
+_ROUTER_SANDBOX: Final = (
+    "TemporaryFileSystem=/run",
+    f"RuntimeDirectory={ROUTER_DIRECTORY.removeprefix('/run/')}",
+    "RuntimeDirectoryPreserve=yes",
+    f"BindPaths={ROUTER_DIRECTORY} -{LOCK}",
+    f"BindReadOnlyPaths={' '.join(f'-/run/{name}' for name in _RESOLVERS)}",
+    f"InaccessiblePaths=-{SERVICE_STATE}/{PLUGIN_STATE}",
+    "ProtectSystem=strict",
+    "ProtectHome=read-only",
+    "ProtectControlGroups=yes",
+    "ProtectKernelTunables=yes",
+    "ReadWritePaths=/proc/sys/net",
+    "DevicePolicy=closed",
+    f"DeviceAllow={TUN_CONTROL} rw",
+    "RestrictNamespaces=yes",
+    "SystemCallFilter=~@mount @debug open_by_handle_at process_vm_writev",
+    "SystemCallErrorNumber=EPERM",
+)
 
 #: Prefixes of arguments that differ between containers and services.
 _OF_PLACE: Final = (
@@ -72,7 +99,7 @@ def router_service_command(command: Sequence[str]) -> tuple[str, ...]:
         f"--state-dir={SERVICE_STATE}",
         "--resolv-conf=/etc/resolv.conf",
         f"--http-addr={find_http_address(command)}",
-        f"--control-socket={control_socket(find_http_address(command))}",
+        f"--control-socket={control_socket(find_http_address(command), ROUTER_DIRECTORY)}",
         *_follow_bridge(options),
         *peers,
     )
@@ -88,7 +115,7 @@ def router_container_arguments(command: Sequence[str]) -> tuple[str, ...]:
         FOLLOW_NAMES,
         f"--http-addr={find_http_address(command)}",
         f"--control-socket={control_socket(find_http_address(command), STATE_DIRECTORY)}",
-        f"--control-socket={control_socket(find_http_address(command))}",
+        f"--control-socket={control_socket(find_http_address(command), ROUTER_DIRECTORY)}",
         *_follow_bridge(options),
         "--resume",
     )
@@ -164,6 +191,10 @@ def _router(plan: ServicePlan) -> str:
             "",
             "[Service]",
             *_service(plan.router, _ROUTER_RIGHTS, has_restart=plan.router_restarts),
+            *([f"Environment={RESTARTED}=yes"] if plan.router_restarts else []),
+            # Not for the plugin: Python imports from there, and the router can write there.
+            f"WorkingDirectory={SERVICE_STATE}",
+            *_ROUTER_SANDBOX,
             "",
             "[Install]",
             "WantedBy=multi-user.target",
@@ -245,7 +276,6 @@ def _service(command: Sequence[str], rights: str, *, has_restart: bool) -> tuple
         f"ExecStart={' '.join(map(_quoted, command))}",
         f"StateDirectory={SERVICE_STATE.rpartition('/')[2]}",
         "StateDirectoryMode=0700",
-        f"WorkingDirectory={SERVICE_STATE}",
         f"CapabilityBoundingSet={rights}",
         "NoNewPrivileges=yes",
         "LimitNOFILE=65536",

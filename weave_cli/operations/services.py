@@ -13,7 +13,7 @@ from weave_cli import __version__
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host import systemd
-from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER
+from weave_cli.names import PLUGIN_CONTAINER, PLUGIN_STATE, PROXY_CONTAINER
 from weave_cli.operations.service_units import (
     DROP_IN,
     PLUGIN_UNIT,
@@ -74,6 +74,7 @@ def find_service(name: str) -> OurContainer | None:
 
 def start_router() -> None:
     """Start the router, without waiting, and enable it if it restarts."""
+    Path(SERVICE_STATE, PLUGIN_STATE).mkdir(parents=True, exist_ok=True)  # only then can it be hidden
     _start(ROUTER_UNIT, ROUTER_UNIT)
 
 

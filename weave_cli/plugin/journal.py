@@ -19,6 +19,7 @@ from typing import Any, Final
 from weave_cli.addresses import format_address
 from weave_cli.daemons.sqlite_wal import reserve_log
 from weave_cli.errors import StoreProblem
+from weave_cli.names import PLUGIN_STATE
 from weave_cli.plugin.network_config import NetworkConfig
 
 log = logging.getLogger(__name__)
@@ -79,6 +80,7 @@ class Journal:
         self._path = path
         with _translated_errors(f"open {path}"):
             Path(path).parent.mkdir(parents=True, exist_ok=True)
+            _move_from_former_place(Path(path))
             try:
                 self._database = _open(path)
             except sqlite3.DatabaseError as problem:
@@ -302,6 +304,18 @@ class Journal:
     def _rows(self, query: str, values: tuple[object, ...]) -> list[tuple[Any, ...]]:
         with _translated_errors(f"read {self._path}"):
             return self._database.execute(query, values).fetchall()
+
+
+def _move_from_former_place(path: Path) -> None:
+    """Earlier releases kept the database beside the router's."""
+    former = path.parent.parent / path.name
+    if path.parent.name != PLUGIN_STATE or path.exists() or not former.is_file():
+        return
+    # The database itself last: after a crash, the next start finishes the move.
+    for ending in ("-shm", "-wal", ""):
+        file = Path(f"{former}{ending}")
+        if file.is_file() and not file.is_symlink():
+            file.rename(f"{path}{ending}")
 
 
 def _open(path: str) -> sqlite3.Connection:

@@ -24,6 +24,7 @@ from weave_cli.contracts.host_names import HOST_FILES, keep_copies
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import run_daemon, supervise
 from weave_cli.daemons.socket_activation import take_handed_sockets
+from weave_cli.host.run_directory import keep_router_linked
 from weave_cli.logs import LEVELS
 from weave_cli.names import (
     GLOBAL_DRIVER,
@@ -31,6 +32,7 @@ from weave_cli.names import (
     MESH_DRIVER,
     MESH_NETWORK,
     PLUGIN_SOCKET_DIRECTORY,
+    PLUGIN_STATE,
     STATE_DIRECTORY,
     SWARM_DRIVER,
     SWARM_SOCKET,
@@ -95,7 +97,7 @@ def read_options(arguments: Sequence[str], settings: Settings) -> PluginArgument
     )
     parser.add_argument(
         "--journal",
-        default=f"{STATE_DIRECTORY}/plugin.db",
+        default=f"{STATE_DIRECTORY}/{PLUGIN_STATE}/plugin.db",
         metavar="PATH",
         help="database that survives restarts",
     )
@@ -154,6 +156,10 @@ async def _serve(
                 supervise(
                     "presence", partial(tell_router, options.http_address, "plugin", _describe(options))
                 )
+            )
+            root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
+            tasks.append(
+                supervise("router's socket", partial(keep_router_linked, options.http_address, root))
             )
         if HOST_FILES.is_dir():  # in a container that sees the host's files, for the router's container
             tasks.append(supervise("resolv.conf", keep_copies))

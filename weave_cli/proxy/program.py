@@ -13,9 +13,11 @@ from functools import partial
 
 from weave_cli import __version__
 from weave_cli.api.presence import tell_router
+from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.proxy_listeners import parse_place
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import run_daemon, supervise
+from weave_cli.host.run_directory import keep_router_linked
 from weave_cli.logs import LEVELS
 from weave_cli.proxy.listening import Beacon, open_listener
 from weave_cli.proxy.mtu_keeper import keep_mtus
@@ -104,6 +106,8 @@ async def _serve(options: Options, settings: Settings, stop: asyncio.Event) -> N
         log.info("listening on %s", ", ".join(map(str, places)))
         tasks = [asyncio.create_task(beacon.serve()), supervise("attaching", rewriter.run)]
         tasks.append(supervise("MTU of containers", keep_mtus))
+        link = partial(keep_router_linked, options.http_address, on_host("/"))
+        tasks.append(supervise("router's socket", link))
         told = [("address", address) for address in addresses]
         tasks.append(supervise("presence", partial(tell_router, options.http_address, "proxy", told)))
         stack.push_async_callback(cancel, *tasks)

@@ -4,7 +4,7 @@ import gc
 import logging
 import sys
 
-from weave_cli.host.privileges import Capability, limit_privileges
+from weave_cli.host.privileges import Capability, isolate_from_other_processes, limit_privileges
 from weave_cli.router.dns.early_sockets import hold_sockets
 
 #: For the network, and to start and end the sleeve process. As a service, the router may have to read an
@@ -36,6 +36,7 @@ def _run() -> int:
 if __name__ == "__main__":
     try:
         limit_privileges(_KEPT)
+        isolate_from_other_processes()
     except OSError as problem:
         logging.getLogger(__name__).warning("the router keeps all its rights: %s", problem.strerror)
     sys.exit(_run())

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
-from weave_cli.contracts.control_socket import RUN_DIRECTORY, TcpChanges
+from weave_cli.contracts.control_socket import RUN_DIRECTORY, TcpChanges, control_socket
 from weave_cli.contracts.host_names import HOST_FILES
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.former_names import save_former_names, take_former_names
@@ -141,7 +141,8 @@ def make_dns(
 def make_apis(options: Options, router: RouterService) -> list[ApiServer]:
     """In the order of their start: who finds the TCP port open can use the sockets, too."""
     changes = options.http_changes or (TcpChanges.NOBODY if options.control_sockets else TcpChanges.ROOT)
-    shown = next((path for path in options.control_sockets if path.startswith(RUN_DIRECTORY)), None)
+    is_on_host = any(path.startswith(RUN_DIRECTORY) for path in options.control_sockets)
+    shown = control_socket(options.http_address) if is_on_host else None
     clients = ApiClients()
     apis = [ApiServer(router, path, clients=clients) for path in options.control_sockets]
     apis.append(ApiServer(router, options.http_address, changes=changes, root_socket=shown, clients=clients))

@@ -75,16 +75,17 @@ class Callers:
             case None | TcpChanges.ANYONE:
                 return True
             case TcpChanges.ROOT:
-                return transport is not None and _is_root(transport)
+                return transport is not None and find_user(transport) == 0
         return False
 
 
-def _is_root(transport: asyncio.BaseTransport) -> bool:
+def find_user(transport: asyncio.BaseTransport) -> int | None:
+    """User ID of a TCP client; None if it is not on this host."""
     client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
     opened = transport.get_extra_info("socket")
     if client is None or server is None or opened.family != socket.AF_INET:
-        return False
-    return find_tcp_owner(client[:2], server[:2]) == 0
+        return None
+    return find_tcp_owner(client[:2], server[:2])
 
 
 def open_root_socket(path: str) -> socket.socket:

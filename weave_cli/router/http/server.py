@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
@@ -32,6 +31,7 @@ from weave_cli.router.http.access import (
 )
 from weave_cli.router.http.address_calls import AddressCalls
 from weave_cli.router.http.clients import ApiClients
+from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
 from weave_cli.router.http.name_calls import NameCalls
 from weave_cli.router.http.network_calls import ExposureCalls, IsolatedNetworkCalls, NetworkCalls
 from weave_cli.router.http.parameters import text_answer
@@ -46,8 +46,6 @@ INSTANCE_HEADER: Final = "X-Weave-Instance"
 
 _BACKLOG: Final = 128
 _LAST_ANSWERS_S: Final = 0.5
-#: By TCP, where any user of the host can open them and leave them open.
-MOST_CONNECTIONS: Final = 512
 _IDLE_S: Final = 75.0
 _ROOT_IDLE_S: Final = 3600.0
 
@@ -164,8 +162,7 @@ class ApiServer:
         self._listener: asyncio.Server | None = None
         self._keeper: asyncio.Task[None] | None = None
         """Makes the socket's file again."""
-        self._pending: dict[PendingConnection, None] = {}
-        """TCP connections without a request yet, oldest first."""
+        self._connections = ConnectionLimit()
 
     @property
     def _variable(self) -> str:
@@ -228,78 +225,11 @@ class ApiServer:
             if self._path is not None:
                 with suppress(OSError):
                     os.unlink(self._path)
-        for connection in tuple(self._pending):
-            connection.close()
         if self._runner:
             await self._runner.cleanup()
+        self._connections.close_all()
 
     def _make_protocol(self) -> asyncio.Protocol:
         assert self._runner is not None and self._runner.server is not None
         server = self._runner.server
-        if self._path is not None:
-            return server()
-        if len(self._pending) + len(server.connections) >= MOST_CONNECTIONS:
-            if not self._pending:
-                return _Refusal()
-            next(iter(self._pending)).close()
-        return PendingConnection(server, self._pending)
-
-
-class _Refusal(asyncio.Protocol):
-    """There are too many connections."""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport.close()
-
-
-#: Seconds for the whole head to come.
-_HEAD_S: Final = 10.0
-#: aiohttp refuses longer ones.
-_LONGEST_HEAD: Final = 16384
-_HEAD_END = re.compile(rb"\r?\n\r?\n")
-
-
-class PendingConnection(asyncio.Protocol):
-    """A TCP connection until the first request has come, so that silent clients keep nobody out.
-
-    Any user of this host can connect. aiohttp gets a connection with the first whole head, and closes it
-    itself when it is idle later.
-    """
-
-    def __init__(
-        self, make_handler: Callable[[], asyncio.Protocol], pending: dict[PendingConnection, None]
-    ) -> None:
-        """make_handler: for the connection once a request has come; pending: holds this one until then."""
-        self._make_handler = make_handler
-        self._pending = pending
-        self._received = b""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-        self._pending[self] = None
-        self._timer = asyncio.get_running_loop().call_later(_HEAD_S, self.close)
-
-    def data_received(self, data: bytes) -> None:
-        self._received += data
-        if (
-            not self._received[:1].isupper()  # no request: aiohttp says so
-            or len(self._received) > _LONGEST_HEAD
-            or _HEAD_END.search(self._received)
-        ):
-            self._forget()
-            handler = self._make_handler()
-            self._transport.set_protocol(handler)
-            handler.connection_made(self._transport)
-            handler.data_received(self._received)
-
-    def connection_lost(self, problem: Exception | None) -> None:
-        self._forget()
-
-    def close(self) -> None:
-        self._forget()
-        self._transport.close()
-
-    def _forget(self) -> None:
-        self._pending.pop(self, None)
-        self._timer.cancel()
+        return PendingConnection(server, self._connections) if self._path is None else server()

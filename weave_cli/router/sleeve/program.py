@@ -31,8 +31,8 @@ log = logging.getLogger(__name__)
 _DESCRIPTOR: Final = struct.Struct("=i")
 _ANCILLARY_BYTES: Final = socket.CMSG_SPACE(_DESCRIPTOR.size)
 
-#: The user nobody, whatever it is called.
-_NOBODY: Final = 65534
+#: An ID that neither Debian nor systemd gives out. Other programs run as `nobody`, and could signal us.
+_USER: Final = 65528
 
 _TAP_GONE: Final = (errno.EBADFD, errno.ENODEV)
 
@@ -100,7 +100,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _give_up_root() -> None:
-    """Become nobody: this process parses packets from the network, and needs no privileges from here on.
+    """This process parses packets from the network, and needs no privileges from here on.
 
     Dropping capabilities alone is not enough: root's files and the router's control socket would stay open.
     """
@@ -108,8 +108,8 @@ def _give_up_root() -> None:
         return
     try:
         os.setgroups(())
-        os.setresgid(_NOBODY, _NOBODY, _NOBODY)
-        os.setresuid(_NOBODY, _NOBODY, _NOBODY)
+        os.setresgid(_USER, _USER, _USER)
+        os.setresuid(_USER, _USER, _USER)
     except OSError as problem:
         log.warning("the sleeve process goes on as root: %s", problem.strerror)
 
