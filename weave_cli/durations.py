@@ -29,3 +29,16 @@ def parse_duration(text: str) -> float:
 def format_duration(seconds: float) -> str:
     """Short form, such as 90s or 0.5s."""
     return f"{seconds:g}s"
+
+
+def describe_duration(seconds: int) -> str:
+    """In the largest unit that fits, as `5 min`."""
+    for size, unit in ((86400, "days"), (3600, "h"), (60, "min")):
+        if seconds >= 2 * size:
+            return f"{seconds // size} {unit}"
+    return f"{seconds} s"
+
+
+def format_milliseconds(value: float) -> str:
+    """Three digits are enough to compare."""
+    return f"{value:.{2 if value < 10 else 1 if value < 100 else 0}f}"

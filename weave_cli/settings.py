@@ -254,6 +254,11 @@ def wants_colour() -> bool:
     return not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 
+def has_desktop() -> bool:
+    """Can programs open windows?"""
+    return bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
+
+
 def wants_ascii() -> bool:
     """Does the locale not say UTF-8? Python speaks it in the locale C, too, whose terminals may not."""
     words = os.environ

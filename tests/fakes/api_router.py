@@ -60,6 +60,9 @@ class _Connections:
     def attributes(self, conn_id: int) -> dict[str, Any]:
         return {"name": "vxlan", "mtu": 1450}
 
+    def seconds_unchanged(self, conn_id: int) -> int:
+        return 5
+
     def diagnostics(self) -> dict[str, Any]:
         return {"vxlan": None, "sleeve": None}
 
@@ -203,6 +206,7 @@ class ApiRouter:
                 options=parse_options(["--nickname=host1"]),
                 name=US,
                 is_ready=self.is_ready,
+                now=self.clock(),
                 node=self.node,
                 targets=self.node.direct_targets(),
                 dataplane=cast(Any, _Plane()),

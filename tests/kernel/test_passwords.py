@@ -11,10 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from pytest_mock import MockerFixture
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.forged_frames import is_delivered, socket_of
-from tests.kernel.namespaces import Underlay, call_in, udp_socket
+from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay
@@ -159,7 +160,7 @@ def test_forged_frames_in_clear_reach_no_container_of_a_sealed_network(
     one.start(password_option(one, PASSWORD), *trust)
     container = host.container()
 
-    def reaches(sender, address=host.address) -> bool:
+    def reaches(sender: Host, address: str = host.address) -> bool:
         return is_delivered(socket_of(65534, sender.namespace), (address, port), container)
 
     assert (reaches(friend), reaches(stranger)) == (is_trusting, False)
@@ -179,7 +180,7 @@ def test_forged_frames_in_clear_reach_no_container_of_a_sealed_network(
     assert host.run("ip xfrm policy") == ""
 
 
-def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, mocker) -> None:
+def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, mocker: MockerFixture) -> None:
     host = underlay.host()
     mocker.patch("weave_cli.host.network.ensure_rules", side_effect=HostProblem("no iptables"))
     config = make_network_config(

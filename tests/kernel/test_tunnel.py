@@ -17,6 +17,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
+from weave_cli.names import PeerName
 from weave_cli.router.overlay.wireguard import tunnel_address
 
 
@@ -126,7 +127,7 @@ def test_users_cannot_send_into_the_tunnel(router: Callable[[], TunnelRouter]) -
     wait_for(one, "wireguard")
     wait_for(two, "wireguard")
     far = two.host.container()
-    here, there = (tunnel_address(0x7A0000000000 + each.host.number) for each in (one, two))
+    here, there = (tunnel_address(PeerName(0x7A0000000000 + each.host.number)) for each in (one, two))
     reached = [
         is_delivered(socket_of(user, one.host.namespace, here), (there, 6785), far) for user in (0, 65534)
     ]

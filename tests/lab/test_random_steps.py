@@ -6,6 +6,8 @@ The steps come from a seed. A failure prints them as lines that can be shortened
 from __future__ import annotations
 
 import os
+import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -17,6 +19,8 @@ from tests.lab.random_steps import Chooser, Round, format_rounds, parse_rounds
 from tests.lab.step_runner import Runner
 
 _STEPS: Final = int(os.environ.get("WEAVE_LAB_STEPS", "40"))
+#: No more steps are begun after that.
+_LIMIT_S: Final = 60 * float(os.environ.get("WEAVE_LAB_MINUTES", "inf"))
 _SEED: Final = int(os.environ.get("WEAVE_LAB_SEED", "1"))
 #: Steps from a file, instead of random ones.
 _FILE: Final = os.environ.get("WEAVE_LAB_STEPS_FILE")
@@ -30,7 +34,8 @@ def rounds_for(runner: Runner) -> Iterator[Round]:
         yield from parse_rounds(Path(_FILE).read_text())
         return
     chooser = Chooser(_SEED, disruptions=_DISRUPTIONS)
-    while sum(map(len, runner.rounds)) < _STEPS:
+    end = time.monotonic() + _LIMIT_S
+    while sum(map(len, runner.rounds)) < _STEPS and time.monotonic() < end:
         yield chooser.next_round(runner.seen)
 
 
@@ -49,3 +54,4 @@ def test_docker_kernel_and_router_agree_after_random_steps(
         saved.write_text(format_rounds(runner.rounds) + "\n")
         problem.add_note(f"seed {_SEED}; the same steps again: WEAVE_LAB_STEPS_FILE={saved}")
         raise
+    sys.stdout.write(f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds\n")

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.test_absent_hosts import report_of
-from weave_cli.contracts.absent_hosts import GONE_AFTER_S
+from tests.unit.test_host_states import report_of
+from weave_cli.contracts.host_states import GONE_AFTER_S
 from weave_cli.doctor.checks.absent_hosts import check_absent_hosts
 from weave_cli.doctor.findings import Verdict
 

@@ -136,7 +136,6 @@ async def test_root_may_be_let_in_over_tcp(path: Path) -> None:
 
 
 async def test_clients_change_it_through_its_socket(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.api.ways.RUN_DIRECTORY", str(path.parent))
     monkeypatch.setattr("weave_cli.api.ways.control_socket", lambda address, _="": f"{path.parent}/{address}")
     async with read_only_router(path) as router:
         address = f"127.0.0.1:{router.server.port}"
@@ -202,7 +201,7 @@ async def test_user_with_most_connections_loses_them(path: Path, monkeypatch: py
     monkeypatch.setattr(connections, "MOST_CONNECTIONS", 10)
     monkeypatch.setattr(connections, "find_user", lambda one: int(one.get_extra_info("peername")[0][-1]))
 
-    async def ask(reader, writer) -> None:
+    async def ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"GET /domain HTTP/1.1\r\nHost: localhost\r\n\r\n")
         await reader.readuntil(b"200 OK")
 
@@ -242,7 +241,6 @@ async def test_first_request_may_come_in_pieces_or_be_none(
             writer.write(piece)
             await asyncio.sleep(0.02)
         assert (await reader.readline()).split()[1] == status
-        assert not router.server._pending
         writer.close()
 
 

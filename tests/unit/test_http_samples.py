@@ -127,7 +127,7 @@ REPORT_DIFFERENCES = {
     "Attrs",
 }
 #: What the Go router's report does not have.
-REPORT_ADDITIONS = {"UnreachablePeers"}
+REPORT_ADDITIONS = {"UnreachablePeers", "SilentPeers", "RefusedHosts", "Seconds", "RetrySeconds"}
 
 
 def check_report(ours: Any, recorded: str) -> None:

@@ -120,3 +120,18 @@ def test_clock_that_is_set_after_the_start_makes_nobody_look_long_gone(mesh: Mes
     mesh.restart()
     mesh.now += 600
     assert [(one.seconds, one.refusal) for one in mesh.contacts.unreachable()] == [(605, "")]
+
+
+def test_silent_host_is_listed_until_it_is_back_or_removed(mesh: Mesh) -> None:
+    for name in (HOST2, HOST3):
+        mesh.connect(name, f"10.0.0.{name}")
+    mesh.contacts.set_silent(frozenset({HOST2, HOST3}))
+    mesh.now += 100
+    for name in (HOST2, HOST3):
+        mesh.lose(name)
+    mesh.contacts.set_silent(frozenset())
+    listed = {one["NickName"]: one["Seconds"] for one in mesh.contacts.list_silent()}
+    assert listed == {"host2": 102, "host3": 102}
+    mesh.owners.clear()
+    mesh.connect(HOST3, "10.0.0.3")
+    assert mesh.contacts.list_silent() == []

@@ -79,11 +79,11 @@ def test_five_hosts_with_every_kind_of_trouble() -> None:
 not there.
 
 host1 (7a:42:00:00:00:01)
-|- host3  sleeve encrypted   0.30 ms  10.0.0.3:6783
+|- host3  sleeve encrypted      0.30 ms  10.0.0.3:6783
 |     ! vxlan: no heartbeats through UDP port 6784 from host3 for 5 s
-|- host5  pending                     10.0.0.5:6783
-|- host2  vxlan encrypted    0.20 ms  10.0.0.2:6783
-`- host4  vxlan in clear     0.40 ms  10.0.0.4:6783
+|- host5  pending                        10.0.0.5:6783
+|- host2  vxlan encrypted       0.20 ms  10.0.0.2:6783
+`- host4  vxlan not encrypted   0.40 ms  10.0.0.4:6783
 
         1 2 3 4 5
 host1 1 \ o o o ?
@@ -136,7 +136,7 @@ def test_hundred_hosts_are_told_by_what_is_special_of_them() -> None:
     drawn = _drawn(report)
     assert len(drawn.splitlines()) < 45
     assert drawn.startswith("100 hosts as host1 sees them: 4947 of 4950 links are there.\n")
-    assert "\n|- host3  sleeve encrypted   0.30 ms  10.0.0.3:6783\n|     ! vxlan: " in drawn
+    assert "\n|- host3  sleeve encrypted      0.30 ms  10.0.0.3:6783\n|     ! vxlan: " in drawn
     assert "\n`- 98 hosts by vxlan encrypted, 0.20 to 10.0 ms:\n" in drawn
     assert drawn.endswith(
         "Everybody is linked with everybody, but for these:\n  host2 - host4, host9   host50 - host60"

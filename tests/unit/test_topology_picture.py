@@ -39,13 +39,18 @@ def test_everybody_is_in_the_picture_and_within_it(count: int, is_line: bool) ->
 def test_links_are_lines_of_their_kind() -> None:
     root = _picture(mesh_report(5, missing={(2, 4)}, pending={(3, 5)}, by_sleeve={3}))
     kinds = [line.attrib["class"] for line in root.iter(f"{_SVG}line")]
-    legend = {"vxlan": 1, "sleeve": 1, "pending": 1, "other": 1}
-    assert {kind: kinds.count(kind) - legend[kind] for kind in legend} == {
-        "vxlan": 3,
-        "sleeve": 1,
-        "pending": 1,
-        "other": 4,
-    }
+    drawn = {kind: kinds.count(kind) - 1 for kind in kinds}  # one is in the legend
+    assert drawn == {"healthy": 7, "slow": 1, "missing": 2}
+
+
+def test_many_links_of_a_kind_are_left_out() -> None:
+    for report, drawn in (
+        (mesh_report(100, missing={(2, 4)}), {"missing": 1}),
+        (mesh_report(100, is_line=True), {"healthy": 99}),
+    ):
+        lines = read_topology(report).lines
+        assert {str(kind): len(pairs) for kind, pairs in lines.pairs.items() if pairs} == drawn
+        assert lines.note.endswith("links are not drawn")
 
 
 def test_round_trips_stand_beside_own_links() -> None:

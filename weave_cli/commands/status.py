@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import click
 
-from weave_cli.commands.command import FileOutputCommand, command
+from weave_cli.commands.command import LOCAL, FileOutputCommand, command
 from weave_cli.commands.location import Needs
 from weave_cli.commands.options import duration_option
 from weave_cli.commands.output_options import get_output
@@ -18,7 +18,14 @@ from weave_cli.output.console import show_raw
 from weave_cli.settings import Settings, read_settings
 
 
-@command("status", kind=FileOutputCommand, needs=Needs.SOCKETS)
+class _StatusCommand(FileOutputCommand):
+    def invoke(self, ctx: click.Context) -> object:
+        if ctx.params["web"]:  # the browser is here, wherever Docker is
+            ctx.meta[LOCAL] = True
+        return super().invoke(ctx)
+
+
+@command("status", kind=_StatusCommand, needs=Needs.SOCKETS)
 @duration_option("--watch", bare="2s", help="Refresh at this interval until Ctrl-C (default 2s)")
 @click.option(
     "--svg",
@@ -27,6 +34,7 @@ from weave_cli.settings import Settings, read_settings
     help="Topology: write an SVG picture to FILE; -: stdout",
 )
 @click.option("--dot", is_flag=True, help="Topology: print it in Graphviz format")
+@click.option("--web", is_flag=True, help="Show the whole network in a browser")
 @click.argument(
     "topics",
     nargs=-1,
@@ -35,9 +43,17 @@ from weave_cli.settings import Settings, read_settings
 )
 @click.pass_context
 def status(
-    context: click.Context, *, topics: tuple[str, ...], watch: float | None, svg: str | None, dot: bool
+    context: click.Context,
+    *,
+    topics: tuple[str, ...],
+    watch: float | None,
+    svg: str | None,
+    dot: bool,
+    web: bool,
 ) -> None:
     """Show the state of the router, plugin and proxy.
+
+    On a terminal it begins with the hosts that have problems.
 
     Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
     shows which hosts are missing. Exit status 1 if the router does not answer or is not ready.
@@ -45,6 +61,13 @@ def status(
     settings = read_settings()
     output = get_output(context)
     is_drawn = svg is not None or dot
+    if web:
+        if topics or is_drawn or watch is not None or output.is_json:
+            raise click.UsageError("--web takes no page and no other option", context)
+        from weave_cli.commands.status_web import open_status_page
+
+        open_status_page(settings)
+        return
     if is_drawn and topics != ("topology",):
         raise click.UsageError("--svg and --dot are for 'weave status topology'", context)
     if watch is not None and (is_drawn or output.is_json):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import signal
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from weave_cli.error_codes import ExitStatus
@@ -20,26 +20,35 @@ if TYPE_CHECKING:
     from weave_cli.output.topology import Topology
 
 TOPOLOGY: Final = ("topology",)
+_CONNECTIONS: Final = ("connections",)
 
 
 def show_status(topics: Sequence[str], settings: Settings) -> ExitStatus:
-    """Print the overview, or one page of the router."""
+    """Print the overview, or one page of the router. Pipes get the router's own text, which scripts parse."""
+    if tuple(topics) == _CONNECTIONS and sys.stdout.isatty():
+        show_raw(_draw_table(topics, settings))
+        return ExitStatus.SUCCESS
     if topics:
         page = read_status_page(topics, settings)
         (show_raw if page.is_success else tell)(_colorize(page.text))
         return ExitStatus.SUCCESS if page.is_success else ExitStatus.FAILURE
     status = ExitStatus.FAILURE
-    show("")
+    verdict = ""
     try:
         page = read_status_page((), settings)
     except WeaveError as problem:
+        show("")
         tell_problem(problem)
     else:
+        verdict = _draw_verdict(settings) if page.is_success else ""
+        show(verdict)
         status = ExitStatus.SUCCESS if page.is_success else status
         (show if page.is_success else tell)(page.text.rstrip("\n"))
     for section in _list_services(settings):
         show(section)
     show("")
+    if "PROBLEMS" in (headline := verdict.partition("\n")[0]):
+        show(headline)  # again: in a small window, the beginning has scrolled away
     return status
 
 
@@ -112,6 +121,8 @@ def _make_reader(topics: tuple[str, ...], settings: Settings) -> Callable[[], st
                 from weave_cli.output.topology import read_topology
 
                 return _draw(read_topology(read_report(settings)))
+            if topics == _CONNECTIONS and sys.stdout.isatty():
+                return _draw_table(topics, settings)
             return read_status_page(topics, settings).text if topics else _overview(settings)
         except RouterProblem as problem:
             return _describe(problem)
@@ -121,7 +132,9 @@ def _make_reader(topics: tuple[str, ...], settings: Settings) -> Callable[[], st
 
 def _overview(settings: Settings) -> str:
     try:
-        text = read_status_page((), settings).text
+        page = read_status_page((), settings)
+        verdict = _draw_verdict(settings) if page.is_success else ""
+        text = f"{verdict}\n{page.text}" if verdict else page.text
     except WeaveError as problem:
         text = _describe(problem)
     return "\n".join([text.rstrip("\n"), *_list_services(settings)])
@@ -131,6 +144,25 @@ def _describe(problem: WeaveError) -> str:
     return "\n".join(line for line in (problem.message, problem.hint) if line)
 
 
+def _draw_verdict(settings: Settings) -> str:
+    """The states of all hosts; empty unless a person is reading."""
+    if sys.stdout.isatty():
+        with suppress(RouterProblem):  # it has ended just now
+            return _draw_table((), settings)
+    return ""
+
+
+def _draw_table(topics: Sequence[str], settings: Settings) -> str:
+    from weave_cli.output.drawing import colorize, plain
+    from weave_cli.output.host_table import draw_connections, draw_hosts
+    from weave_cli.output.watch import page_width
+
+    draw = draw_connections if topics else draw_hosts
+    return _printable(
+        draw(read_report(settings), width=page_width(), paint=colorize if wants_colour() else plain)
+    )
+
+
 def _draw(topology: Topology) -> str:
     from weave_cli.output.drawing import choose_characters, colorize, plain
     from weave_cli.output.topology_text import draw_topology
@@ -138,7 +170,10 @@ def _draw(topology: Topology) -> str:
 
     paint = colorize if is_terminal() and wants_colour() else plain
     signs = choose_characters(None if wants_ascii() else sys.stdout.encoding)
-    lines = draw_topology(topology, width=page_width(), signs=signs, paint=paint)
+    return _printable(draw_topology(topology, width=page_width(), signs=signs, paint=paint))
+
+
+def _printable(lines: Iterable[str]) -> str:
     text = "\n".join([*lines, ""])
     # Replace letters of nicknames that this terminal cannot show.
     encoding = sys.stdout.encoding or "ascii"

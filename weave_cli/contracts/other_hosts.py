@@ -22,3 +22,18 @@ class UnreachablePeer(PeerLabel):
     Address: str
     Seconds: int
     Refusal: str
+
+
+class SilentPeer(PeerLabel):
+    """A neighbour whose host stopped responding Seconds ago; its connection may still be open."""
+
+    Address: str
+    Seconds: int
+
+
+class RefusedHost(TypedDict):
+    """An IP address whose router was refused in the last minutes; Seconds: since its first attempt."""
+
+    Address: str
+    Refusal: str
+    Seconds: int

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from weave_cli.contracts.reports import Dns, DnsEntry, Ipam, LocalConnection, NameConflict
+from weave_cli.contracts.reports import Dns, DnsEntry, Ipam, LocalConnection, NameConflict, Router
 
 #: States of connections, in the order in which they are listed.
 CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
@@ -82,6 +82,16 @@ def find_remote(info: str) -> tuple[str, str] | None:
     """Name and nickname of the peer of a connection, from its Info; None if it has no peer yet."""
     found = _WHO.search(info)
     return (found[1], found[2]) if found else None
+
+
+def find_live_connections(router: Router) -> dict[str, LocalConnection]:
+    """Our connections by peer name; if there are several to a peer, the established one."""
+    found: dict[str, LocalConnection] = {}
+    for one in router["Connections"]:
+        remote = find_remote(one["Info"]) if one["State"] in ("established", "pending") else None
+        if remote and (remote[0] not in found or one["State"] == "established"):
+            found[remote[0]] = one
+    return found
 
 
 def may_be_blocked(connections: Sequence[LocalConnection]) -> bool:

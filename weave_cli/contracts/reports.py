@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NotRequired, TypedDict
 
-from weave_cli.contracts.other_hosts import PeerLabel, UnreachablePeer
+from weave_cli.contracts.other_hosts import PeerLabel, RefusedHost, SilentPeer, UnreachablePeer
 from weave_cli.contracts.refusals import RefusedProgram
 from weave_cli.contracts.storage import Storage
 
@@ -69,6 +69,10 @@ class LocalConnection(TypedDict):
     State: str
     Info: str
     Attrs: dict[str, str | int | bool] | None
+    Seconds: NotRequired[int]
+    """For how long it has used this overlay, or has been without one or without a connection."""
+    RetrySeconds: NotRequired[int]
+    """Until the next attempt to connect."""
 
 
 class MacHome(TypedDict):
@@ -107,6 +111,8 @@ class Router(TypedDict):
     BroadcastRoutes: list[BroadcastRoute]
     Connections: list[LocalConnection]
     UnreachablePeers: NotRequired[list[UnreachablePeer]]
+    SilentPeers: NotRequired[list[SilentPeer]]
+    RefusedHosts: NotRequired[list[RefusedHost]]
     TerminationCount: int
     Targets: list[str] | None
     OverlayDiagnostics: dict[str, Any]

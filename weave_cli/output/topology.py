@@ -5,16 +5,17 @@ A router knows all links of the mesh. Overlay, encryption and round trip are kno
 
 from __future__ import annotations
 
-import re
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from itertools import combinations
 
-from weave_cli.contracts.absent_hosts import describe_duration, list_absent_hosts
-from weave_cli.contracts.report_states import find_remote
+from weave_cli.contracts.host_states import Host, HostState, list_hosts, natural
+from weave_cli.contracts.mesh_lines import MeshLines, choose_lines
+from weave_cli.contracts.report_states import find_live_connections
 from weave_cli.contracts.reports import ROUND_TRIP, LocalConnection, Report
+from weave_cli.durations import describe_duration
 
 
 class LinkState(Enum):
@@ -71,6 +72,9 @@ class Topology:
     nodes: tuple[Node, ...]
     links: tuple[Link, ...]
     absent: tuple[MissingPeer, ...]
+    hosts: Mapping[str, Host]
+    """The state of all others, by key."""
+    lines: MeshLines
 
     @property
     def own(self) -> Node:
@@ -107,7 +111,14 @@ def read_topology(report: Report) -> Topology:
         for name, nickname in nicknames.items()
     ]
     nodes.sort(key=lambda node: (node.name != own_name, natural(node.nickname), node.name))
-    return Topology(nodes=tuple(nodes), links=tuple(links), absent=tuple(_absent(report)))
+    hosts = list_hosts(report)
+    return Topology(
+        nodes=tuple(nodes),
+        links=tuple(links),
+        absent=tuple(_absent(hosts)),
+        hosts={host.key: host for host in hosts},
+        lines=choose_lines(router, hosts),
+    )
 
 
 def missing_links(topology: Topology) -> Iterable[tuple[str, str]]:
@@ -115,12 +126,6 @@ def missing_links(topology: Topology) -> Iterable[tuple[str, str]]:
     there = {frozenset(link.ends) for link in topology.links if link.state is LinkState.ESTABLISHED}
     names = [node.name for node in topology.nodes]
     return (pair for pair in combinations(names, 2) if frozenset(pair) not in there)
-
-
-def natural(text: str) -> list[tuple[bool, int, str]]:
-    """Sort key that puts host2 before host10."""
-    parts = re.findall(r"[0-9]{1,9}|[^0-9]+|[0-9]", text)
-    return [(not part.isdigit(), int(part) if part.isdigit() else 0, part) for part in parts]
 
 
 def _links(report: Report, names: Iterable[str]) -> list[Link]:
@@ -137,7 +142,7 @@ def _links(report: Report, names: Iterable[str]) -> list[Link]:
                 by_end = told.setdefault((first, second), {})
                 is_established = one["Established"] or by_end.get(peer["Name"], (False, ""))[0]
                 by_end[peer["Name"]] = (is_established, one["Address"])
-    details = _own_details(report)
+    details = find_live_connections(router)
     found = []
     for ends in sorted(told, key=lambda ends: (order[ends[0]], order[ends[1]])):
         by_end = told[ends]
@@ -148,16 +153,6 @@ def _links(report: Report, names: Iterable[str]) -> list[Link]:
         found.append(
             _own_link(ends, state, detail) if detail else Link(ends=ends, state=state, address=address)
         )
-    return found
-
-
-def _own_details(report: Report) -> dict[str, LocalConnection]:
-    """Our connections by peer name; if there are several to a peer, the established one."""
-    found: dict[str, LocalConnection] = {}
-    for one in report["Router"]["Connections"]:
-        remote = find_remote(one["Info"]) if one["State"] in ("established", "pending") else None
-        if remote and (remote[0] not in found or one["State"] == "established"):
-            found[remote[0]] = one
     return found
 
 
@@ -201,12 +196,14 @@ def _count_hops(own_name: str, links: Iterable[Link]) -> dict[str, int]:
     return hops
 
 
-def _absent(report: Report) -> Iterable[MissingPeer]:
+def _absent(hosts: Iterable[Host]) -> Iterable[MissingPeer]:
     """One for each host."""
-    for one in list_absent_hosts(report):
-        words = [one.reason]
-        if one.seconds is not None:
-            state = "gone: not reachable" if one.is_gone else "not reachable"
+    for one in hosts:
+        if one.is_in_mesh:
+            continue
+        words = [one.reason or one.state]
+        if one.seconds is not None and one.has_problem:
+            state = "gone: not reachable" if one.state is HostState.GONE else "not reachable"
             words = [f"{state} for {describe_duration(one.seconds)}: {one.reason}"]
         if one.owned:
             words.append(f"owns {one.owned} addresses")

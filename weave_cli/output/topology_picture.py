@@ -1,6 +1,6 @@
 """`weave status topology` as a picture: SVG, or a graph for Graphviz.
 
-Overlays differ in line style as well as color, so that it can be printed in black and white.
+Links differ in line style as well as color, so that it can be printed in black and white.
 """
 
 from __future__ import annotations
@@ -8,12 +8,13 @@ from __future__ import annotations
 import math
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 from xml.sax.saxutils import escape
 
-from weave_cli.contracts.report_states import KERNEL_OVERLAYS
+from weave_cli.contracts.host_states import HostState
 from weave_cli.output.drawing import clean, width_of
-from weave_cli.output.topology import Link, LinkState, Topology
+from weave_cli.output.topology import LinkState, Node, Topology
 from weave_cli.output.topology_layout import Point, place_nodes
 from weave_cli.output.topology_text import describe_link, describe_round_trip, label_nodes
 
@@ -39,22 +40,14 @@ _STYLE: Final = """
     .own { fill: #dcebff; stroke: #0b57a4; stroke-width: 3 }
     .lost { fill: #fff; stroke: #b3261e; stroke-width: 1.5; stroke-dasharray: 4 3 }
     .lost-text { fill: #b3261e }
-    line { stroke: #8a949e; stroke-width: 1.2 }
-    .vxlan { stroke: #1f7a3a; stroke-width: 2.6 }
-    .sleeve { stroke: #b06000; stroke-width: 2.6; stroke-dasharray: 9 4 }
-    .pending { stroke: #b3261e; stroke-width: 1.6; stroke-dasharray: 2 4 }
-    .many { stroke-width: 1.2 }
+    .healthy { stroke: #b9c4cf; stroke-width: 1.2 }
+    .slow { stroke: #b06000; stroke-width: 2.4; stroke-dasharray: 9 4 }
+    .missing { stroke: #b3261e; stroke-width: 2.4; stroke-dasharray: 2 4 }
 """
-
-_LEGEND: Final = (
-    ("vxlan", "by the kernel (vxlan, wireguard)"),
-    ("sleeve", "by the router (sleeve)"),
-    ("pending", "not established"),
-    ("other", "between other hosts"),
-)
 
 
 def draw_svg(topology: Topology) -> str:
+    topology = _with_absent_hosts(topology)
     count = len(topology.nodes)
     side = max(360.0, min(1400.0, 90.0 * math.sqrt(count) + 25.0 * min(count, _MOST_BOXES)))
     margin, head = 110.0, 60.0
@@ -108,7 +101,8 @@ def draw_dot(topology: Topology) -> str:
 
 def _pairs(topology: Topology) -> list[tuple[int, int]]:
     number = {node.name: place for place, node in enumerate(topology.nodes)}
-    return [(number[one], number[other]) for one, other in (link.ends for link in topology.links)]
+    ends = [*(link.ends for link in topology.links), *topology.lines.pairs["missing"]]
+    return [(number[one], number[other]) for one, other in ends]
 
 
 def _title(topology: Topology) -> str:
@@ -121,25 +115,23 @@ def _is_mixed(topology: Topology) -> bool:
     return any(link.is_encrypted for link in topology.links)
 
 
-def _kind(link: Link) -> str:
-    if link.state is not LinkState.ESTABLISHED:
-        return "pending"
-    if link.overlay in KERNEL_OVERLAYS:
-        return "vxlan"
-    return "sleeve" if link.overlay == "sleeve" else "other"
+def _with_absent_hosts(topology: Topology) -> Topology:
+    """Hosts that are not in the mesh become nodes; these and those that do not respond cannot be reached."""
+    hosts = topology.hosts.values()
+    silent = {host.key for host in hosts if host.state is HostState.NOT_RESPONDING}
+    members = (replace(node, hops=None) if node.name in silent else node for node in topology.nodes)
+    absent = (
+        Node(name=host.key, nickname=host.label, hops=None, via=None) for host in hosts if not host.is_in_mesh
+    )
+    return replace(topology, nodes=(*members, *absent))
 
 
 def _draw_links(topology: Topology, points: Mapping[str, Point]) -> Iterator[str]:
-    """Links of others first, so that ours are on top."""
-    own = topology.own_links()
-    many = " many" if len(own) > _MOST_BOXES else ""
-    faint = f' opacity="{max(0.08, 60 / len(topology.links)):.2f}"' if len(topology.links) > 60 else ""
-    for link in reversed(topology.links):
-        (x1, y1), (x2, y2) = (points[end] for end in link.ends)
-        kind = _kind(link)
-        look = faint if kind == "other" else ""
-        yield f'<line class="{kind}{many}" x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}"{look}/>'
-    if len(own) <= _MOST_LABELS:
+    for kind, pairs in topology.lines.pairs.items():
+        for pair in pairs:
+            (x1, y1), (x2, y2) = (points[end] for end in pair)
+            yield f'<line class="{kind}" x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}"/>'
+    if len(topology.own_links()) <= _MOST_LABELS:
         yield from _draw_labels(topology, points)
 
 
@@ -148,7 +140,9 @@ def _draw_labels(topology: Topology, points: Mapping[str, Point]) -> Iterator[st
     for link in topology.own_links().values():
         words = [describe_round_trip(link)] if describe_round_trip(link) else []
         if link.is_encrypted or (is_mixed and link.state is LinkState.ESTABLISHED):
-            words.append("encrypted" if link.is_encrypted else "in clear")
+            words.append("encrypted" if link.is_encrypted else "not encrypted")
+        if topology.hosts[link.ends[1]].state is HostState.NOT_RESPONDING:
+            words = [HostState.NOT_RESPONDING]
         if words:
             (x1, y1), (x2, y2) = (points[end] for end in link.ends)
             # nearer to the other end: there is less space around our own node
@@ -188,8 +182,9 @@ def _label_beside(x: float, y: float, label: str, centre: Point) -> str:
 
 def _foot(topology: Topology, length: int) -> Iterator[tuple[str, str]]:
     """Kinds of links with their meaning, then lines of at most `length` characters without a kind."""
-    used = {_kind(link) for link in topology.links}
-    yield from ((kind, meaning) for kind, meaning in _LEGEND if kind in used)
+    yield from ((kind, f"{kind} link") for kind, pairs in topology.lines.pairs.items() if pairs)
+    if topology.lines.note:
+        yield "note", topology.lines.note
     for one in topology.absent:
         text = f"not there: {clean(one.label)}  {clean(one.reason)}"
         yield from (("", line) for line in textwrap.wrap(text, length, subsequent_indent="      "))

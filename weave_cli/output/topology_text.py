@@ -10,8 +10,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from weave_cli.contracts.host_states import HostState, natural
+from weave_cli.durations import describe_duration, format_milliseconds
 from weave_cli.output.drawing import Colorize, DrawingCharacters, clean, fit, width_of
-from weave_cli.output.topology import Link, LinkState, Node, Topology, missing_links, natural
+from weave_cli.output.topology import Link, LinkState, Node, Topology, missing_links
 
 #: More neighbours than this with nothing to report share lines.
 _FEW: Final = 8
@@ -47,18 +49,13 @@ def describe_link(link: Link, *, is_mixed: bool) -> str:
     if link.is_encrypted:
         words.append("encrypted")
     elif is_mixed:
-        words.append("in clear")
+        words.append("not encrypted")
     return " ".join(words)
 
 
 def describe_round_trip(link: Link) -> str:
     """Empty if it is not known."""
-    return "" if link.round_trip_ms is None else f"{_milliseconds(link.round_trip_ms)} ms"
-
-
-def _milliseconds(value: float) -> str:
-    """Three digits are enough to compare."""
-    return f"{value:.{2 if value < 10 else 1 if value < 100 else 0}f}"
+    return "" if link.round_trip_ms is None else f"{format_milliseconds(link.round_trip_ms)} ms"
 
 
 class _Drawing:
@@ -70,6 +67,11 @@ class _Drawing:
         self._labels = label_nodes(topology)
         self._own_links = topology.own_links()
         self._is_mixed = any(link.is_encrypted for link in self._own_links.values())
+        self._silent = {
+            key: host
+            for key, host in topology.hosts.items()
+            if host.is_in_mesh and host.state is HostState.NOT_RESPONDING
+        }
         self._behind: dict[str, list[Node]] = {}
         for node in topology.nodes:
             if node.via is not None and node.name not in self._own_links:
@@ -103,6 +105,8 @@ class _Drawing:
         cut_off = sum(node.hops is None for node in topology.nodes)
         if cut_off:
             parts.append(f"{cut_off} hosts cannot be reached")
+        if self._silent:
+            parts.append(f"{len(self._silent)} not responding")
         if topology.absent:
             parts.append(f"{len(topology.absent)} not there")
         return f"{count} hosts as {self._labels[topology.own.name]} sees them: {', '.join(parts)}."
@@ -153,7 +157,7 @@ class _Drawing:
         columns = [
             fit(self._labels[link.ends[1]], width),
             self._paint(f"{kind:<{self._kind_width}}", "good" if self._is_fine(link) else "warn"),
-            f"{describe_round_trip(link):>8}",
+            f"{'-' if link.ends[1] in self._silent else describe_round_trip(link):>8}",
         ]
         used = 3 + width + self._kind_width + 8 + 4
         if used + 2 + len(link.address) <= self._width:
@@ -174,12 +178,19 @@ class _Drawing:
         )
 
     def _describe(self, link: Link) -> str:
-        return describe_link(link, is_mixed=self._is_mixed)
+        return (
+            HostState.NOT_RESPONDING
+            if link.ends[1] in self._silent
+            else describe_link(link, is_mixed=self._is_mixed)
+        )
 
     def _is_fine(self, link: Link) -> bool:
-        return link.state is LinkState.ESTABLISHED and not link.trouble and not link.path_mtu
+        return link.state is LinkState.ESTABLISHED and not any(self._remarks(link))
 
     def _remarks(self, link: Link) -> Iterator[str]:
+        if host := self._silent.get(link.ends[1]):
+            yield f"{host.reason} for {describe_duration(host.seconds or 0)}"
+            return
         if link.state is LinkState.ONE_SIDED:
             yield "only one end says so far that the link is there"
         if link.path_mtu:
@@ -200,7 +211,7 @@ class _Drawing:
             else (self._signs.fork, self._paint(self._signs.trunk, "dim"))
         )
         trips = [link.round_trip_ms for link in links if link.round_trip_ms is not None]
-        span = f", {_milliseconds(min(trips))} to {_milliseconds(max(trips))} ms" if trips else ""
+        span = f", {format_milliseconds(min(trips))} to {format_milliseconds(max(trips))} ms" if trips else ""
         if len(f"{len(links)} hosts by {kind[0]}{span}:") + 3 > self._width:
             span = ""
         words = self._paint(kind[0], "good" if len(kind) == 1 else "warn")
@@ -217,7 +228,8 @@ class _Drawing:
         """A table if it says something and fits; otherwise the missing links, or the existing ones."""
         missing = list(missing_links(self._topology))
         if not missing:
-            yield from self._sentence("Everybody is linked with everybody.")
+            who = "Everybody else" if self._silent else "Everybody"
+            yield from self._sentence(f"{who} is linked with everybody.")
             return
         count = len(self._topology.nodes)
         labels = [fit(label, min(width_of(label), _LONGEST_LABEL)) for label in self._labels.values()]

@@ -137,7 +137,7 @@ class Router:
             self._runner.silences,
             self._node.nickname_of,
             on_silent=self._dataplane.forget_all_macs,
-            on_change=self._registry.set_silent if self._registry else lambda names: None,
+            on_change=self._set_silent,
             while_silent=self._runner.end_lost_connections,
         )
         self._targets = ConfiguredPeers(
@@ -272,6 +272,7 @@ class Router:
                 options=self._options,
                 name=self._name,
                 is_ready=self.is_ready,
+                now=_clock(),
                 node=self._node,
                 targets=self._targets.wanted(),
                 dataplane=self._dataplane,
@@ -283,6 +284,8 @@ class Router:
                 dns_server=self._dns_server,
                 name_conflicts=self._guard.conflicts.current(_clock()),
                 unreachable=self._contacts.unreachable(),
+                silent=self._contacts.list_silent(),
+                refused=self._contacts.list_refused(),
                 old_password_users=self._transport.old_password_users(),
                 storage=self._store.find_problem(),
             )
@@ -343,6 +346,11 @@ class Router:
             self._registry.peers_forgotten(forgotten, _clock())
         self._networks.peers_forgotten(forgotten)
         self._contacts.forgotten(forgotten)
+
+    def _set_silent(self, names: frozenset[PeerName]) -> None:
+        self._contacts.set_silent(names)
+        if self._registry:
+            self._registry.set_silent(names)
 
     def _networks_changed(self) -> None:
         if self.addresses:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from tests.kernel.forged_frames import is_delivered, socket_of
 from tests.machines.wireguard.hosts import Conversation, Host, report, run, three_hosts, wait
+from weave_cli.names import PeerName
 from weave_cli.router.overlay.wireguard import tunnel_address
 
 
@@ -33,7 +34,7 @@ def start_another_vpn(one: Host, two: Host) -> None:
 
 
 def forge_frames(one: Host, two: Host) -> None:
-    here, there = (tunnel_address(0x7A0000000000 + host.number) for host in (one, two))
+    here, there = (tunnel_address(PeerName(0x7A0000000000 + host.number)) for host in (one, two))
     reached = [
         is_delivered(socket_of(user, one.name, here), (there, 6785), two.container) for user in (0, 65534)
     ]

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
+from weave_cli.contracts.connection_advice import (
+    advise_on_mtu,
+    advise_on_ports,
+    advise_on_slowdown,
+    explain_error,
+    find_error,
+    find_slowdown,
+)
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS, find_detour, find_remote, is_ourself
 from weave_cli.contracts.reports import LocalConnection, Router
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
@@ -13,57 +20,6 @@ from weave_cli.doctor.findings import Finding, failure, note, ok, warning
 #: Headers of VXLAN, UDP, IPv4 and Ethernet.
 _VXLAN_OVERHEAD: Final = 50
 _WIREGUARD_OVERHEAD: Final = 60
-
-_COMMAND: Final = "weave doctor there names the command"
-
-#: Part of an error message -> its meaning and the fix; the first match counts.
-_ERRORS: Final = (
-    (
-        "refused",
-        "no router listens at that address",
-        "weave launch (there); or weave forget {address} (here), if there is to be none",
-    ),
-    (
-        "name collision|names collision|same peer name|is a copy of",
-        "two hosts have the same peer name: one is a copy of the other",
-        "weave rejoin (on the copy)",
-    ),
-    (
-        "IP range I own|which I think I own|where addresses are in use",
-        "other hosts own addresses that containers of this host use",
-        "weave rejoin",
-    ),
-    ("clock skew", "the clocks of the hosts are too far apart", "chronyc makestep, or date -s ... (there)"),
-    (
-        "decrypt|password|unencrypted",
-        "the hosts do not have the same password",
-        "weave stop; weave launch --password-file ... (the same file on all hosts)",
-    ),
-    (
-        "Incompatible IP allocation range",
-        "the hosts were launched with different --ipalloc-range",
-        "weave reset; weave launch (on the odd one)",
-    ),
-    ("seeded by different", "two meshes that grew apart", "weave reset; weave launch (on one side)"),
-    (
-        "timed? ?out|unreachable|No route",
-        "nothing answers at that address, or TCP port {port} is filtered",
-        "ping {host}; open TCP port {port} there ({command}); or weave forget {address}",
-    ),
-    (
-        "no such host|resolve|Name or service",
-        "the name is not known",
-        "weave forget {address}; weave connect <address>",
-    ),
-    (
-        "no working forwarders",
-        "neither UDP port {port} nor {data_port} passes between the hosts",
-        "open UDP ports {port} and {data_port} on both hosts ({command})",
-    ),
-)  # fmt: skip
-
-
-_MEND_MTU: Final = "weave stop; WEAVE_MTU={} weave launch ... (on all hosts); then restart containers"
 
 
 def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> Iterator[Finding]:
@@ -75,7 +31,10 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
             "this host is connected to no other, nor was it told of any",
             mend="weave connect <address of another host>",
         )
+    silent = {one["Name"] for one in router.get("SilentPeers", ())}
     for one in connections:
+        if one["State"] in ("established", "pending") and (find_remote(one["Info"]) or ("",))[0] in silent:
+            continue  # see check_absent_hosts
         if is_ourself(one["Info"]):
             yield ok("connections.state", f"{one['Address']} is this host itself")
         elif one["State"] == "established":
@@ -117,7 +76,7 @@ def _check_established(one: LocalConnection, router: Router) -> Iterator[Finding
     attributes = one["Attrs"] or {}
     overlay, mtu = attributes.get("name"), attributes.get("mtu")
     who = f"{_find_nickname(one)} ({one['Address']})"
-    better, reason = find_detour(attributes) or ("", None)
+    better, reason = find_detour(attributes) or ("", "")
     data_port = router["Port"] + 1
     if overlay in KERNEL_OVERLAYS:
         yield ok("connections.state", f"{who}: {overlay}, in the kernel, MTU {mtu}")
@@ -126,48 +85,33 @@ def _check_established(one: LocalConnection, router: Router) -> Iterator[Finding
             "connections.state",
             f"{who}: connected, but no overlay carries frames",
             why="containers on the two hosts cannot reach each other",
-            mend=f"open UDP ports {router['Port']} and {data_port} on both hosts ({_COMMAND})",
+            mend=advise_on_ports(router["Port"]),
         )
-    elif reason is None or (router["Encryption"] and "not encrypt" in reason) or "not offer" in reason:
+    elif not find_slowdown(one):
         yield ok("connections.state", f"{who}: {overlay}, MTU {mtu}{f' ({reason})' if reason else ''}")
     else:
         yield warning(
             "connections.overlay",
             f"{who}: frames go by {overlay} because {better} does not work: {reason}",
             why="this is several times slower and uses much CPU",
-            mend=_mend_overlay(reason, data_port),
+            mend=advise_on_slowdown(reason, data_port),
         )
     if (path_mtu := attributes.get("path_mtu")) is not None:
         is_known = isinstance(path_mtu, int)
-        fitting = path_mtu if is_known else "<less>"
         carried = f"carries packets of {path_mtu} bytes" if is_known else "is too narrow for packets"
         yield warning(
             "connections.mtu",
             f"{who}: the path {carried} of containers, their MTU is {mtu}",
             why="large packets are fragmented or lost",
-            mend=_MEND_MTU.format(fitting),
+            mend=advise_on_mtu(path_mtu),
         )
 
 
-def _mend_overlay(reason: str, data_port: int) -> str:
-    if "no WireGuard" in reason:
-        return "modprobe wireguard; weave stop; weave launch ... (or a kernel from Linux 5.6 on)"
-    if "--port" in reason:
-        return "--port (the same on all hosts)"
-    if "WEAVE_MTU" in reason:
-        return _MEND_MTU.format("<less>")
-    named = re.search(r"UDP port (\d+)", reason)
-    return f"open UDP port {named[1] if named else data_port} on both hosts ({_COMMAND})"
-
-
 def _explain(one: LocalConnection, port: int) -> Finding:
-    address, state, info = one["Address"], one["State"], one["Info"]
-    host = address.rpartition(":")[0] or address
-    words = {"address": address, "host": host, "port": port, "data_port": port + 1, "command": _COMMAND}
+    address, state, info = one["Address"], one["State"], find_error(one)
     seen = f"{address}: {state}" + (f": {info}" if info else "")
-    for pattern, meaning, mend in _ERRORS:
-        if re.search(pattern, info, re.IGNORECASE):
-            return failure("connections.state", seen, why=meaning.format(**words), mend=mend.format(**words))
+    if known := explain_error(info, address, port):
+        return failure("connections.state", seen, why=known[0], mend=known[1])
     if state in ("connecting", "waiting"):
         return note("connections.state", seen)
     return failure(

@@ -12,14 +12,19 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.contracts.other_hosts import RefusedHost, SilentPeer
+from weave_cli.escaping import escape_line
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.controlplane.store import Store
+from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 
 _KEY: Final = "peer_contacts"
 #: Seconds that a refusal counts: hosts try again every minute or so.
 _REFUSAL_S: Final = 180.0
 #: Only for so many IP addresses, as anybody may connect.
 _MOST_REFUSALS: Final = 200
+#: Seconds for which a host that fell silent is listed. Later it is missed only if it owns addresses.
+_SILENCE_S: Final = 3600.0
 #: Seconds by which a clock is set, not adjusted.
 _SET_S: Final = 2.0
 
@@ -48,6 +53,20 @@ class _Contact:
     is_recent: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class _Silence:
+    contact: _Contact
+    since: float
+    was_owner: bool
+
+
+@dataclass(frozen=True, slots=True)
+class _Refusal:
+    reason: str
+    first_at: float
+    last_at: float
+
+
 @dataclass(slots=True)
 class PeerContacts:
     """is_known: whether a peer is in the mesh; owners: the peers that own addresses."""
@@ -59,7 +78,10 @@ class PeerContacts:
     monotonic: Callable[[], float] = time.monotonic
     _contacts: dict[PeerName, _Contact] = field(default_factory=dict)
     _away: set[PeerName] = field(default_factory=set)
-    _refusals: dict[str, tuple[float, str]] = field(default_factory=dict)
+    _refusals: dict[str, _Refusal] = field(default_factory=dict)
+    _silent_neighbours: frozenset[PeerName] = frozenset()
+    _silences: dict[PeerName, _Silence] = field(default_factory=dict)
+    """Of these, and of those that have left the mesh since."""
     _clock_lead_s: float = 0.0
 
     def recall(self) -> None:
@@ -75,6 +97,12 @@ class PeerContacts:
     def introduced(self, name: PeerName, nickname: str, ip: str) -> None:
         """A connection with this peer has begun, and was not refused."""
         self._refusals.pop(ip, None)
+        # Also under another name: a host that was installed anew.
+        self._silences = {
+            other: one
+            for other, one in self._silences.items()
+            if other != name and (one.contact.nickname, one.contact.address) != (nickname, ip)
+        }
         contact = self._contacts.setdefault(name, _Contact())
         if (contact.nickname, contact.address) != (nickname, ip):
             contact.nickname, contact.address = nickname, ip
@@ -82,10 +110,19 @@ class PeerContacts:
 
     def refused(self, ip: str, reason: str) -> None:
         """A router runs at this address, but does not have our password."""
+        now, before = self.monotonic(), self._find_recent_refusal(ip)
         self._refusals.pop(ip, None)
-        self._refusals[ip] = (self.monotonic(), reason)
+        self._refusals[ip] = _Refusal(reason, before.first_at if before else now, now)
         if len(self._refusals) > _MOST_REFUSALS:
             del self._refusals[next(iter(self._refusals))]
+
+    def set_silent(self, names: frozenset[PeerName]) -> None:
+        """Exactly these neighbours do not respond."""
+        owners, since = set(self.owners()), self.monotonic() - SILENCE_LIMIT_S
+        for name in names - self._silent_neighbours:
+            self._silences[name] = _Silence(self._contacts.get(name, _Contact()), since, name in owners)
+        self._silent_neighbours = names
+        self._end_silences()
 
     def forgotten(self, names: Iterable[PeerName]) -> None:
         """These peers are not in the mesh any more."""
@@ -105,6 +142,7 @@ class PeerContacts:
     def settle(self) -> None:
         """To be called after each event: notices peers that are back."""
         self._follow_clock()
+        self._end_silences()
         back = [name for name in self._away if self.is_known(name)]
         for name in back:
             self._away.discard(name)
@@ -115,8 +153,29 @@ class PeerContacts:
     def find_refusal(self, name: PeerName) -> str:
         """Why a connection with the peer's host was refused in the last minutes; empty if none was."""
         contact = self._contacts.get(name)
-        refused_at, reason = self._refusals.get(contact.address if contact else "", (0.0, ""))
-        return reason if self.monotonic() - refused_at < _REFUSAL_S else ""
+        refusal = self._find_recent_refusal(contact.address if contact else "")
+        return refusal.reason if refusal else ""
+
+    def list_refused(self) -> list[RefusedHost]:
+        now = self.monotonic()
+        return [
+            {"Address": ip, "Refusal": escape_line(one.reason), "Seconds": int(now - one.first_at)}
+            for ip in self._refusals
+            if (one := self._find_recent_refusal(ip))
+        ]
+
+    def list_silent(self) -> list[SilentPeer]:
+        owners = set(self.owners())
+        return [
+            {
+                "Name": format_peer_name(name),
+                "NickName": escape_line(one.contact.nickname),
+                "Address": one.contact.address,
+                "Seconds": int(self.monotonic() - one.since),
+            }
+            for name, one in self._silences.items()
+            if name in owners or not one.was_owner or self.is_known(name)  # else: `weave rmpeer`
+        ]
 
     def unreachable(self) -> list[UnreachablePeer]:
         now = self.clock()
@@ -135,6 +194,15 @@ class PeerContacts:
                 )
             )
         return found
+
+    def _find_recent_refusal(self, ip: str) -> _Refusal | None:
+        found = self._refusals.get(ip)
+        return found if found and self.monotonic() - found.last_at < _REFUSAL_S else None
+
+    def _end_silences(self) -> None:
+        for name in self._silences.keys() - self._silent_neighbours:
+            if self.is_known(name) or self.monotonic() - self._silences[name].since > _SILENCE_S:
+                del self._silences[name]
 
     def _follow_clock(self) -> None:
         """A host may learn the time only after its start: that must not make others look long gone."""

@@ -5,12 +5,14 @@ Texts that peers choose are escaped here: status pages, logs and shells are made
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from weave_cli import __version__
 from weave_cli.addresses import format_address
+from weave_cli.contracts.other_hosts import RefusedHost, SilentPeer
 from weave_cli.contracts.reports import (
     NO_VERSION_CHECK,
     ROUND_TRIP,
@@ -43,6 +45,7 @@ class ReportSources:
     options: Options
     name: PeerName
     is_ready: bool
+    now: float
     node: MeshNode
     targets: Sequence[str]
     dataplane: DataPlane
@@ -54,6 +57,8 @@ class ReportSources:
     dns_server: DnsServer | None
     name_conflicts: Sequence[NameConflict] = ()
     unreachable: Sequence[peer_contacts.UnreachablePeer] = ()
+    silent: Sequence[SilentPeer] = ()
+    refused: Sequence[RefusedHost] = ()
     old_password_users: Sequence[PeerName] | None = None
     """None if this host accepts one password only."""
     storage: Storage | None = None
@@ -132,6 +137,8 @@ def _router(sources: ReportSources) -> Router:
             }
             for one in sources.unreachable
         ],
+        "SilentPeers": list(sources.silent),
+        "RefusedHosts": list(sources.refused),
         "MACs": [
             {
                 "Mac": mac.hex(":"),
@@ -187,6 +194,7 @@ def _connections(sources: ReportSources) -> list[LocalConnection]:
                 "State": "established" if one.established else "pending",
                 "Info": f"{sealing}{overlay:<6} {who}",
                 "Attrs": attributes or None,
+                "Seconds": sources.dataplane.connections.seconds_unchanged(one.conn_id),
             }
         )
     for target in sources.node.targets():
@@ -197,8 +205,11 @@ def _connections(sources: ReportSources) -> list[LocalConnection]:
                 "State": target.state,
                 "Info": escape_line(_target_info(target)),
                 "Attrs": None,
+                "Seconds": max(0, int(sources.now - target.since)),
             }
         )
+        if target.next_try is not None:
+            lines[-1]["RetrySeconds"] = max(0, math.ceil(target.next_try - sources.now))
     return lines
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -35,6 +36,8 @@ class Connection:
     controls: ControlCodec
     is_established: bool = False
     has_our_key: bool = False
+    changed_at: float = field(default_factory=time.monotonic)
+    """When it began, or last changed its overlay."""
 
     @property
     def who(self) -> str:

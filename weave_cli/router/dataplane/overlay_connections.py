@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
@@ -251,6 +252,11 @@ class OverlayConnections:
         waited = self.sleeve.waits_for(conn_id) if best is None else ""
         return {**own, **({SLEEVE: waited} if waited else {}), **connection.switch.why_not_better()}
 
+    def seconds_unchanged(self, conn_id: int) -> int:
+        """For how long the connection has had its overlay, or none."""
+        connection = self._connections.get(conn_id)
+        return 0 if connection is None else int(time.monotonic() - connection.changed_at)
+
     def diagnostics(self) -> dict[str, Any]:
         """By overlay, for experts: what the kernel carries to whom. Empty for sleeve, as in Go routers."""
         vxlan_mode = [
@@ -361,9 +367,11 @@ class OverlayConnections:
             case NoneWorks(reason=reason):
                 self._fail(conn_id, f"no working forwarders to {connection.who}: {reason}")
             case BestChanged() if not connection.is_established:
+                connection.changed_at = time.monotonic()
                 connection.is_established = True
                 self._on_established(conn_id)
             case BestChanged(before=before, now=now):
+                connection.changed_at = time.monotonic()
                 reasons = connection.switch.why_not_better().items()
                 why = "".join(f"; {name}: {reason}" for name, reason in reasons)
                 log.info("%s: overlay %s after %s%s", connection.who, now or "none", before or "none", why)

@@ -1,7 +1,7 @@
 """`GET /metrics`: the report for Prometheus.
 
-Names, labels and types are those of Go routers (2.8). The client library takes a while to import, so import
-this module only when the page is requested.
+Names, labels and types are those of Go routers (2.8), which lack the states of hosts. The client library
+takes a while to import, so import this module only when the page is requested.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector, generate_late
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from weave_cli.contracts.host_states import HostState, list_hosts
 from weave_cli.contracts.report_states import list_owners, living_names
 from weave_cli.contracts.reports import Dns, Ipam, Report, Router
 
@@ -47,6 +48,7 @@ class _ReportCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         router = self._report["Router"]
         yield from _tell_connections(router)
+        yield from _tell_hosts(self._report)
         if "IPAM" in self._report:
             yield from _tell_addresses(self._report["IPAM"], router["Name"])
         if "DNS" in self._report:
@@ -72,6 +74,22 @@ def _tell_connections(router: Router) -> Iterator[Metric]:
         "Number of connections to peers that have ended.",
         value=router["TerminationCount"],
     )
+
+
+def _tell_hosts(report: Report) -> Iterator[Metric]:
+    hosts = list_hosts(report)
+    counts = GaugeMetricFamily("weave_hosts", "Number of other hosts.", labels=("state",))
+    for state in HostState:
+        counts.add_metric((state.name.lower(),), sum(host.state is state for host in hosts))
+    yield counts
+    # Not for healthy hosts: that would be a series for each pair of hosts.
+    problems = GaugeMetricFamily(
+        "weave_host_problem", "1 for each other host with a problem.", labels=("host", "peer", "state")
+    )
+    for host in hosts:
+        if host.has_problem:
+            problems.add_metric((host.label, host.key, host.state.name.lower()), 1)
+    yield problems
 
 
 def _tell_addresses(ipam: Ipam, own_name: str) -> Iterator[Metric]:

@@ -57,6 +57,8 @@ class RouterCalls:
 
     def telling_routes(self) -> list[web.RouteDef]:
         return [
+            web.get("/", self.page, allow_head=False),
+            web.get("/overview", self.overview, allow_head=False),
             web.get("/report", self.report, allow_head=False),
             web.get("/metrics", self.metrics, allow_head=False),
             *(web.get(path, self.status, allow_head=False) for path in STATUS_PAGES),
@@ -96,6 +98,18 @@ class RouterCalls:
             return text_answer("error during template execution\n", status=500)
         ready = request.path != "/status" or self._router.is_ready
         return text_answer(text, status=200 if ready else 503)
+
+    async def page(self, _request: web.Request) -> web.Response:
+        from weave_cli.router.http.status_page import load_page  # most routers are never asked for it
+
+        body, headers = load_page()
+        return web.Response(body=body, headers=headers)
+
+    async def overview(self, _request: web.Request) -> web.Response:
+        from weave_cli.router.http.status_page import make_overview
+
+        overview = make_overview(self._router.report(), self._router.networks.networks())
+        return web.json_response(overview, headers={"Cache-Control": "no-store"})
 
     async def metrics(self, _request: web.Request) -> web.Response:
         # Most routers are never asked for it, and the library costs memory and a tenth of a second.

@@ -10,7 +10,7 @@ from __future__ import annotations
 import enum
 import random
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.names import PeerName
@@ -69,12 +69,14 @@ class TargetStatus:
 
     `state` is `waiting` (no attempt has failed yet), `failed` (waits after an error), `connecting`, or
     `retrying` (an attempt after an error). `next_try` is a Unix time for the two that wait; None means never.
+    `since` is when the address was last connected, or else first wanted.
     """
 
     address: str
     state: str
     last_error: str | None
     next_try: float | None
+    since: float = field(default=0.0, compare=False)
 
 
 class _State(enum.Enum):
@@ -90,6 +92,7 @@ class _Target:
 
     address: str
     next_try: float | None
+    since: float
     state: _State = _State.WAITING
     interval_s: float = FIRST_INTERVAL_S
     tried_at: float = 0.0
@@ -133,8 +136,10 @@ class Targets:
         for address in sorted(wanted):
             if address not in self._targets:
                 wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in deferred else 0
-                self._targets[address] = _Target(address, next_try=now + wait_s)
+                self._targets[address] = _Target(address, next_try=now + wait_s, since=now)
         for target in [target for target in self._targets.values() if target.is_idle]:
+            if target.state is _State.SUSPENDED:  # its host was connected in another way
+                target.since = now
             self._settle(target, wanted, direct, is_connected)
         waiting = [target for target in self._targets.values() if target.state is _State.WAITING]
         due = [target for target in waiting if target.next_try is not None and target.next_try <= now]
@@ -216,6 +221,7 @@ class Targets:
         target = self._targets.get(address)
         if target is None:
             return
+        target.since = now
         if now - target.tried_at > STABLE_AFTER_S and not target.given_up:
             target.state = _State.WAITING
             target.error = reason
@@ -239,6 +245,7 @@ class Targets:
     def set_back(self, by_s: float) -> None:
         for target in self._targets.values():
             target.tried_at -= by_s
+            target.since -= by_s
             if target.lost_at is not None:
                 target.lost_at -= by_s
             if target.next_try is not None:
@@ -253,6 +260,7 @@ class Targets:
                 address=target.address,
                 state=_describe_state(target),
                 last_error=target.error,
+                since=target.since,
                 next_try=target.next_try if target.state is _State.WAITING else None,
             )
             for target in self._targets.values()

@@ -1,0 +1,150 @@
+"""`weave status` on a terminal and in a real browser. Screenshots are left in the tests' directories."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from pytest_mock import MockerFixture
+
+from tests.fakes.api_router import ApiRouter
+from tests.fakes.mesh_reports import mesh_report, name_of
+from tests.kernel.namespaces import Underlay, call_in
+from tests.lab.asking import at_once, start
+from tests.lab.browser import Page, open_page
+from tests.lab.hosts import Lab, LabHost
+from weave_cli.contracts.reports import Report
+
+_MARKUP: Final = "<img src=x>"
+
+
+def _on_terminal(host: LabHost, command: str) -> str:
+    with host.terminal(command) as terminal:
+        terminal.wait_for_end()
+        return " ".join(terminal.seen.split())
+
+
+def test_page_and_terminal_follow_real_hosts(
+    lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost], tmp_path: Path
+) -> None:
+    one, two, three = three_hosts
+    at_once(
+        lambda: one.run("weave launch-router", timeout=240),
+        lambda: two.run(f"weave launch --nickname '{_MARKUP}' $HOST1", timeout=240),
+        lambda: three.run("weave setup", timeout=240),
+    )
+    address = start(two, "web")
+    url = one.run("weave status --web")
+    assert url == "http://127.0.0.1:6784/"
+    for refused in (f"-H 'Host: other.example' {url}", f"-H 'Origin: http://other.example' {url}overview"):
+        assert "refuses" in one.run(f"curl -s {refused}")
+    with open_page(url, namespace=one.outside("/proc/1/ns/net"), directory=tmp_path) as page:
+        page.shows("OK: 2 hosts")
+        page.shows(f"{_MARKUP} ✓ ok")
+        page.shows(f"web.weave.local {address} weave")
+        assert page.evaluate("document.images.length") == 0
+        assert _on_terminal(one, "weave status").startswith("OK 2 hosts")
+        assert one.run("weave status").split()[0] == "Version:"
+
+        three.run("WEAVE_PASSWORD=other weave launch-router $HOST1", timeout=120)
+        page.shows(f"{three.ip} ✕ refused")
+        page.shows("it has a password, but this host has none Fix: weave stop")
+        page.save_screenshot(tmp_path / "three-hosts.png")
+        assert " refused " in _on_terminal(three, "weave status")
+        listed = _on_terminal(three, "weave status connections")
+        assert "SINCE" in listed and "UTC" not in listed
+
+        lab.cut(two)
+        page.shows(f"{_MARKUP} ✕ not responding")
+        shown = _on_terminal(one, "weave status")
+        assert shown.startswith("PROBLEMS 2 of 3 hosts") and f"{_MARKUP} not responding" in shown
+        lab.heal(two)
+        page.shows(f"{_MARKUP} ✓ ok", 90)
+
+        three.run("weave stop-router")
+        one.run("docker stop weave")
+        page.shows("The router does not answer")
+        one.run("docker start weave")
+        page.shows("OK: 2 hosts", 90)
+
+
+def _hundred_hosts() -> Report:
+    report = mesh_report(100, by_sleeve={30}, missing={(12, 55), (55, 81)})
+    report["Router"]["SilentPeers"] = [
+        {"Name": name_of(70), "NickName": "host70", "Address": "10.0.0.70", "Seconds": 40}
+    ]
+    report["IPAM"]["Entries"] = [
+        {
+            "Token": f"10.32.{host}.0",
+            "Size": 256,
+            "Peer": name_of(host),
+            "Nickname": f"host{host}",
+            "IsKnownPeer": True,
+            "Version": 1,
+        }
+        for host in range(1, 101)
+    ]
+    report["DNS"] = {"Domain": "weave.local.", "Upstream": [], "Address": "", "TTL": 1, "Entries": None}
+    report["DNS"]["Entries"] = [
+        {
+            "Hostname": f"{_MARKUP if number == 2 else f'app{host}-{number}'}.weave.local.",
+            "Origin": name_of(host),
+            "ContainerID": f"{host:02x}{number:02x}" * 16,
+            "Address": f"10.32.{host}.{number}",
+            "Version": 0,
+            "Tombstone": 0,
+        }
+        for host in range(1, 101)
+        for number in range(1, 21)
+    ]
+    return report
+
+
+def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
+    page.shows("Problems: 2 of 100 hosts")
+    labels = page.evaluate("[...document.querySelectorAll('summary b')].map(one => one.textContent)")
+    assert labels[:4] == ["host70", "host30", "host1", "host2"] and len(labels) == 100
+    lines = page.evaluate("[...mesh.querySelectorAll('path')].map(one => one.getAttribute('d'))")
+    assert [path.count("M") for path in lines] == [0, 1, 3]  # healthy, slow, missing
+    page.save_screenshot(directory / "hundred-hosts.png")
+
+    page.press("/", "Tab", "Enter")
+    page.shows(f"{_MARKUP}.weave.local 10.32.70.2")
+    page.press("/")
+    for query, answer in (
+        ("APP42-17", "1 result on 1 host host42"),
+        ("10.32.9.200", "host9's share"),
+        ("nosuch", "Nothing matches"),
+        ("10.32.55.1/12", "1 result on 1 host host55"),
+    ):
+        page.press("Escape", *query)
+        page.shows(answer)
+    page.shows("No direct link to host12, host81")
+
+    background = "getComputedStyle(document.body).backgroundColor"
+    light = page.evaluate(background)
+    page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
+    page.resize(380, 800)
+    assert page.evaluate(background) != light
+    assert page.evaluate("document.documentElement.scrollWidth") <= 380
+    page.save_screenshot(directory / "narrow-dark.png")
+
+
+def test_page_with_a_hundred_hosts(tmp_path: Path, mocker: MockerFixture) -> None:
+    mocker.patch.object(ApiRouter, "report", return_value=_hundred_hosts())
+
+    def look(url: str) -> None:
+        with open_page(url, namespace=Path("/run/netns", underlay.router), directory=tmp_path) as page:
+            _look_at_hundred_hosts(page, tmp_path)
+
+    async def serve() -> None:
+        router = ApiRouter(tmp_path / "weave.db")
+        try:
+            await asyncio.to_thread(look, await router.start())
+        finally:
+            await router.stop()
+
+    with closing(Underlay()) as underlay:
+        call_in(underlay.router, lambda: asyncio.run(serve()))

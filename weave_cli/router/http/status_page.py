@@ -1,0 +1,125 @@
+"""The web page of `weave status --web`, and the JSON document that it shows. Only the page reads that."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from weave_cli.addresses import parse_address, parse_cidr
+from weave_cli.contracts.host_states import Host, list_hosts, list_local_problems, summarize
+from weave_cli.contracts.mesh_lines import choose_lines
+from weave_cli.contracts.report_states import living_names
+from weave_cli.contracts.reports import Report
+from weave_cli.durations import describe_duration, format_milliseconds
+from weave_cli.names import MESH_NETWORK
+
+
+@cache
+def load_page() -> tuple[bytes, Mapping[str, str]]:
+    """The page, and headers that let it run its own script and style, ask the router, and nothing else."""
+    page = Path(__file__).with_suffix(".html").read_text("utf-8")
+    policy = [
+        *(f"{kind} 'none'" for kind in ("default-src", "base-uri", "form-action", "frame-ancestors")),
+        "connect-src 'self'",
+        "img-src data:",  # the empty icon
+        "require-trusted-types-for 'script'",
+    ]
+    for tag, text in re.findall(r"<(style|script)>(.*?)</\1>", page, re.DOTALL):
+        policy.append(
+            f"{tag}-src 'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
+        )
+    return page.encode(), {
+        "Content-Type": "text/html; charset=utf-8",
+        "Content-Security-Policy": "; ".join(policy),
+        "X-Content-Type-Options": "nosniff",
+        "Cache-Control": "no-store",
+    }
+
+
+def make_overview(report: Report, networks: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """networks: as `GET /network` lists them."""
+    router = report["Router"]
+    others, problems = list_hosts(report), list(list_local_problems(report))
+    own = Host(key=router["Name"], label=router["NickName"], is_in_mesh=True)
+    hosts = sorted([own, *others], key=lambda host: not host.has_problem)
+    is_healthy, summary = summarize(others, problems)
+    lines = choose_lines(router, others)
+    labels = {host.key: host.label for host in hosts if host.is_in_mesh}
+    unlinked = defaultdict(list)
+    for one, other in lines.pairs["missing"]:
+        if one in labels and other in labels:
+            unlinked[one].append(labels[other])
+            unlinked[other].append(labels[one])
+    containers, ranges = _list_containers(report, networks), _list_ranges(report)
+    total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
+    about = [f"As {own.label} sees it", f"weave {report['Version']}"]
+    about.append("with a password" if router["Encryption"] else "not encrypted")
+    if "DNS" not in report:
+        about.append("containers are not listed without weaveDNS")
+    return {
+        "own": own.key,
+        "isHealthy": is_healthy,
+        "summary": summary,
+        "about": " · ".join(about),
+        "problems": problems,
+        "lines": lines.pairs,
+        "note": lines.note,
+        "hosts": [
+            {
+                **_describe(host),
+                "state": "needs attention" if host is own and problems else host.state,
+                "containers": containers[host.key],
+                "networks": sorted({one["network"] for one in containers[host.key]} - {""}),
+                "ranges": ranges[host.key],
+                "share": f"{sum(size for _, size in ranges[host.key]) / total:.1%}" if total else "",
+                "unlinked": unlinked[host.key],
+            }
+            for host in hosts
+        ],
+    }
+
+
+def _describe(host: Host) -> dict[str, Any]:
+    return {
+        "key": host.key,
+        "label": host.label,
+        "address": host.address,
+        "isInMesh": host.is_in_mesh,
+        "reason": host.reason,
+        "fix": host.fix,
+        "since": "" if host.seconds is None else describe_duration(host.seconds),
+        "path": host.path,
+        "roundTrip": "" if host.round_trip_ms is None else f"{format_milliseconds(host.round_trip_ms)} ms",
+    }
+
+
+def _list_containers(
+    report: Report, networks: Sequence[Mapping[str, Any]]
+) -> defaultdict[str, list[dict[str, Any]]]:
+    """By host, one entry for each address. Their names are all that routers know of containers elsewhere."""
+    subnets = [(one["name"], parse_cidr(one["subnet"]).network) for one in networks if not one["removed"]]
+    if "IPAM" in report:  # last, as other networks may be inside it
+        subnets.append((MESH_NETWORK, parse_cidr(report["IPAM"]["Range"]).network))
+    names = defaultdict(list)
+    for entry in living_names(report["DNS"]) if "DNS" in report else ():
+        names[entry["Origin"], entry["ContainerID"], entry["Address"]].append(entry["Hostname"].rstrip("."))
+    found = defaultdict(list)
+    for (host, container, address), its in names.items():
+        number = parse_address(address)
+        network = next((name for name, subnet in subnets if number in subnet), "")
+        found[host].append({"id": container[:12], "names": its, "address": address, "network": network})
+    return found
+
+
+def _list_ranges(report: Report) -> defaultdict[str, list[tuple[int, int]]]:
+    """By host: first address and size of its parts of the address range."""
+    found = defaultdict(list)
+    for entry in (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ():
+        found[entry["Peer"]].append((parse_address(entry["Token"]), entry["Size"]))
+    return found
