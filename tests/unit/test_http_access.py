@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from pytest_mock import MockerFixture
 
 from tests.fakes.api_router import US, ApiRouter, running
 from tests.fakes.until import until
@@ -290,3 +291,13 @@ def test_doctor_names_the_program_and_both_ways_out() -> None:
     assert "/run/weave/router.sock" in found.mend and "WEAVE_HTTP_CHANGES=root" in found.mend
     (found,) = check_refusals([RefusalFacts(told={**told, "User": 1000}, process="", socket="/x")])
     assert "WEAVE_HTTP_CHANGES=anyone" in found.mend
+
+
+async def test_plugin_does_not_wait_for_the_templates_of_users(path: Path, mocker: MockerFixture) -> None:
+    rendering = mocker.patch("weave_cli.router.http.template_process.render_apart")
+    async with (
+        read_only_router(path) as router,
+        AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client,
+    ):
+        assert await client.own_name() == US
+    rendering.assert_not_called()

@@ -126,6 +126,9 @@ class RouterCalls:
         formats = request.query.getall("format", [])
         if len(formats) != 1:
             return text_answer("error: must supply one format parameter\n", status=400)
+        if formats[0] == "{{.Router.Name}}":
+            # The plugin asks before it registers names: it must not wait behind the templates of users.
+            return text_answer(report["Router"]["Name"])
         # As for metrics: only `weave report -f` needs it.
         from weave_cli.router.http.template import TemplateRunError
         from weave_cli.router.http.template_process import render_apart
