@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from ipaddress import IPv4Address
 
 from tests.lab.consistency import Fault, Host
 from tests.lab.random_steps import Round
@@ -37,13 +38,24 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
         for container in host.containers:
             for endpoint in container.endpoints:
                 old = former.get((container.id, endpoint.network))
-                if old and endpoint.address not in ("", endpoint.wanted, old) and old not in used:
+                if (
+                    old
+                    and endpoint.address not in ("", endpoint.wanted, old)
+                    and old not in used
+                    and not _is_elsewhere(old, host)
+                ):
                     yield Fault(
                         rule="moved",
                         host=host.name,
                         about=container.name,
                         text=f"{container.name} had {old} and came back with {endpoint.address}",
                     )
+
+
+def _is_elsewhere(address: str, host: Host) -> bool:
+    """Whether it has gone to another host's share, as for a container with --ip there."""
+    number = int(IPv4Address(address))
+    return any(one.first <= number < one.first + one.size for one in host.ring if one.peer != host.peer)
 
 
 def find_down(before: Iterable[Host], after: Sequence[Host], touched: Collection[str]) -> Iterator[Fault]:

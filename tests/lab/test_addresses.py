@@ -101,6 +101,16 @@ def test_stopped_containers_keep_their_addresses(two_hosts: Two) -> None:
     two.run("docker stop -t0 db")
     assert start(one, "db", "--net=weave --ip 10.32.0.77") == fixed
     assert "owned by other peer" in two.sh("docker start db").stderr
+    # An address that was set with --ip does not go back to the container that merely had it before.
+    for former, host in (("new0", one), ("new1", two), ("new2", one)):
+        taken = address(two, former)
+        two.run(f"docker stop -t0 {former}")
+        host.run(f"docker run --name after-{former} --net=weave --ip {taken} busybox true")
+        if former == "new2":
+            two.run("weave stop-plugin && weave launch-plugin", timeout=120)
+        two.run(f"docker start {former}")
+        assert address(two, former) != taken
+        host.run(f"docker start -a after-{former}")
     two.run("docker rm -f $(docker ps -aq --filter network=weave)")
     until(lambda: _active(two) == 0, 10, "all addresses are given back")
     two.run(f"docker run -d --init --name attached busybox sleep 1d && weave attach {free}/12 attached")

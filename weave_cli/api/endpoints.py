@@ -128,13 +128,21 @@ def allocate(
 
 
 def claim(
-    cidr: Cidr, *, ident: str = ANONYMOUS_OWNER, no_error_on_unknown: bool = False, check_alive: bool = False
+    cidr: Cidr,
+    *,
+    ident: str = ANONYMOUS_OWNER,
+    no_error_on_unknown: bool = False,
+    check_alive: bool = False,
+    local_only: bool = False,
 ) -> Call[None]:
-    """Make this very address `ident`'s; the error says whose it is. Raises NoAllocator."""
+    """Make this very address `ident`'s; the error says whose it is. Raises NoAllocator.
+
+    local_only: do not take it from another host, which may keep it for a stopped container.
+    """
     return Call(
         method="PUT",
         path=_path("ip", ident, *_parts(cidr)),
-        form=_flags(noErrorOnUnknown=no_error_on_unknown, check_alive=check_alive),
+        form=_flags(noErrorOnUnknown=no_error_on_unknown, check_alive=check_alive, local_only=local_only),
         is_waiting=True,
         read=answers.check_allocator,
     )

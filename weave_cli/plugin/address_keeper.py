@@ -95,8 +95,9 @@ class AddressKeeper:
         if not owners:
             return False
         self._journal.keep_address(address, owners[0].prefix_len)
-        self._releases.hold_in_background(Cidr(address, owners[0].prefix_len))
-        if any(one.is_configured for one in owners):
+        is_configured = any(one.is_configured for one in owners)
+        self._releases.hold_in_background(Cidr(address, owners[0].prefix_len), is_configured=is_configured)
+        if is_configured:
             return True
         most = min(_MOST_KEPT, (1 << (32 - owners[0].prefix_len)) // _KEPT_PART)
         spare = [one for one in self._list_spare() if one.prefix_len == owners[0].prefix_len]
@@ -190,17 +191,20 @@ class AddressKeeper:
 
     async def _hold_again(self, known: Collection[int]) -> None:
         """Tell a router that may have lost its data, or not know yet that these containers have stopped."""
+        configured = self._list_configured()
         for kept in self._journal.list_kept():
             if kept.address not in known:
                 continue  # it is being released
             if self._journal.find_serial(kept.address) != kept.serial:
                 continue  # its container has started meanwhile
-            is_held = await self._hold(Cidr(kept.address, kept.prefix_len))
+            is_held = await self._hold(
+                Cidr(kept.address, kept.prefix_len), is_configured=kept.address in configured
+            )
             if not is_held and self._journal.find_serial(kept.address) == kept.serial:
                 self._journal.remove_address(kept.address)
 
     async def _reserve(self, entry: ContainerAddress) -> None:
-        if await self._hold(Cidr(entry.address, entry.prefix_len)):
+        if await self._hold(Cidr(entry.address, entry.prefix_len), is_configured=True):
             self._refused.discard(entry.address)
             if self._journal.find_serial(entry.address) is None:  # else Docker was faster
                 self._journal.keep_address(entry.address, entry.prefix_len)
@@ -212,19 +216,24 @@ class AddressKeeper:
                 format_address(entry.address),
             )
 
-    async def _hold(self, cidr: Cidr) -> bool:
+    async def _hold(self, cidr: Cidr, *, is_configured: bool) -> bool:
         """False if somebody else has the address. Raises RouterUnreachable without an answer soon."""
         is_held = None
         with suppress(TimeoutError):
             async with asyncio.timeout(_CLAIM_LIMIT_S):
-                is_held = await asyncio.shield(self._releases.hold_in_background(cidr))
+                is_held = await asyncio.shield(
+                    self._releases.hold_in_background(cidr, is_configured=is_configured)
+                )
         if is_held is None:
             raise RouterUnreachable(f"the router does not answer about {cidr}")
         return is_held
 
+    def _list_configured(self) -> set[int]:
+        return {one.address for one in self._journal.list_container_addresses() if one.is_configured}
+
     def _list_spare(self) -> list[HeldAddress]:
         """Kept addresses that nobody has configured, the longest kept first."""
-        configured = {one.address for one in self._journal.list_container_addresses() if one.is_configured}
+        configured = self._list_configured()
         return [one for one in self._journal.list_kept() if one.address not in configured]
 
 

@@ -114,13 +114,15 @@ class ReleaseQueue:
     def release_in_background(self, address: int) -> None:
         self._begin(address, partial(self.release, address))
 
-    def hold_in_background(self, cidr: Cidr) -> asyncio.Task[bool | None]:
+    def hold_in_background(self, cidr: Cidr, *, is_configured: bool) -> asyncio.Task[bool | None]:
         """Let the router hold the address for a stopped container, until somebody asks for this very address.
 
         False if somebody else has it, None if the router does not answer. There is no time limit: what the
         router does late could concern a container that has started again.
+
+        is_configured: by `--ip`. Only then is it taken from a stopped container of another host.
         """
-        return self._begin(cidr.address, partial(self._hold, cidr))
+        return self._begin(cidr.address, partial(self._hold, cidr, is_configured))
 
     @contextmanager
     def noting(self) -> Iterator[Set[int]]:
@@ -204,9 +206,11 @@ class ReleaseQueue:
             await asyncio.wait((before,))
         return await work()
 
-    async def _hold(self, cidr: Cidr) -> bool | None:
+    async def _hold(self, cidr: Cidr, is_configured: bool) -> bool | None:
         try:
-            await self._router.claim(cidr, ident=format_address(cidr.address), check_alive=True)
+            await self._router.claim(
+                cidr, ident=format_address(cidr.address), check_alive=True, local_only=not is_configured
+            )
         except RouterProblem as problem:
             log.info("cannot keep %s for a stopped container: %s", cidr, problem)
             return None if isinstance(problem, RouterUnreachable) else False

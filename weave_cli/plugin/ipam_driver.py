@@ -203,7 +203,9 @@ class IpamDriver:
                 self._save(cidr)
                 return cidr
             with suppress(RouterProblem):  # another host has it by now
-                return await self._claim(replace(request, address=cidr.address), cidr.address)
+                return await self._claim(
+                    replace(request, address=cidr.address, is_optional=True), cidr.address
+                )
             self._conflicts.end_grant(cidr.address)
 
     async def _find_last_address(self, request: AddressRequest, pool: Pool) -> Cidr | None:
@@ -213,7 +215,7 @@ class IpamDriver:
             return None
         try:
             async with asyncio.timeout(_LAST_ADDRESS_S):
-                return await self._acquire(replace(request, address=last.address))
+                return await self._acquire(replace(request, address=last.address, is_optional=True))
         except (RouterProblem, UsageProblem, TimeoutError) as problem:
             log.info("a container does not get its last address %s again: %s", last, problem or "no answer")
             return None
@@ -271,7 +273,7 @@ class IpamDriver:
         # Every owner shares its address with an anonymous one, and a host may be the gateway of a network.
         owner = ANONYMOUS_OWNER if request.is_gateway else format_address(wanted.address)
         try:
-            await self._router.claim(wanted, ident=owner)
+            await self._router.claim(wanted, ident=owner, local_only=request.is_optional)
         except RouterProblem as problem:
             raise _explain_owner(problem, wanted) from None
         return wanted

@@ -76,6 +76,8 @@ class AddressRequest:
     """None for the default subnet, in networks that weave 1.4 created."""
     address: int | None
     is_gateway: bool
+    is_optional: bool = False
+    """Docker asked for any address, and this one is our choice."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -81,10 +81,12 @@ class StartDetector:
         """Those of stopped containers for which Docker asks for any address; the last stopped at the end."""
         used = self._conflicts.list_connected()
         kept = {one.address: one.serial for one in self._journal.list_kept()}
+        known = self._journal.list_container_addresses()
+        configured = {one.address for one in known if one.is_configured}  # by this or another container
         found = [
             one
-            for one in self._journal.list_container_addresses()
-            if not one.is_configured
+            for one in known
+            if one.address not in configured
             and one.address in pool.part.network
             and one.prefix_len == pool.subnet.prefix_len
             and format_address(one.address) not in used

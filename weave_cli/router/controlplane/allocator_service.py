@@ -69,7 +69,15 @@ class AllocatorService:
         )
         return shift(end.cidr, offset) if isinstance(end, Answered) and end.cidr else None
 
-    async def claim(self, ident: str, cidr: Cidr, *, no_error_on_unknown: bool, is_container: bool) -> bool:
+    async def claim(
+        self,
+        ident: str,
+        cidr: Cidr,
+        *,
+        no_error_on_unknown: bool,
+        is_container: bool,
+        is_local_only: bool = False,
+    ) -> bool:
         """Claim this address; False if we cancelled the operation."""
         offset = self._find_offset(ident, _only(cidr.address))
         allocated = shift(cidr, -offset)
@@ -80,6 +88,7 @@ class AllocatorService:
                     format_address(cidr.address) if offset else ident,
                     allocated,
                     no_error_on_unknown=no_error_on_unknown,
+                    is_local_only=is_local_only,
                     is_container=is_container,
                     now=self._clock(),
                 )

@@ -81,6 +81,7 @@ class AddressCalls:
             cidr,
             no_error_on_unknown=read_flag(form, "noErrorOnUnknown"),
             is_container=read_flag(form, "check-alive"),
+            is_local_only=read_flag(form, "local-only"),
         )
         return web.Response(status=204) if claimed else text_answer(CANCELLED)
 

@@ -97,12 +97,13 @@ class Allocator(Gossiper):
         no_error_on_unknown: bool,
         is_container: bool,
         now: float,
+        is_local_only: bool = False,
     ) -> None:
         """Allocate this address to an owner."""
         if self._has_left:
             self._operations.refuse_for_good(request)
         elif self._may_give(request, self._pool.allocations.owner_of(cidr.address) is None):
-            pending = PendingClaim(request, ident, cidr, is_container, no_error_on_unknown)
+            pending = PendingClaim(request, ident, cidr, is_container, no_error_on_unknown, is_local_only)
             self._operations.claim(pending, now)
             self._keep_awake(now)
 

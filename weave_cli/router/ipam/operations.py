@@ -74,6 +74,8 @@ class PendingClaim:
     cidr: Cidr
     is_container: bool
     no_error_on_unknown: bool
+    is_local_only: bool = False
+    """Refused if the address is in another peer's share, instead of asking for it."""
     asked: PeerName | None = None
     denied_by: PeerName | None = None
     failed_attempts: int = 0
@@ -289,6 +291,8 @@ class Operations:
     def _claim_elsewhere(self, pending: PendingClaim, owner: PeerName | None) -> bool:
         if owner is None or pending.asked == owner:
             return False
+        if pending.is_local_only:
+            return self._refuse(pending, self._owned_elsewhere(pending.cidr, owner))
         address = pending.cidr.address
         pending.asked, pending.denied_by = owner, None
         if self._messenger.ask_for_space(owner, Range(address, address + 1)):
