@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from weave_cli.addresses import parse_address, parse_cidr
+from weave_cli.addresses import Address, parse_address, parse_cidr
 from weave_cli.contracts.host_states import Host, list_hosts, list_local_problems, summarize
 from weave_cli.contracts.mesh_lines import choose_lines
 from weave_cli.contracts.report_states import living_names
@@ -117,7 +117,7 @@ def _list_containers(
     return found
 
 
-def _list_ranges(report: Report) -> defaultdict[str, list[tuple[int, int]]]:
+def _list_ranges(report: Report) -> defaultdict[str, list[tuple[Address, int]]]:
     """By host: first address and size of its parts of the address range."""
     found = defaultdict(list)
     for entry in (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ():
