@@ -49,6 +49,8 @@ def test_what_is_broken_is_found_named_and_mended(two_hosts: tuple[LabHost, LabH
     two.run("weave launch $HOST1")
     two.run("weave prime")
     _becomes_well(one)
+    blind = one.sh("DOCKER_HOST=unix:///run/nowhere.sock weave doctor").stdout
+    assert blind.count("FAILURE") == 1 and "kill" not in blind, blind
 
     targets = trial(one, status=_WELL)
     assert [target["host"] for target in targets] == ["", "host2"]

@@ -28,7 +28,7 @@ from weave_cli.doctor.facts import engine, firewall, leftovers, machine
 from weave_cli.doctor.facts.circumstances import Circumstances, read_circumstances
 from weave_cli.doctor.facts.overlaps import read_container_networks
 from weave_cli.doctor.facts.refusals import read_refused
-from weave_cli.doctor.findings import Category, Finding, Verdict, failure, find_worst
+from weave_cli.doctor.findings import Category, Finding, Verdict, failure, find_worst, note
 from weave_cli.errors import WeaveError
 from weave_cli.host.bridge import read_bridge
 from weave_cli.host.trial import try_kernel
@@ -45,9 +45,16 @@ _POLL_S: Final = 1.0
 Check = Callable[[Circumstances], Iterable[Finding]]
 
 
+def _not_checked(category: str) -> Finding:
+    return note(f"{category}.unchecked", "not checked: needs Docker")
+
+
 def _check_daemons(around: Circumstances) -> Iterator[Finding]:
     for daemon in engine.read_daemons(around):
-        yield from check_daemon(daemon)
+        if around.client is not None or daemon.found is not None:
+            yield from check_daemon(daemon)
+        elif daemon.is_wanted:
+            yield note(f"daemons.{daemon.component}", f"the {daemon.component} was not checked: needs Docker")
     if around.managed is not None:
         serves = around.managed.is_enabled and is_swarm_plugin_listening()
         yield from check_managed(around.managed, serves=serves)
@@ -59,8 +66,15 @@ def _check_daemons(around: Circumstances) -> Iterator[Finding]:
 
 def _check_image(around: Circumstances) -> Iterable[Finding]:
     if around.client is None:
-        return ()
+        return (_not_checked("image"),)
     return check_image(find_image(around.client), engine.list_outdated(around.client, around))
+
+
+def _check_ports(around: Circumstances) -> Iterable[Finding]:
+    if around.client is None and around.router is None:
+        # Containers can outlive Docker, and only Docker knows which processes are the router's.
+        return (_not_checked("ports"),)
+    return check_ports(machine.read_ports(around), router_runs=around.router_runs)
 
 
 def _check_firewall(around: Circumstances) -> Iterable[Finding]:
@@ -95,11 +109,15 @@ def _check_names(around: Circumstances) -> Iterable[Finding]:
 
 
 def _check_plugin(around: Circumstances) -> Iterable[Finding]:
-    return () if around.client is None else check_plugin(engine.read_plugin(around.client, around))
+    if around.client is None:
+        return (_not_checked("plugin"),)
+    return check_plugin(engine.read_plugin(around.client, around))
 
 
 def _check_containers(around: Circumstances) -> Iterator[Finding]:
-    if around.client is not None:
+    if around.client is None:
+        yield _not_checked("containers")
+    else:
         yield from check_guests(tuple(leftovers.read_guests(around.client)))
         yield from _check_addresses(around.client, around)
         yield from check_overlaps(read_container_networks(around.client))
@@ -117,7 +135,9 @@ def _check_addresses(client: Docker, around: Circumstances) -> Iterable[Finding]
 
 
 def _check_leftovers(around: Circumstances) -> Iterable[Finding]:
-    return () if around.client is None else check_leftovers(leftovers.read_leftovers(around.client, around))
+    if around.client is None:
+        return (_not_checked("leftovers"),)
+    return check_leftovers(leftovers.read_leftovers(around.client, around))
 
 
 #: In order of dependency: a problem in one category can cause those in later ones.
@@ -126,7 +146,7 @@ CATEGORIES: Final[tuple[tuple[str, Check], ...]] = (
     ("docker", lambda around: check_docker(engine.read_docker(around))),
     ("image", _check_image),
     ("daemons", _check_daemons),
-    ("ports", lambda around: check_ports(machine.read_ports(around), router_runs=around.router_runs)),
+    ("ports", _check_ports),
     ("firewall", _check_firewall),
     ("access", _check_access),
     ("ranges", lambda around: check_ranges(machine.read_ranges(around))),

@@ -41,6 +41,8 @@ def check_docker(facts: DockerFacts) -> Iterator[Finding]:
         yield ok("docker.answers", f"Docker Engine {facts.version}, API {facts.api_version}")
     if facts.bridge_address is not None:
         yield ok("docker.bridge", f"{facts.bridge} has the address {facts.bridge_address}")
+    elif facts.problem:  # Docker creates the bridge when it starts
+        yield note("docker.bridge", f"the bridge {facts.bridge} was not checked: needs Docker")
     elif facts.wants_dns:
         yield failure(
             "docker.bridge",

@@ -1,0 +1,25 @@
+"""What doctor concludes when Docker does not answer."""
+
+from __future__ import annotations
+
+import pytest
+
+from weave_cli.doctor.checks.docker import DockerFacts, check_docker
+from weave_cli.doctor.examination import CATEGORIES
+from weave_cli.doctor.facts.circumstances import Circumstances
+from weave_cli.doctor.findings import Verdict
+from weave_cli.settings import read_settings
+
+
+@pytest.mark.parametrize("category", ["image", "daemons", "ports", "plugin", "containers", "leftovers"])
+def test_checks_that_need_docker_are_skipped(category: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weave_cli.doctor.facts.engine.is_plugin_listening", lambda: False)
+    monkeypatch.setattr("weave_cli.doctor.facts.engine.find_proxy", lambda: None)
+    found = list(dict(CATEGORIES)[category](Circumstances(settings=read_settings({}), report=None)))
+    assert {(one.verdict, one.mend) for one in found} == {(Verdict.NOTE, "")}
+    assert all("not checked" in one.seen for one in found)
+
+
+def test_missing_bridge_is_no_second_failure() -> None:
+    facts = DockerFacts(problem="cannot reach Docker", bridge="docker0", bridge_address=None, wants_dns=True)
+    assert [one.verdict for one in check_docker(facts)] == [Verdict.FAILURE, Verdict.NOTE]
