@@ -75,7 +75,7 @@ def test_host_that_was_removed_comes_back_with_its_containers(two_hosts: tuple[L
     two.run("docker start weave")
     until(lambda: "host1) has taken over" in two.run("weave status"), 60, "it says so")
     said = two.sh("weave doctor").stdout
-    assert "mend: weave rejoin" in said and "rmpeer" not in said
+    assert "fix: weave rejoin" in said and "rmpeer" not in said
     assert "run 'weave rejoin' here" in two.sh("docker run --rm --net=weave busybox true").stderr
 
     rejoined = two.sh("weave rejoin", timeout=120)

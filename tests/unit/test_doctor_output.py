@@ -1,5 +1,8 @@
 from __future__ import annotations
 
+import shlex
+import subprocess
+
 import pytest
 
 from weave_cli.commands.doctor import doctor
@@ -18,8 +21,8 @@ def test_findings_show_verdict_and_fix() -> None:
         "ports",
         "  ok      free",
         "  FAILURE taken",
-        "          why:  needed",
-        "          mend: kill 7",
+        "          why: needed",
+        "          fix: kill 7",
         "",
         "image",
         "  note    none",
@@ -42,3 +45,15 @@ def test_findings_show_verdict_and_fix() -> None:
 )
 def test_wait_accepts_durations(words: str, seconds: float | None) -> None:
     assert doctor.make_context("doctor", words.split()).params["wait"] == seconds
+
+
+def test_lines_break_at_words_and_commands_can_be_pasted() -> None:
+    text = " ".join(["host-with-a-long-name"] * 9)
+    command = "nft insert rule inet filter input udp dport '{ 6783, 6784, 6785 }' counter accept"
+    seen = [Category(name="ports", findings=(failure("a", text, why=text, mend=command),))]
+    lines = ["".join(part for _, part in line) for line in lay_out(seen, 80)]
+    assert max(map(len, lines)) <= 80
+    told, _, pasted = "\n".join(lines[:-2]).partition("fix: ")
+    assert told.count("host-with-a-long-name") == 18
+    words = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {pasted}"], text=True)
+    assert words.splitlines() == shlex.split(command)

@@ -13,6 +13,7 @@ from weave_cli.commands.suggestions import one_of, other_hosts
 from weave_cli.commands.typed_words import OptionalValue
 from weave_cli.error_codes import ExitStatus
 from weave_cli.output.console import show_styled
+from weave_cli.output.wrapping import find_width
 
 
 def _split_hosts(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> tuple[str, ...] | None:
@@ -58,7 +59,7 @@ def connectivity(context: click.Context, *, word: str, hosts: tuple[str, ...] | 
     output = get_output()
     output.answer("Connectivity", {"targets": [asdict(one) for one in results]})
     if not output.is_json:
-        show_styled(lay_out(results))
+        show_styled(lay_out(results, find_width()))
     if any(one.loss for one in results):
         context.exit(ExitStatus.BROKEN)
     context.exit(ExitStatus.WARNINGS if any(one.notice for one in results) else ExitStatus.SUCCESS)

@@ -12,6 +12,7 @@ from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import root_session
 from weave_cli.error_codes import ExitStatus
 from weave_cli.output.console import show_styled
+from weave_cli.output.wrapping import find_width
 
 
 @command("doctor")
@@ -38,7 +39,7 @@ def doctor(context: click.Context, *, wait: float | None) -> None:
         {"verdict": worst.word, "findings": [{**one, "verdict": one["verdict"].word} for one in findings]},
     )
     if not output.is_json:
-        show_styled(lay_out(seen))
+        show_styled(lay_out(seen, find_width()))
     # ExitStatus.FAILURE means that the checks could not run.
     statuses = {Verdict.WARNING: ExitStatus.WARNINGS, Verdict.FAILURE: ExitStatus.BROKEN}
     context.exit(statuses.get(worst, ExitStatus.SUCCESS))
