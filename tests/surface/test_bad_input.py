@@ -116,7 +116,7 @@ _WORDS = {
     "hide 10.2.1.1/33": ("invalid CIDR address: 10.2.1.1/33", "bad-address"),
     "run net:10.2.1.5/24 image": ("invalid subnet - bits after", "bad-address"),
     # commands
-    "lunch": ("unknown command: lunch\nUsage: weave", "unknown-command"),
+    "lunch": ("unknown command: lunch\nDid you mean", "unknown-command"),
     "help lunch": ("unknown command: lunch", "unknown-command"),
     "setup-cni": ("There is no CNI plugin in this weave.", "retired"),
     "": ("Usage: weave", "usage"),

@@ -27,6 +27,9 @@ Output = pytest.CaptureFixture[str]
         ("lunch", "weave launch"),
         ("conect", "weave connect"),
         ("dns-lokup", "weave dns-lookup"),
+        ("STATUS", "weave status"),
+        ("PS", "weave ps"),
+        ("Up", "weave launch"),
         ("up", "weave launch"),
         ("down", "weave stop"),
         ("peers", "weave status peers"),
@@ -44,18 +47,16 @@ def test_suggested_commands_exist() -> None:
     assert not ALIASES.keys() & COMMANDS.keys()
 
 
-def test_suggestion_is_printed_last(capsys: Output) -> None:
-    assert root.run(["stauts", "peers"]) == 1
-    lines = capsys.readouterr().err.splitlines()
-    assert lines[0] == "unknown command: stauts"
-    assert lines[-2:] == ["unknown command: stauts", "Did you mean 'weave status'?"]
-    assert root.run(["help", "stauts"]) == 1
-    assert capsys.readouterr().err == "unknown command: stauts\nDid you mean 'weave status'?\n"
+def test_unknown_command_prints_a_suggestion_and_no_usage(capsys: Output) -> None:
+    hint = "Did you mean 'weave status'?\nRun 'weave --help' for a list of commands."
+    for words in (["stauts", "peers"], ["help", "stauts"]):
+        assert root.run(words) == 1
+        assert capsys.readouterr() == ("", f"unknown command: stauts\n{hint}\n")
     assert root.run(["stauts", "-o", "json"]) == 1
     assert json.loads(capsys.readouterr().out)["error"] == {
         "code": "unknown-command",
         "message": "unknown command: stauts",
-        "hint": "Did you mean 'weave status'?",
+        "hint": hint,
     }
 
 

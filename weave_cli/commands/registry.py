@@ -114,6 +114,7 @@ ALIASES: Final[Mapping[str, str]] = {
 
 def suggest_command(name: str) -> str | None:
     """The command line that was probably meant, such as `weave status`."""
+    name = name.lower()
     if name in ("log", "logs"):
         return "docker logs weave"
     meant = ALIASES.get(name)
@@ -128,5 +129,6 @@ def suggest_command(name: str) -> str | None:
 def unknown_command(name: str) -> UsageProblem:
     """The error for a command that does not exist."""
     meant = suggest_command(name)
-    hint = f"Did you mean '{meant}'?" if meant else "'weave help' lists the commands."
+    suggestion = f"Did you mean '{meant}'?\n" if meant else ""
+    hint = f"{suggestion}Run 'weave --help' for a list of commands."
     return UsageProblem(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)

@@ -17,7 +17,7 @@ from weave_cli.error_codes import Code, ExitStatus
 from weave_cli.errors import UsageProblem, WeaveError
 from weave_cli.interrupts import Interrupted
 from weave_cli.output.answer import Output
-from weave_cli.output.console import DEFECT_HINT, describe_defect, tell, tell_defect, tell_problem
+from weave_cli.output.console import DEFECT_HINT, describe_defect, tell, tell_defect
 from weave_cli.settings import wants_trace
 
 if TYPE_CHECKING:
@@ -61,22 +61,10 @@ class CommandTree(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        # Shell completion must not print help.
+        # Shell completion must not print errors.
         if args and args[0] not in {*COMMANDS, *HIDDEN} and not ctx.resilient_parsing:
-            _refuse_unknown(ctx, args[0], is_json=asks_for_json(args))
+            raise unknown_command(args[0])
         return super().resolve_command(ctx, args)
-
-
-def _refuse_unknown(context: click.Context, name: str, *, is_json: bool) -> NoReturn:
-    """Print the whole help as the original script did, and repeat the error after it."""
-    problem = unknown_command(name)
-    if is_json or get_output(context).is_json:
-        raise problem
-    tell(problem.message)
-    tell(context.get_help())
-    tell("")
-    tell_problem(problem)
-    context.exit(ExitStatus.FAILURE)
 
 
 def _refuse_missing(context: click.Context) -> NoReturn:
