@@ -39,7 +39,9 @@ def test_a_peer_whose_name_is_unknown_stops_the_launch(host: LabHost) -> None:
     assert refused.stdout == ""
     assert host.run("docker ps -aq") == ""
     assert host.run("docker network ls -q --filter type=custom") == ""
-    host.run("weave launch")
+    with host.terminal("weave launch") as terminal:
+        assert terminal.wait_for_end() == 0
+    assert f"On other hosts: weave launch {host.ip}\n" in terminal.seen
     assert host.run("weave status targets") == ""
 
 

@@ -458,3 +458,17 @@ def test_bridge_type_exits_with_status_1_without_bridge(
     monkeypatch.setattr(bridge_commands, "find_bridge_type", lambda: found)
     assert root.run(["bridge-type"]) == status
     assert capsys.readouterr() == (shown, "")
+
+
+def test_first_launch_on_a_terminal_shows_how_to_join(
+    launched: Launched, monkeypatch: pytest.MonkeyPatch, capsys: Output
+) -> None:
+    report = {"Router": {"Port": 7000, "Encryption": True}, "IPAM": {"Range": "10.2.0.0/16"}}
+    monkeypatch.setattr(operation_status, "read_report", lambda _: report)
+    assert root.run(["launch"]) == 0
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert root.run(["launch", "host2"]) == root.run(["launch", "--resume"]) == 0
+    assert capsys.readouterr().out == ""
+    assert root.run(["launch", "--host=10.0.0.1"]) == 0
+    options = "--port=7000 --ipalloc-range=10.2.0.0/16 --password-file=FILE"
+    assert capsys.readouterr().out == f"On other hosts: weave launch {options} 10.0.0.1\n"

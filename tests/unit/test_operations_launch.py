@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import replace
@@ -379,3 +380,47 @@ def test_reason_of_a_router_that_refuses_to_start_is_found(log: str, refusal: tu
         for line in log.split("|")
     ]
     assert operation_launch_steps.find_refusal(lines) == refusal
+
+
+def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, settings)
+    with pytest.raises(AlreadyRunning) as caught:
+        launch.launch(
+            engine.client, settings, RouterOptions(peers=("a", "b:7")), PluginOptions(), FakeReporter()
+        )
+    assert "'weave connect a b:7'" in str(caught.value.hint)
+
+
+def _fail_lookups(monkeypatch: pytest.MonkeyPatch, errno: int) -> None:
+    real = socket.getaddrinfo
+
+    def look_up(host: str, port: int | None, *hints: int, **named: int) -> object:
+        if host != "127.0.0.1":
+            raise socket.gaierror(errno, "failed")
+        return real(host, port, *hints, **named)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+
+
+@pytest.mark.parametrize(
+    ("peer", "says"), [("10.205.0.300", "invalid peer address"), ("typo:7000", "lookup typo: no such host")]
+)
+def test_mistyped_peer_starts_nothing(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, peer: str, says: str
+) -> None:
+    _fail_lookups(monkeypatch, socket.EAI_NONAME)
+    with pytest.raises(UsageProblem, match=says):
+        launch.launch_router(engine.client, settings, RouterOptions(peers=(peer,)), FakeReporter())
+    assert engine.calls == []
+
+
+@pytest.mark.parametrize(
+    ("errno", "arguments"), [(socket.EAI_AGAIN, ""), (socket.EAI_NONAME, "--add-host=host2:10.0.0.2")]
+)
+def test_name_that_the_router_may_resolve_is_left_to_it(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, errno: int, arguments: str
+) -> None:
+    _fail_lookups(monkeypatch, errno)
+    settings = replace(settings, router_arguments=arguments)
+    launch.launch_router(engine.client, settings, RouterOptions(peers=("host2",)), FakeReporter())
+    assert "start weave" in engine.calls

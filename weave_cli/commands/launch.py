@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -27,6 +29,7 @@ from weave_cli.commands.output_options import answer_launched, get_output
 from weave_cli.commands.session import exclusive_session
 from weave_cli.contracts.ipam_init import choose_ipam_init
 from weave_cli.contracts.peer_targets import split_target
+from weave_cli.errors import WeaveError
 
 if TYPE_CHECKING:
     from weave_cli.containers.specs import PluginOptions, RouterOptions
@@ -46,8 +49,8 @@ def launch(**options: Any) -> None:
     """Start the router, network plugin and Docker API proxy.
 
     PEER is the address or name of another host, with :PORT if that is not 6783. A plugin or proxy that is
-    already running is left as it is. Prints nothing on success. Exits with status 4 if --wait times out; the
-    daemons keep running and keep trying.
+    already running is left as it is. Without PEER, on a terminal, prints the command for other hosts to
+    join. Exits with status 4 if --wait times out; the daemons keep running and keep trying.
     """
     router = _router_options(options)
     with exclusive_session() as (docker, settings, progress):
@@ -59,6 +62,8 @@ def launch(**options: Any) -> None:
         proxy = make_proxy_options(options) if settings.wants_proxy and options["proxy"] else None
         launched = act(docker, settings, router, _plugin_options(options), progress, proxy=proxy)
     answer_launched(router=launched.router, plugin=launched.plugin, proxy=launched.proxy)
+    if sys.stdout.isatty() and not (router.peers or router.resumes):
+        _show_join_command(settings, router.host)
     _wait(options, settings)
 
 
@@ -124,6 +129,15 @@ def _launch_managed(options: dict[str, Any]) -> None:
 
         plugin_id = act(docker, settings, _plugin_options(options), progress)
     answer_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
+
+
+def _show_join_command(settings: Settings, host: str | None) -> None:
+    from weave_cli.operations.join_command import make_join_command
+    from weave_cli.operations.status import read_report
+
+    with suppress(WeaveError):  # the launch has succeeded, with or without this hint
+        if line := make_join_command(read_report(settings), host):
+            get_output().show(f"On other hosts: {line}")
 
 
 def _wait(options: dict[str, Any], settings: Settings) -> None:

@@ -95,7 +95,7 @@ def _launch_containers(
     proxy: ProxyOptions | None,
 ) -> Launched:
     password = choose_password(router, settings, reporter)
-    check_not_running(client, settings.router_container, "router")
+    check_not_running(client, settings.router_container, "router", router.peers)
     plugin_id = _find_running_plugin(client, plugin, settings, reporter) if settings.wants_plugin else None
     if settings.wants_plugin and plugin_id is None:
         check_network(client, plugin)
@@ -123,7 +123,7 @@ def launch_router(client: Docker, settings: Settings, options: RouterOptions, re
 def _serve_router(
     client: Docker, settings: Settings, options: RouterOptions, password: bytes | None, reporter: Reporter
 ) -> str:
-    check_not_running(client, settings.router_container, "router")
+    check_not_running(client, settings.router_container, "router", options.peers)
     spec = check_router(client, settings, options, password, reporter)
     ensure_image(client, reporter)
     api = RouterClient(settings.http_address)

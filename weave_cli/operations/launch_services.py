@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.api.sync import RouterClient
-from weave_cli.containers import own_containers
 from weave_cli.containers.client import Docker
 from weave_cli.containers.proxy_spec import ProxyOptions
 from weave_cli.containers.specs import PluginOptions, RouterOptions, make_plugin_spec
@@ -28,6 +27,7 @@ from weave_cli.operations import service_units, services
 from weave_cli.operations.bridge import accept_bridges
 from weave_cli.operations.launch_steps import (
     Launched,
+    already_running,
     check_network,
     check_router,
     find_refusal,
@@ -57,7 +57,7 @@ def launch(
     proxy: ProxyOptions | None = None,
 ) -> Launched:
     """Start the services, and the proxy as a container; a running plugin or proxy stays as it is."""
-    _check_not_running()
+    _check_not_running(router)
     if settings.wants_plugin and services.find_service(PLUGIN_CONTAINER) is None:
         check_network(client, plugin)
     router_name = launch_router(client, settings, router, reporter)
@@ -73,7 +73,7 @@ def launch(
 
 def launch_router(client: Docker, settings: Settings, options: RouterOptions, reporter: Reporter) -> str:
     """Start the router and wait until it is ready; returns the name of its service."""
-    _check_not_running()
+    _check_not_running(options)
     password = choose_password(options, settings, reporter)
     spec = check_router(client, settings, options, password, reporter)
     save_password(password)
@@ -148,12 +148,10 @@ def save_password(password: bytes | None) -> None:
         path.write_bytes(password + b"\n")
 
 
-def _check_not_running() -> None:
+def _check_not_running(options: RouterOptions) -> None:
     found = services.find_service(ROUTER_CONTAINER)
     if found is not None and found.is_running:
-        raise own_containers.AlreadyRunning(
-            f"{found.name} is already running", hint="You can stop it with 'weave stop-router'."
-        )
+        raise already_running(found.name, "router", options.peers)
 
 
 def _wait_until(is_ready: Callable[[], bool], unit: str, reporter: Reporter) -> None:

@@ -41,6 +41,7 @@ from weave_cli.names import (
     image_name,
 )
 from weave_cli.operations import preflight
+from weave_cli.operations.peer_check import check_peers
 from weave_cli.operations.plugin_sockets import is_plugin_listening
 from weave_cli.operations.reporter import Reporter
 from weave_cli.settings import Settings, is_older
@@ -50,6 +51,7 @@ def check_router(
     client: Docker, settings: Settings, options: RouterOptions, password: bytes | None, reporter: Reporter
 ) -> ContainerSpec:
     """Check options and host, and return the router's container spec."""
+    check_peers(options.peers, settings)
     settings = _admit_older_clients(client, settings, reporter)
     preflight.check_subnet(options.ipalloc_range, options.ipalloc_default_subnet)
     preflight.check_tun()
@@ -178,7 +180,15 @@ def undo_on_failure(
     return undone_by(undo_new)
 
 
-def check_not_running(client: Docker, name: str, component: str) -> None:
+def already_running(name: str, component: str, peers: Sequence[str]) -> own_containers.AlreadyRunning:
+    """The error for a second launch; peers: those on its command line."""
+    hint = f"You can stop it with 'weave stop-{component}'."
+    if peers:
+        hint = f"To add peers, run 'weave connect {' '.join(peers)}'.\n{hint}"
+    return own_containers.AlreadyRunning(f"{name} is already running", hint=hint)
+
+
+def check_not_running(client: Docker, name: str, component: str, peers: Sequence[str] = ()) -> None:
     """Refuse if the name is in use, and remove our own stopped container."""
     remove_resumers(client)
     found = lookup.find_our_container(client, name)
@@ -191,9 +201,7 @@ def check_not_running(client: Docker, name: str, component: str) -> None:
             hint=f"Rename or remove it: docker rm -f {name}",
         )
     if found.is_running:
-        raise own_containers.AlreadyRunning(
-            f"{name} is already running", hint=f"You can stop it with 'weave stop-{component}'."
-        )
+        raise already_running(name, component, peers)
     if found.status == "restarting":
         raise own_containers.Restarting(
             f"{name} keeps restarting",
