@@ -92,6 +92,7 @@ class Code(_Word):
     BAD_PEER_NAME = "bad-peer-name", "a peer name does not parse"
     BAD_SETTING = "bad-setting", "an environment variable has a value that cannot be used"
     BAD_PASSWORD = "bad-password", "the password, or the file that has it, cannot be used"
+    NO_EFFECT = "no-effect", "nothing was found or changed; without a terminal, the notice nothing-to-do"
 
     # Docker, and what is in it
     DOCKER = "docker", "Docker refused something, or failed at it"

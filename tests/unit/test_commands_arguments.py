@@ -244,7 +244,7 @@ def test_rmpeer_tries_all_peers_and_reports_each(api: FakeRouterApi, capsys: Out
     assert root.run(["rmpeer", "host2", "host3", "7a::9"]) == 1
     output = capsys.readouterr()
     assert output.out == "524288 IPs taken over from host2\n0 IPs taken over from 7a::9\n"
-    assert output.err == "7a::3 (host3) is in the mesh\n"
+    assert output.err.startswith("7a::3 (host3) is in the mesh\nno other host named 7a::9 ")
     assert root.run(["rmpeer", "host2"]) == 0
 
 

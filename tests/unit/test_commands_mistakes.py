@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -132,7 +133,7 @@ def test_commands_without_effect_say_so(api: FakeRouterApi, capsys: Output) -> N
     assert ("POST /forget", "peer=host2&peer=host9") in api.asked
 
     assert root.run(["dns-add", "10.2.1.1", "-h", "box.example.com"]) == 0
-    told = "box.example.com is not in the domain weave.local., so weaveDNS ignores it.\n"
+    told = "box.example.com is not in the domain weave.local, so it was not added.\nUse -h box.weave.local.\n"
     assert capsys.readouterr() == ("", told)
     assert root.run(["dns-add", "10.2.1.1", "-h", "Box.WEAVE.local"]) == 0
     assert capsys.readouterr() == ("", "")
@@ -201,3 +202,36 @@ def test_ascii_depends_on_the_locale(
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     assert wants_ascii() is expected
+
+
+@pytest.mark.parametrize("is_terminal", [False, True])
+@pytest.mark.parametrize(
+    ("words", "says"),
+    [
+        ("rmpeer nosuch", "no other host named nosuch owns addresses"),
+        ("ps nosuch", "nosuch is not a running container"),
+        ("dns-add db", "Use -h NAME.weave.local"),
+        ("dns-add db -h db.weave.local", "db has no weave address"),
+        ("dns-add 1.2.3.4 -h printer", "Use -h printer.weave.local"),
+        ("dns-add 1.2.3.4 -h a.weave.local", "cannot add a.weave.local for 1.2.3.4: refused"),
+    ],
+)
+def test_no_effect_fails_on_a_terminal_and_warns_scripts(
+    api: FakeRouterApi,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: Output,
+    words: str,
+    says: str,
+    is_terminal: bool,
+) -> None:
+    api.answers |= {
+        "GET /domain": (200, "weave.local."),
+        "DELETE /peer/nosuch": (200, "0 IPs taken over from nosuch\n"),
+        "PUT /name/weave:extern/1.2.3.4": (400, "refused"),
+    }
+    monkeypatch.setattr(fast_lookup, "find_running", lambda *_: None)
+    db = SimpleNamespace(id="1", fqdn=None, is_on_host=True)
+    monkeypatch.setattr(fast_lookup, "get_running", lambda *_: db)
+    monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
+    assert root.run(words.split()) == (1 if is_terminal else 0)
+    assert says in capsys.readouterr().err

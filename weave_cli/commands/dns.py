@@ -7,9 +7,10 @@ import click
 from weave_cli.addresses import Address, split_addresses
 from weave_cli.commands.command import command
 from weave_cli.commands.location import Needs
+from weave_cli.commands.no_effect import report_no_effect
 from weave_cli.commands.output_options import get_output
 from weave_cli.commands.suggestions import ips_then_container, known_names, one_of, whole_names
-from weave_cli.error_codes import NoticeCode
+from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.output.progress import Progress
 from weave_cli.settings import read_settings
 
@@ -43,17 +44,21 @@ _NAMED = click.argument(
 @command("dns-add")
 @click.option("-h", "fqdn", metavar="FQDN", help="Name to add (default: the container's hostname)")
 @_NAMED
-def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
+def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
     """Add a name to weaveDNS.
 
     The name points to each ADDRESS, or to CONTAINER's weave addresses if there is none. It is removed when
     the container stops; without CONTAINER, it stays until 'weave dns-remove'.
     """
     addresses, container = _split_named(arguments, fqdn)
-    from weave_cli.operations.dns import add_names
+    from weave_cli.operations.dns import NameNotAdded, add_names
 
     with Progress(get_output().tell) as progress:
-        add_names(read_settings(), addresses, container, fqdn, progress)
+        try:
+            add_names(read_settings(), addresses, container, fqdn, progress)
+        except NameNotAdded as problem:
+            return report_no_effect(problem.message)
+    return ExitStatus.SUCCESS
 
 
 @command("dns-remove")

@@ -8,6 +8,7 @@ import click
 
 from weave_cli.commands.command import command
 from weave_cli.commands.location import Needs
+from weave_cli.commands.no_effect import report_no_effect
 from weave_cli.commands.output_options import dry_run_option, get_output, print_dry_run
 from weave_cli.commands.suggestions import known_targets, lost_owners, new_targets, one_of
 from weave_cli.error_codes import ExitStatus, NoticeCode
@@ -79,17 +80,22 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
 
     settings, output = read_settings(), get_output()
     takeovers = []
+    statuses = [ExitStatus.SUCCESS]
     for peer in peers:
         try:
             sentence = call_router(partial(RouterClient.take_over, peer=peer), settings)
         except RouterProblem as problem:
             output.fail(problem)
+            statuses.append(ExitStatus.FAILURE)
             takeovers.append({"peer": peer, "message": None, "error": describe_problem(problem)})
         else:
             output.show(sentence)
+            if sentence.startswith("0 "):
+                reason = f"no other host named {peer} owns addresses; see 'weave status ipam'."
+                statuses.append(report_no_effect(reason))
             takeovers.append({"peer": peer, "message": sentence, "error": None})
     output.answer("Takeovers", {"takeovers": takeovers})
-    return ExitStatus.FAILURE if any(one["error"] for one in takeovers) else ExitStatus.SUCCESS
+    return max(statuses)
 
 
 @command("prime", needs=Needs.ROUTER)

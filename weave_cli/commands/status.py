@@ -8,10 +8,11 @@ import click
 
 from weave_cli.commands.command import LOCAL, FileOutputCommand, command
 from weave_cli.commands.location import Needs
+from weave_cli.commands.no_effect import report_no_effect
 from weave_cli.commands.options import duration_option
 from weave_cli.commands.output_options import get_output
 from weave_cli.commands.suggestions import one_of, ps_owners, single_choice
-from weave_cli.error_codes import NoticeCode
+from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.errors import RouterProblem, WeaveError
 from weave_cli.output.answer import Output
 from weave_cli.output.console import show_raw
@@ -133,7 +134,7 @@ def report(*, template: str | None) -> None:
 
 @command("ps")
 @click.argument("names", nargs=-1, metavar="[CONTAINER]...", shell_complete=one_of(ps_owners))
-def ps(*, names: tuple[str, ...]) -> None:
+def ps(*, names: tuple[str, ...]) -> int:
     """List containers with their weave addresses.
 
     Each line shows a container, the MAC address of its weave interface, and the IP addresses. 'weave:expose'
@@ -147,10 +148,9 @@ def ps(*, names: tuple[str, ...]) -> None:
         addresses = [str(cidr) for cidr in found.addresses]
         interfaces.append({"owner": found.owner, "mac": found.mac, "addresses": addresses})
         output.show(" ".join([found.owner, found.mac, *addresses]))
+    output.answer("Interfaces", {"interfaces": interfaces})
+    exit_status = ExitStatus.SUCCESS
     for name in names:
         if not any(one["owner"] == name for one in interfaces):
-            output.tell(
-                f"{name} is not a running container on the weave network; 'weave ps' lists them.",
-                NoticeCode.NOTHING_TO_DO,
-            )
-    output.answer("Interfaces", {"interfaces": interfaces})
+            exit_status = report_no_effect(f"{name} is not a running container on the weave network.")
+    return exit_status

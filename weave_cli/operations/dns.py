@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.addresses import Address, Cidr
+from weave_cli.addresses import Address, Cidr, format_address
 from weave_cli.api.answers import NoDns
 from weave_cli.api.endpoints import get_dns_listener
 from weave_cli.api.sync import RouterClient, RouterUnreachable
@@ -31,6 +31,10 @@ _LONGEST_HOSTNAME: Final = 64
 _LOOKUP_TIMEOUT_S: Final = 5.0
 _DNS_PORT: Final = 53
 _NOT_THERE: Final = "See 'weave status', and 'docker logs weave'."
+
+
+class NameNotAdded(UsageProblem):
+    """`dns-add` had no effect, for at least one address."""
 
 
 def _scan_run_arguments(words: Sequence[str]) -> dict[str, str]:
@@ -164,20 +168,26 @@ def add_names(
     found = None if name is None else _find_container(settings, name)
     fqdn = found.fqdn if fqdn is None and found is not None else fqdn
     if fqdn is None:
-        reporter.notice(
-            f"The hostname of {name} has no domain, so it gets no name. Give one with -h.",
-            NoticeCode.NOTHING_TO_DO,
+        example = _qualify("NAME", domain or DEFAULT_DOMAIN)
+        raise NameNotAdded(f"the hostname of {name} has no domain, so no name was added.\nUse -h {example}.")
+    if domain is not None and not _is_in_domain(fqdn, domain):
+        raise NameNotAdded(
+            f"{fqdn} is not in the domain {domain.strip('.')}, so it was not added.\n"
+            f"Use -h {_qualify(fqdn.partition('.')[0], domain)}."
         )
-        return
-    _warn_if_outside_domain(fqdn, domain, reporter)
     _warn_if_invalid(fqdn, reporter)
     owner = EXTERN_OWNER if found is None else found.id
     named = addresses or _list_addresses(found)
     if not named:
-        reporter.notice(f"{name} has no weave address, so the name was not added.", NoticeCode.NOTHING_TO_DO)
+        raise NameNotAdded(f"{name} has no weave address, so the name was not added.")
+    refusals = []
     for address in named:
-        with suppress(RouterProblem):
+        try:
             api.add_name(owner, address, fqdn, check_alive=found is not None, keep=found is not None)
+        except RouterProblem as problem:
+            refusals.append(f"cannot add {fqdn} for {format_address(address)}: {problem.message}")
+    if refusals and domain is not None:  # a disabled weaveDNS was reported above
+        raise NameNotAdded("\n".join(refusals))
 
 
 def remove_names(
@@ -199,14 +209,18 @@ def warn_if_not_added(settings: Settings, fqdn: str, reporter: Reporter) -> None
     except RouterProblem as problem:
         reporter.notice(f"{fqdn} was not added to weaveDNS: {problem.message}", NoticeCode.NOTHING_TO_DO)
     else:
-        _warn_if_outside_domain(fqdn, domain, reporter)
+        if domain is not None and not _is_in_domain(fqdn, domain):
+            reporter.notice(
+                f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.", NoticeCode.NOTHING_TO_DO
+            )
 
 
-def _warn_if_outside_domain(fqdn: str, domain: str | None, reporter: Reporter) -> None:
-    if domain is not None and not f".{fqdn.rstrip('.')}".lower().endswith(f".{domain.strip('.')}".lower()):
-        reporter.notice(
-            f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.", NoticeCode.NOTHING_TO_DO
-        )
+def _is_in_domain(fqdn: str, domain: str) -> bool:
+    return f".{fqdn.rstrip('.')}".lower().endswith(f".{domain.strip('.')}".lower())
+
+
+def _qualify(label: str, domain: str) -> str:
+    return f"{label}.{domain.strip('.')}"
 
 
 def _warn_if_invalid(fqdn: str, reporter: Reporter) -> None:
