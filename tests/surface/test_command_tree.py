@@ -16,7 +16,7 @@ from tests.surface.reference import render_commands
 from weave_cli.commands.completion import SHELLS, render
 from weave_cli.commands.examples import EXAMPLES
 from weave_cli.commands.registry import COMMANDS, HIDDEN
-from weave_cli.commands.root import weave
+from weave_cli.commands.root import run, weave
 
 _ROOT = Path(__file__).parents[2]
 
@@ -26,7 +26,7 @@ _EXPECTED = """
     dns-lookup dns-add dns-remove dns-args
     status doctor connectivity report
     connect forget rmpeer rejoin prime
-    install-service setup version help
+    install-service setup version completion help
 """.split()
 
 #: Each costs more to import than `weave --help` may take in all.
@@ -116,9 +116,11 @@ def test_reference_is_current() -> None:
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_completions_are_current(shell: str) -> None:
+def test_completions_are_current(shell: str, capsys: pytest.CaptureFixture[str]) -> None:
     written = (_ROOT / "completions" / f"weave.{shell}").read_text()
     assert written == render(shell), "run: python -m weave_cli.commands.completion"
+    assert run(["completion", shell]) == 0
+    assert capsys.readouterr().out == written
 
 
 @pytest.mark.parametrize(

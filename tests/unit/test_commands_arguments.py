@@ -342,6 +342,7 @@ def test_ps_prints_owner_mac_and_addresses(monkeypatch: pytest.MonkeyPatch, caps
         AttachedInterface(owner="weave:expose", mac="7a:00:00:00:00:01", addresses=()),
         AttachedInterface(
             owner="abc",
+            name="db",
             mac="7a:00:00:00:00:02",
             addresses=(parse_cidr("10.32.0.1/12"), parse_cidr("10.2.0.1/16")),
         ),
@@ -351,6 +352,13 @@ def test_ps_prints_owner_mac_and_addresses(monkeypatch: pytest.MonkeyPatch, caps
     assert capsys.readouterr().out == (
         "weave:expose 7a:00:00:00:00:01\nabc 7a:00:00:00:00:02 10.32.0.1/12 10.2.0.1/16\n"
     )
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert root.run(["ps"]) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "CONTAINER      NAME          MAC ADDRESS         IP ADDRESSES",
+        "weave:expose   (this host)   7a:00:00:00:00:01   -",
+        "abc            db            7a:00:00:00:00:02   10.32.0.1/12 10.2.0.1/16",
+    ]
 
 
 def test_env_prints_nothing_without_a_proxy(capsys: Output) -> None:

@@ -280,6 +280,10 @@ def test_environment_and_words_that_are_no_more(monkeypatch: pytest.MonkeyPatch,
     assert "removed" in _answer(["stop-dns"], capsys)["notices"][0]
 
 
+def test_completion(capsys: Written) -> None:
+    assert "complete " in _answer(["completion", "bash"], capsys)["data"]["text"]
+
+
 def test_help(capsys: Written) -> None:
     assert _answer(["help", "ps"], capsys)["data"]["text"].startswith("Usage: weave ps")
     assert _answer(["help", "lunch"], capsys, status=1)["error"]["code"] == "unknown-command"

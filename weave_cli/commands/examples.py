@@ -44,6 +44,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "network": (
         ("weave network create shop", "then use 'docker run --net=shop' on any host"),
         ("weave network create --subnet 10.33.0.0/16 --internal db", "without access to other networks"),
+        ("weave network inspect shop", "show its subnet, options and hosts"),
         ("weave network rm shop", "remove it from all hosts"),
     ),
     "expose": (("weave expose 10.2.1.254/24 -h gateway.weave.local", "give the host an address and a name"),),
@@ -92,5 +93,9 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     ),
     "setup": (("weave setup", "build the image now, so that the first launch is fast"),),
     "version": (("weave version", "versions of the command and of running daemons"),),
+    "completion": (
+        ("source <(weave completion bash)", "in this shell; add it to ~/.bashrc to keep it"),
+        ("weave completion fish | source", "the same in fish"),
+    ),
     "help": (("weave help launch", "help for 'weave launch'"),),
 }

@@ -71,6 +71,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         ),
         "setup": Entry("setup", "setup", "Build the image for the router, plugin and proxy"),
         "version": Entry("setup", "version", "Show the versions of weave and its daemons"),
+        "completion": Entry("setup", "completion", "Print the completion script for a shell"),
         "help": Entry("setup", "show_help", "Show help for weave or a command"),
     },
 }

@@ -1,4 +1,4 @@
-"""The commands setup, version and help."""
+"""The commands setup, version, completion and help."""
 
 from __future__ import annotations
 
@@ -71,8 +71,20 @@ def _read_versions(output: Output, versions: dict[str, str | None]) -> None:
                 output.show(f"weave {component} {number}")
 
 
+@command("completion", needs=Needs.NOTHING)
+@click.argument("shell", type=click.Choice(("bash", "zsh", "fish")))
+def completion(*, shell: str) -> None:
+    """Print the completion script for a shell."""
+    from weave_cli.commands.completion import render
+
+    script = render(shell)
+    get_output().answer("CompletionScript", {"text": script}, text=script)
+
+
 @command("help", needs=Needs.NOTHING)
 @click.argument("name", metavar="[COMMAND]", required=False, shell_complete=command_names)
+# One page covers all subcommands of a command, as in `weave help network create`.
+@click.argument("subcommand", required=False, expose_value=False)
 @click.pass_context
 def show_help(context: click.Context, *, name: str | None) -> None:
     """Show help for weave or a command."""

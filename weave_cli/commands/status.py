@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import suppress
 
 import click
@@ -15,6 +16,7 @@ from weave_cli.commands.suggestions import one_of, ps_owners, single_choice
 from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.errors import RouterProblem, WeaveError
 from weave_cli.output.answer import Output
+from weave_cli.output.columns import format_columns
 from weave_cli.output.console import show_raw
 from weave_cli.settings import Settings, read_settings
 
@@ -138,17 +140,22 @@ def ps(*, names: tuple[str, ...]) -> int:
     """List containers with their weave addresses.
 
     Each line shows a container, the MAC address of its weave interface, and the IP addresses. 'weave:expose'
-    stands for this host. CONTAINER is an ID, a name or 'weave:expose' (default: all).
+    stands for this host. CONTAINER is an ID, a name or 'weave:expose' (default: all). On a terminal, the
+    list also has a header and the containers' names.
     """
     from weave_cli.operations.status import list_attached_interfaces
 
     output = get_output()
-    interfaces = []
+    interfaces, rows = [], []
     for found in list_attached_interfaces(names, read_settings()):
         addresses = [str(cidr) for cidr in found.addresses]
         interfaces.append({"owner": found.owner, "mac": found.mac, "addresses": addresses})
-        output.show(" ".join([found.owner, found.mac, *addresses]))
-    output.answer("Interfaces", {"interfaces": interfaces})
+        if sys.stdout.isatty():
+            rows.append((found.owner, found.name or "(this host)", found.mac, " ".join(addresses)))
+        else:
+            output.show(" ".join([found.owner, found.mac, *addresses]))
+    table = format_columns(("CONTAINER", "NAME", "MAC ADDRESS", "IP ADDRESSES"), rows) if rows else ""
+    output.answer("Interfaces", {"interfaces": interfaces}, text=table)
     exit_status = ExitStatus.SUCCESS
     for name in names:
         if not any(one["owner"] == name for one in interfaces):

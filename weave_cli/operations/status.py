@@ -51,6 +51,8 @@ class AttachedInterface:
     owner: str
     mac: str
     addresses: tuple[Cidr, ...]
+    name: str = ""
+    """The container's name; empty for this host."""
 
 
 def read_services(settings: Settings) -> Services:
@@ -111,14 +113,14 @@ def list_attached_interfaces(wanted: Sequence[str], settings: Settings) -> Itera
         yield from _list_interfaces(None, EXPOSE_OWNER)
         for running in fast_lookup.list_running(settings):
             if not running.is_on_host:
-                yield from _list_interfaces(running.pid, running.id[:SHORT_ID_LENGTH])
+                yield from _list_interfaces(running.pid, running.id[:SHORT_ID_LENGTH], running.name)
     for name in wanted:
         if name == EXPOSE_OWNER:
             yield from _list_interfaces(None, name)
             continue
         found = fast_lookup.find_running(settings, name)
         if found is not None and not found.is_on_host:
-            yield from _list_interfaces(found.pid, name)
+            yield from _list_interfaces(found.pid, name, found.name)
 
 
 def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:
@@ -142,11 +144,13 @@ def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str,
         yield "swarm-plugin", managed.version
 
 
-def _list_interfaces(pid: int | None, owner: str) -> Iterator[AttachedInterface]:
+def _list_interfaces(pid: int | None, owner: str, name: str = "") -> Iterator[AttachedInterface]:
     from weave_cli.host.netns import read_interfaces
 
     with suppress(ProcessLookupError):
         for interface in read_interfaces(pid):
             is_ours = interface.name == BRIDGE if pid is None else interface.is_guest
             if is_ours:
-                yield AttachedInterface(owner=owner, mac=interface.mac, addresses=interface.addresses)
+                yield AttachedInterface(
+                    owner=owner, mac=interface.mac, addresses=interface.addresses, name=name
+                )
