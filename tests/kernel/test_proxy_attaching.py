@@ -124,7 +124,7 @@ def test_an_address_that_does_not_come_is_explained_and_none_is_kept(waiting: Wa
 def test_695_without_a_router_a_clients_start_fails_at_once(waiting: Waiting) -> None:
     async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
         reason = await _start(attacher, waiting)
-        assert reason == "weave container is not present. Have you launched it? Start it with 'weave launch'."
+        assert reason == "the weave router is not running; start it with 'weave launch'"
 
     _with_attacher(waiting, use, has_router=False)
     assert not waiting.has_ended(), "Docker is asked to end it"
@@ -212,7 +212,7 @@ def test_what_is_executed_beside_a_program_that_waits_is_refused_in_the_end(wait
             await Exec(attacher, "web", limit_s=1).prepare(request)
         assert problem.value.status == 409
         assert str(problem.value).startswith(
-            "container web still waits for the network: weave container is not present. Have you launched it?"
+            "container web still waits for the network: the weave router is not running"
         )
         assert not waiting.has_ended()
 

@@ -207,7 +207,7 @@ def _needs_no_router_for_a_fixed_address(host: LabHost) -> None:
     words = "-d --name early -h early.weave.local -e WEAVE_CIDR=10.2.1.1/24 busybox sleep 1000"
     host.run(f"docker $(weave config) run {words}")
     assert address(host, "early") == "10.2.1.1"
-    says = "weave container is not present. Have you launched it?"
+    says = "the weave router is not running; start it with 'weave launch'"
     words = "-e WEAVE_CIDR='10.2.1.2/24 net:default' busybox true"
     refused(host, f"run --rm {words}", status=125, says=says)
 

@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import pytest
 
+from weave_cli.api.aio import ABSENT
 from weave_cli.containers.client import Docker
 from weave_cli.containers.recovery import (
     DisconnectedContainer,
@@ -40,6 +41,7 @@ def facts(error: str, *, policy: str = "always", status: str = "exited") -> dict
         "NetworkDriver.CreateEndpoint: the weave plugin was not done with it within 10 s",
         "NetworkDriver.CreateEndpoint: weave bridge not present. Did you launch weave?",
         "IpamDriver.RequestAddress: this host (10.0.0.3) is a copy of a (10.0.0.2): run 'weave rejoin' here",
+        f"IpamDriver.RequestAddress: no address in 10.32.0.0/12 within 8 s: {ABSENT}",
         "IpamDriver.RequestAddress: weave container is not present. Have you launched it?",
         "IpamDriver.RequestAddress: no address in 10.32.0.0/12 within 8 s: weave container is not present."
         " Have you launched it?",

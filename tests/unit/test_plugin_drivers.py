@@ -173,7 +173,7 @@ def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
 def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
-        with pytest.raises(RouterProblem, match=r"within .* weave container is not present"):
+        with pytest.raises(RouterProblem, match=r"within .* the weave router is not running"):
             await host.request()
 
     with_host(tmp_path, scenario, grace_s=20)
@@ -182,7 +182,7 @@ def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) 
 def test_stopped_router_is_reported_immediately(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
-        with pytest.raises(RouterProblem, match=r"^weave container is not present"):
+        with pytest.raises(RouterProblem, match=r"^the weave router is not running"):
             await host.request()
 
     with_host(tmp_path, scenario, limit_s=10)

@@ -24,7 +24,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 #: The original's own words, which scripts match.
-ABSENT: Final = "weave container is not present. Have you launched it?"
+#: Users read it in the error of `docker run`; containers/recovery.py looks for it there.
+ABSENT: Final = "the weave router is not running; start it with 'weave launch'"
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _ANSWER_TIMEOUT_S: Final = 5.0

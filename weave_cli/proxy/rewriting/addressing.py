@@ -48,12 +48,15 @@ class AddressClaimer:
                     else:
                         await self._router.allocate(spec.subnet, ident=container_id)
         except RouterUnreachable as problem:
+            from weave_cli.api.aio import ABSENT
             from weave_cli.operations.router_call import explain_unreachable
 
             given = problem
             explained = await in_thread(lambda: explain_unreachable(given, self._settings), "docker")
-            if explained.code is Code.ROUTER_ABSENT and all(isinstance(one, Fixed) for one in member.specs):
-                return  # the next launch claims them, as after 'weave attach'
+            if explained.code is Code.ROUTER_ABSENT:
+                if all(isinstance(one, Fixed) for one in member.specs):
+                    return  # the next launch claims them, as after 'weave attach'
+                raise RouterAway(ABSENT, code=explained.code) from None
             raise RouterAway(explained.message, hint=explained.hint, code=explained.code) from None
         except TimeoutError:
             raise RouterProblem(await self._explain_wait(), hint="See 'weave status ipam'.") from None
