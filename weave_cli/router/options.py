@@ -94,7 +94,7 @@ def parse_options(arguments: Sequence[str]) -> Options:
     add("--resume", action="store_true", help="connect to the peers of the last time")
     add("--conn-limit", type=int, default=200, help="most connections at once; 0: any number")
     add("--password-file", default=None, help="file with the password of the network, for its owner only")
-    add("--trusted-subnets", default="", help="CIDRs, with commas: frames to peers in them go in clear")
+    add("--trusted-subnets", default="", help="CIDRs, with commas: frames to peers in them are not encrypted")
     add(
         "--min-protocol-version",
         type=int,
