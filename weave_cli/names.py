@@ -102,6 +102,9 @@ PROXY_SOCKET: Final = "/var/run/weave/weave.sock"
 #: Unix socket of the host where a running proxy tells everybody its addresses.
 PROXY_BEACON: Final = "/run/weave/proxy-addresses.sock"
 
+#: Where iptables-legacy looks, on the host and in the image.
+IPTABLES_LOCK: Final = "/run/xtables.lock"
+
 # The character device that TAP devices are made through.
 TUN_CONTROL: Final = "/dev/net/tun"
 

@@ -125,6 +125,9 @@ def test_trusted_hosts_talk_in_clear_behind_the_same_password(two_hosts: TwoHost
     for host in (one, two):
         assert " established unencrypted vxlan " in host.run("weave status connections")
         assert f"TrustedSubnets: {one.ip}/32, {two.ip}/32" in host.run("weave status")
+    # Doctor must not advise removing what guards the port meanwhile.
+    findings = one.sh("weave stop-router; weave doctor").stdout
+    assert "our rules are there" in findings and "WEAVE-INPUT" not in findings
 
 
 def relaunch(host: LabHost, *files: str) -> None:

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.contracts.firewall_lock import LOCK, SHARED_LOCK, share_lock
+from weave_cli.contracts.firewall_lock import SHARED_LOCK, share_lock
+from weave_cli.names import IPTABLES_LOCK
 
 
 @pytest.fixture
@@ -15,7 +16,7 @@ def root(tmp_path: Path) -> Path:
 
 
 def _files(root: Path) -> tuple[Path, Path]:
-    return root / LOCK.lstrip("/"), root / SHARED_LOCK.lstrip("/")
+    return root / IPTABLES_LOCK.lstrip("/"), root / SHARED_LOCK.lstrip("/")
 
 
 def test_lock_is_made_and_shared(root: Path) -> None:

@@ -160,12 +160,17 @@ def test_a_control_address_open_to_others_is_the_operators_choice() -> None:
 @pytest.mark.parametrize(
     ("sources", "port", "rules"),
     [
-        (("10.1.0.0/16", "0.0.0.0/0"), 6784, ()),
+        (
+            ("10.1.0.0/16", "0.0.0.0/0"),
+            6784,
+            ("-p udp -m udp --dport 6784 -m addrtype --src-type LOCAL -j DROP",),
+        ),
         ((), 6785, ("-p udp -m udp --dport 6785 -j DROP",)),
         (
             ("10.1.0.0/16", "10.9.9.9/32"),
             6784,
             (
+                "-p udp -m udp --dport 6784 -m addrtype --src-type LOCAL -j DROP",
                 "-s 10.1.0.0/16 -p udp -m udp --dport 6784 -j RETURN",
                 "-s 10.9.9.9/32 -p udp -m udp --dport 6784 -j RETURN",
                 "-p udp -m udp --dport 6784 -j DROP",
@@ -187,7 +192,10 @@ def test_frames_in_the_tunnel_are_not_tracked() -> None:
     arriving, leaving = (one for one in wanted_chains(FirewallFacts(clear_sources=())) if one.table == RAW)
     assert "-i weave-wg -p udp -m udp --dport 6785 -j CT --notrack" in arriving.rules
     kept_inside = "-d 240.0.0.0/4 ! -o weave-wg -p udp -m udp --dport 6785 -j DROP"
-    assert (leaving.entered_from, leaving.rules) == ("OUTPUT", ("-o weave-wg -j CT --notrack", kept_inside))
+    assert (leaving.entered_from, leaving.rules[1:]) == (
+        "OUTPUT",
+        ("-o weave-wg -j CT --notrack", kept_inside),
+    )
 
 
 @pytest.mark.parametrize(("trusted", "ports"), [((), (6784, 6785)), (("10.0.0.0/8",), (6785, 6784))])

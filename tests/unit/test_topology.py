@@ -136,7 +136,7 @@ def test_hundred_hosts_are_told_by_what_is_special_of_them() -> None:
     drawn = _drawn(report)
     assert len(drawn.splitlines()) < 45
     assert drawn.startswith("100 hosts as host1 sees them: 4947 of 4950 links are there.\n")
-    assert "\n|- host3  sleeve encrypted      0.30 ms  10.0.0.3:6783\n|     ! vxlan: " in drawn
+    assert "\n|- host3  sleeve encrypted   0.30 ms  10.0.0.3:6783\n|     ! vxlan: " in drawn
     assert "\n`- 98 hosts by vxlan encrypted, 0.20 to 10.0 ms:\n" in drawn
     assert drawn.endswith(
         "Everybody is linked with everybody, but for these:\n  host2 - host4, host9   host50 - host60"

@@ -16,11 +16,10 @@ from typing import Final
 
 from weave_cli.contracts.control_socket import ROUTER_DIRECTORY
 from weave_cli.contracts.host_names import HOST_FILES
+from weave_cli.names import IPTABLES_LOCK
 
 log = logging.getLogger(__name__)
 
-#: Where iptables-legacy looks, on the host and in the image.
-LOCK: Final = "/run/xtables.lock"
 SHARED_LOCK: Final = f"{ROUTER_DIRECTORY}/xtables.lock"
 
 _LOOK_EVERY_S: Final = 5.0
@@ -31,7 +30,7 @@ def share_lock(root: Path = Path("/")) -> None:
 
     Does nothing in a container that has only the second one.
     """
-    lock, shared = (Path(root, path.lstrip("/")) for path in (LOCK, SHARED_LOCK))
+    lock, shared = (Path(root, path.lstrip("/")) for path in (IPTABLES_LOCK, SHARED_LOCK))
     if lock.is_symlink():
         return
     os.close(os.open(lock, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600))

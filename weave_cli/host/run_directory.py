@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY, control_socket
-from weave_cli.contracts.firewall_lock import LOCK, share_lock
+from weave_cli.contracts.firewall_lock import share_lock
 from weave_cli.contracts.host_files import on_host
+from weave_cli.names import IPTABLES_LOCK
 
 _TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
 _INTERVAL_S: Final = 2.0
@@ -33,7 +34,7 @@ def prepare_run_directory(http_address: str) -> None:
         on_host(_TMPFILES).write_text(
             "# Written by 'weave launch', removed by 'weave reset'.\n"
             f"L {control_socket(http_address)} - - - - {_target(http_address)}\n"
-            f"f {LOCK} 0600\n"
+            f"f {IPTABLES_LOCK} 0600\n"
         )
 
 

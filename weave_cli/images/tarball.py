@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY
-from weave_cli.contracts.firewall_lock import LOCK, SHARED_LOCK
+from weave_cli.contracts.firewall_lock import SHARED_LOCK
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.images.collect import FileTree
 from weave_cli.images.elf import trim_elf
-from weave_cli.names import STATE_DIRECTORY, SYSCTL_NET_MOUNT
+from weave_cli.names import IPTABLES_LOCK, STATE_DIRECTORY, SYSCTL_NET_MOUNT
 
 _DIRECTORIES: Final = {
     "/run": 0o755, "/tmp": 0o1777, "/etc": 0o755, "/proc": 0o755, "/sys": 0o755, "/dev": 0o755,
@@ -29,7 +29,7 @@ _TEXTS: Final = {
     "/etc/group": "root:x:0:\n",
     "/etc/nsswitch.conf": "hosts: files dns\n",
 }
-_LINKS: Final = {Path(LOCK): os.path.relpath(SHARED_LOCK, os.path.dirname(LOCK))}
+_LINKS: Final = {Path(IPTABLES_LOCK): os.path.relpath(SHARED_LOCK, os.path.dirname(IPTABLES_LOCK))}
 _PYC_HEADER_SIZE: Final = 16
 #: Flag of a .pyc that is never compared with its source (PEP 552), as image files have no meaningful times.
 _UNCHECKED_HASH: Final = (1).to_bytes(4, "little")

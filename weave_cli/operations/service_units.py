@@ -15,9 +15,9 @@ from typing import Final
 
 from weave_cli.containers.specs import FOLLOW_NAMES, RESOLVER_FILE
 from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, control_socket
-from weave_cli.contracts.firewall_lock import LOCK
 from weave_cli.names import (
     GLOBAL_DRIVER,
+    IPTABLES_LOCK,
     MESH_DRIVER,
     PASSWORD_FILE,
     PLUGIN_SOCKET_DIRECTORY,
@@ -56,7 +56,7 @@ _ROUTER_SANDBOX: Final = (
     "TemporaryFileSystem=/run",
     f"RuntimeDirectory={ROUTER_DIRECTORY.removeprefix('/run/')}",
     "RuntimeDirectoryPreserve=yes",
-    f"BindPaths={ROUTER_DIRECTORY} -{LOCK}",
+    f"BindPaths={ROUTER_DIRECTORY} -{IPTABLES_LOCK}",
     f"BindReadOnlyPaths={' '.join(f'-/run/{name}' for name in _RESOLVERS)}",
     f"InaccessiblePaths=-{SERVICE_STATE}/{PLUGIN_STATE}",
     "ProtectSystem=strict",

@@ -39,7 +39,9 @@ def read_firewall(around: Circumstances) -> FirewallState:
         wanted = with_router_facts(wanted, listing)
     port = around.port
     kernel_ports = (("udp", each) for each in list_kernel_ports(port, around.clear_sources))
-    ports = (("tcp", port), ("udp", port), *kernel_ports)
+    # Our own rules close the VXLAN port to strangers, and without the router no trusted peer is known.
+    is_guarded = not around.router_runs and wanted.clear_sources
+    ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
     port_trial, untried = _try_ports(around, ports)
     return FirewallState(
