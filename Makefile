@@ -18,6 +18,7 @@ WEAVER ?=
 AUDIT_FLAGS ?=
 
 RUN := $(VENV)/bin/python
+RUNNABLE := $(VENV)/.runnable
 INSTALLED := $(VENV)/.installed
 PYTEST := $(RUN) -m pytest $(PYTEST_FLAGS)
 # Where a shell sets it, each `weave` of the tests would compile its modules again.
@@ -30,17 +31,21 @@ help: ## lists the targets
 .PHONY: venv
 venv: $(INSTALLED) ## makes .venv with weave and the tools of its developers
 
-$(INSTALLED): pyproject.toml
+$(RUNNABLE): pyproject.toml
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	    echo 'installing the module venv of python3'; \
 	    apt-get -q update </dev/null; \
 	    DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-install-recommends install python3-venv </dev/null; }
 	$(PYTHON) -m venv $(VENV)
+	$(RUN) -m pip install --quiet --disable-pip-version-check -e .
+	@touch $@
+
+$(INSTALLED): $(RUNNABLE)
 	$(RUN) -m pip install --quiet --disable-pip-version-check -e '.[dev]'
 	@touch $@
 
 .PHONY: needs
-needs: ## installs what kernel tests, lab and demo need of the system
+needs: ## installs what the tests need of the system
 	@$(PYTHON) tests/lab/needs.py
 
 .PHONY: check
@@ -88,7 +93,8 @@ test: needs check ## everything that must hold before a change goes in; root
 	exit $$status  # the tests with Docker hosts mostly wait: more of them at once
 
 .PHONY: demo
-demo: venv needs ## two Docker hosts, the example of README.md, and its ping; root
+demo: $(RUNNABLE) ## two Docker hosts, the example of README.md, and its ping; root
+	@$(PYTHON) tests/lab/needs.py demo
 	@$(RUN) -m tests.lab.demo --engine $(ENGINE)
 
 .PHONY: bench

@@ -6,6 +6,7 @@ Debian's docker.io starts an engine by systemd on ordinary machines; that engine
 
 from __future__ import annotations
 
+import argparse
 import os
 import shutil
 import subprocess
@@ -13,50 +14,61 @@ import sys
 from pathlib import Path
 from typing import Final
 
-PACKAGES: Final = (
+_LAB: Final = (
     "busybox-static",  # what the image of the lab's containers is made of
-    "containerd",
+    "docker.io",
+    "iproute2",
+    "iptables",
+    "kmod",
+    "procps",
+)
+_TESTS: Final = (
+    "chromium",  # the browser that the status page is tried in
+    "chromium-driver",
     "cpio",
     "dbus",  # which firewalld of a lab host is on
     "dnsperf",
     "docker-compose",
-    "docker.io",
     "fish",  # the shells that completion is tried in
     "gcc",  # makes what machines of user-mode Linux need
     "iperf3",
-    "iproute2",
-    "iptables",
     "iputils-ping",
-    "kmod",
     "libc6-dev",
     "mmdebstrap",  # makes the disks of whole machines
     "polkitd",  # whom firewalld asks what root may do
-    "procps",
     "python3-dbus",
     "python3-gi",
     "python3-venv",
     "qemu-system-x86",
     "qemu-user",  # runs the waiting program of another processor
-    "runc",
     "systemd",  # runs hosts of the lab that are to boot; it need not run the machine
-    "util-linux",
     "zsh",
 )
+_PACKAGING: Final = (
+    "man-db",
+    "mmdebstrap",
+    "pipx",
+    "python3-apt",  # for Ansible's module apt
+    "sudo",
+    "systemd",
+)
+#: By the target of the Makefile that needs them.
+PACKAGES: Final = {"demo": _LAB, "test": (*_LAB, *_TESTS), "packaging": (*_LAB, *_PACKAGING)}
 
 # Loaded here, since an engine in a namespace may not do it; nothing to load where they are built in.
 MODULES: Final = ("br_netfilter", "overlay", "veth", "vxlan", "xt_addrtype", "xt_conntrack", "xt_MASQUERADE")
 
 
-def missing_packages() -> list[str]:
-    """Those of PACKAGES that are not installed."""
+def missing_packages(wanted: tuple[str, ...]) -> list[str]:
+    """Those that are not installed."""
     asked = subprocess.run(
-        ["dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *PACKAGES],
+        ["dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *wanted],
         check=False,
         capture_output=True,
         text=True,
     )
     installed = {line.split()[0] for line in asked.stdout.splitlines() if line.endswith(" installed")}
-    return [package for package in PACKAGES if package not in installed]
+    return [package for package in wanted if package not in installed]
 
 
 def install(packages: list[str]) -> None:
@@ -95,16 +107,20 @@ def unmet() -> str | None:
     return None
 
 
-def main() -> int:
+def main(arguments: list[str]) -> int:
     """Install what is missing and check that lab hosts can run."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("target", nargs="?", choices=PACKAGES, default="test")
+    wanted = PACKAGES[parser.parse_args(arguments).target]
     if shutil.which("dpkg-query") is None:
-        sys.stderr.write("needs: no Debian here; install by hand what the head of needs.py lists\n")
+        sys.stderr.write(f"needs: no Debian here; install by hand: {' '.join(wanted)}\n")
         return 1
-    absent = missing_packages()
+    absent = missing_packages(wanted)
     if absent and os.geteuid() != 0:
         sys.stderr.write(f"needs: not root, so cannot install {' '.join(absent)}\n")
         return 1
     if absent:
+        sys.stderr.write(f"needs: installing {' '.join(absent)}\n")
         install(absent)
     load_modules()
     reason = unmet()
@@ -115,4 +131,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))
