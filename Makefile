@@ -16,6 +16,8 @@ ROWS ?=
 PYTEST_FLAGS ?=
 WEAVER ?=
 AUDIT_FLAGS ?=
+REVISION ?= 1
+MAINTAINER ?= unknown
 
 RUN := $(VENV)/bin/python
 RUNNABLE := $(VENV)/.runnable
@@ -50,8 +52,8 @@ needs: ## installs what the tests need of the system
 
 .PHONY: check
 check: venv ## formatting, lint, types
-	$(RUN) -m ruff format --check weave_cli tests
-	$(RUN) -m ruff check weave_cli tests
+	$(RUN) -m ruff format --check weave_cli tests .ci
+	$(RUN) -m ruff check weave_cli tests .ci
 	$(RUN) -m mypy
 
 .PHONY: unit surface sim
@@ -97,6 +99,16 @@ demo: $(RUNNABLE) ## two Docker hosts, the example of README.md, and its ping; r
 	@$(PYTHON) tests/lab/needs.py demo
 	@$(RUN) -m tests.lab.demo --engine $(ENGINE)
 
+.PHONY: deb
+deb: $(RUNNABLE) ## builds the Debian package in dist/; needs micromamba; REVISION=1, MAINTAINER='NAME <ADDRESS>'
+	@PYTHONPATH=.ci $(RUN) -m debian_package dist --revision "$(REVISION)" --maintainer "$(MAINTAINER)"
+
+.PHONY: packaging
+packaging: venv deb ## tests of the Debian package, the Ansible play, pipx and the move from Weave Net; root
+	@$(PYTHON) tests/lab/needs.py packaging
+	$(RUN) -m pip install --quiet --disable-pip-version-check -e '.[packaging]'
+	$(PYTEST) tests/packaging --engine $(ENGINE)
+
 .PHONY: bench
 bench: venv needs ## measurements, as ratios to a baseline of the same run; root
 	@for file in tests/bench/bench_*.py; do \
@@ -124,4 +136,4 @@ reference: venv ## writes docs/commands.md and docs/output.md anew
 .PHONY: clean
 clean: ## removes .venv and what tools left behind
 	rm -rf $(VENV) build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
-	find weave_cli tests -name __pycache__ -type d -prune -exec rm -rf {} +
+	find weave_cli tests .ci -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -17,7 +17,7 @@ from tests.lab import needs
 from tests.lab.engines import DEFAULT, VERSIONS
 
 _HERE: Final = Path(__file__).parent
-_TIERS: Final = ("unit", "surface", "sim", "kernel", "lab", "machines", "bench", "interop")
+_TIERS: Final = ("unit", "surface", "sim", "kernel", "lab", "machines", "bench", "interop", "packaging")
 
 
 # How long an example takes says something about the machine and its other users, not about the program.
@@ -99,7 +99,7 @@ def _unmet(tier: str | None) -> str | None:
             return f"the {tier} tier needs root (network namespaces): run it as root"
         absent = [program for program in ("ip", "iptables", "unshare") if shutil.which(program) is None]
         return f"the {tier} tier needs {', '.join(absent)}: run `make needs`" if absent else None
-    return needs.unmet() if tier in ("lab", "machines") else None
+    return needs.unmet() if tier in ("lab", "machines", "packaging") else None
 
 
 def _no_weaver() -> str | None:

@@ -1,0 +1,25 @@
+"""Each test has a lab of its own, because what it installs cannot be cleaned away."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.lab import engines
+from tests.lab.hosts import Lab
+from tests.packaging.hosts import REPOSITORY
+
+
+@pytest.fixture
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    with Lab(engines.prepare(request.config.getoption("--engine"))) as made:
+        yield made
+
+
+@pytest.fixture
+def package() -> Path:
+    found = list(REPOSITORY.glob("dist/weave-cli_*.deb"))
+    assert len(found) == 1, "dist/ must hold one package: run `make deb`"
+    return found[0]
