@@ -1,0 +1,75 @@
+"""The play in docs/ansible brings up three hosts, and changes only what is not as it should be."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.lab.checks import pings
+from tests.lab.hosts import Lab, LabHost
+from tests.packaging.hosts import REPOSITORY, prepare_host
+
+
+def _add_to_inventory(host: LabHost, directory: Path, **variables: object) -> None:
+    """Lab hosts have no SSH server: a script in the place of ssh runs its last argument on the host."""
+    ssh = directory / f"ssh-{host.name}"
+    entry = shlex.join([*host.entry(), "env", "-i", *map("=".join, host.environment.items())])
+    ssh.write_text(f'#!/bin/bash\nexec {entry} sh -c "${{@: -1}}"\n')
+    ssh.chmod(0o755)
+    variables |= {
+        "ansible_pipelining": True,
+        "ansible_python_interpreter": "/usr/bin/python3",
+        "ansible_ssh_executable": str(ssh),
+        "ansible_ssh_transfer_method": "piped",
+        "weave_address": host.ip,
+    }
+    (directory / "host_vars").mkdir(exist_ok=True)
+    (directory / f"host_vars/{host.name}.json").write_text(json.dumps(variables))
+
+
+def _play(directory: Path, package: Path) -> list[int]:
+    """How many tasks changed something, for each host."""
+    variables = json.dumps({"weave_package": str(package), "weave_password": "Jq1/8mZ0pXw4+Tb7 it's $long"})
+    done = subprocess.run(
+        [sys.executable, "-m", "ansible", "playbook", "-i", "inventory.ini", "weave.yml", "-e", variables],
+        cwd=directory,
+        env=os.environ | {"ANSIBLE_HOME": str(directory), "LC_ALL": "C.UTF-8"},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    sys.stdout.write(done.stdout + done.stderr)
+    assert done.returncode == 0
+    return [int(count) for count in re.findall(r" changed=(\d+)", done.stdout)]
+
+
+@pytest.mark.timeout(1800)
+def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None:
+    shutil.copytree(REPOSITORY / "docs/ansible", tmp_path, dirs_exist_ok=True)
+    one, two, three = hosts = [prepare_host(lab, number) for number in (1, 2, 3)]
+    for host in hosts:
+        _add_to_inventory(host, tmp_path)
+    assert _play(tmp_path, package) == [5, 5, 5]
+    for host, name in ((one, "foo"), (three, "bar")):
+        host.run(f"docker run -d --init --name {name} --net=weave $(weave dns-args) busybox sleep 1d")
+    pings(three, "bar", "foo")
+
+    containers = [host.run("docker ps -q") for host in hosts]
+    assert _play(tmp_path, package) == [0, 0, 0]
+    assert [host.run("docker ps -q") for host in hosts] == containers
+
+    two.run("weave stop")
+    _add_to_inventory(three, tmp_path, weave_options=["--nickname", "third"])
+    assert _play(tmp_path, package) == [0, 1, 2]
+    router = json.loads(three.run("weave status -o json"))["data"]["router"]
+    assert (router["nickname"], router["encryption"]) == ("third", True)
+    pings(three, "bar", "foo")
