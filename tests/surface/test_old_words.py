@@ -1,4 +1,4 @@
-"""Everything that the weave script took is listed once in docs/compat.md, with what it does here.
+"""Everything that the weave script took is listed once in docs/compat-reference.md, with its effect.
 
 old-words.txt has what the script took. Each of its lines is tried, and must stand in the section of the page
 that says what happens.
@@ -22,7 +22,7 @@ from weave_cli.commands.root import weave
 from weave_cli.errors import WeaveError
 
 _TABLE: Final = Path(__file__).with_name("old-words.txt")
-_PAGE: Final = Path(__file__).parents[2] / "docs" / "compat.md"
+_PAGE: Final = Path(__file__).parents[2] / "docs" / "compat-reference.md"
 _SAME, _RENAMED, _INEFFECTIVE, _REFUSED = "Same effect", "Other name", "No effect", "Refused"
 
 Written = pytest.CaptureFixture[str]
