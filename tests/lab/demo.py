@@ -6,7 +6,6 @@ import argparse
 import re
 import signal
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -16,8 +15,8 @@ from tests.lab.engines import EngineMissing
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.shell import CommandFailed
 
-_PROMPT: Final = r"(^|\n)/ # "
-_ATTEMPTS: Final = 10
+#: The address that README.md tells its reader to replace.
+_HOST1: Final = "192.0.2.1"
 
 
 def main(arguments: list[str]) -> int:
@@ -28,7 +27,9 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGTERM, _terminated)
     try:
         with Lab(engines.prepare(chosen)) as lab:
-            return 0 if show(*prepare(*lab.hosts(2))) else 1
+            show(*lab.hosts(2))
+        say("\nThe container on the other host answered, by name. Both hosts are removed again.")
+        return 0
     except (CommandFailed, EngineMissing, AssertionError) as problem:
         say(f"\nThe demo failed: {problem}")
     except KeyboardInterrupt:
@@ -36,64 +37,29 @@ def main(arguments: list[str]) -> int:
     return 1
 
 
-def prepare(*hosts: LabHost) -> tuple[LabHost, ...]:
-    """Give the hosts what they would pull from a registry."""
-    for host in hosts:
-        host.run("docker tag busybox ubuntu")
-    addresses = ", ".join(f"${host.name.upper()} is {host.ip}" for host in hosts)
-    say(f"Hosts with Docker {hosts[0].engine.version}; {addresses}; their ubuntu is a busybox.\n")
-    return hosts
+def show(*hosts: LabHost) -> str:
+    """Type the example, each line once, as a reader would; what it printed. Raises CommandFailed."""
+    say(f"Two hosts with Docker {hosts[0].engine.version}; {hosts[0].name} is {hosts[0].ip}.\n")
+    named = {host.name: host for host in hosts}
+    return "".join(type_on(named[name], command) for name, command in example(hosts[0].ip))
 
 
-def show(*hosts: LabHost) -> bool:
-    """Type the example; its last command is a shell in which the ping is typed. Whether it was answered."""
-    commands, typed_inside = example()
-    for name, command in commands[:-1]:
-        type_on(_named(name, hosts), command)
-    name, command = commands[-1]
-    answered = ping_from_inside(_named(name, hosts), command, typed_inside)
-    say("\nThe container on the other host answered, by name." if answered else "\nNo answer.")
-    return answered
-
-
-def example() -> tuple[list[tuple[str, str]], str]:
-    """README.md's first example: host name and command of each line, and the ping inside the last."""
+def example(address: str) -> list[tuple[str, str]]:
+    """README.md's first example, for a host1 with this address: host name and command of each line."""
     readme = (Path(__file__).resolve().parents[2] / "README.md").read_text()
-    block = re.search(r"^```\n(host1\$ .+?)^```$", readme, re.MULTILINE | re.DOTALL)
-    assert block, "README.md shows nothing"
-    commands: list[tuple[str, str]] = re.findall(r"^(host\d)\$ (.+)$", block[1], re.MULTILINE)
-    inside = re.search(r"^# (ping .+)$", block[1], re.MULTILINE)
-    assert commands and inside, "README.md shows no example"
-    return commands, inside[1]
+    commands = re.findall(r"^(host\d)\$ (.+)$", readme.replace(_HOST1, address), re.MULTILINE)
+    assert commands, "README.md shows no example"
+    return commands
 
 
-def _named(name: str, hosts: Sequence[LabHost]) -> LabHost:
-    return next(host for host in hosts if host.name == name)
-
-
-def ping_from_inside(host: LabHost, command: str, ping: str) -> bool:
-    """Type the ping in a container; again while it is not answered, since the hosts may just be meeting."""
-    say(f"{host.name}$ {command}")
-    with host.terminal(command) as terminal:
-        say(terminal.wait_for(_PROMPT), end="")
-        for _ in range(_ATTEMPTS):
-            terminal.type(ping)
-            shown = terminal.wait_for(_PROMPT)
-            say(shown, end="")
-            if ", 0% packet loss" in shown:
-                terminal.type("exit")
-                terminal.wait_for_end()
-                return True
-    return False
-
-
-def type_on(host: LabHost, command: str) -> None:
-    """Run a command that must succeed and print it with what it says."""
+def type_on(host: LabHost, command: str) -> str:
+    """Run a command that must succeed and print it with what it says; its stdout."""
     say(f"{host.name}$ {command}")
     result = host.sh(command, timeout=180)
     if result.status != 0:
         raise CommandFailed(str(result))
     say(result.stderr + result.stdout, end="")
+    return result.stdout
 
 
 def say(text: str, end: str = "\n") -> None:

@@ -45,18 +45,18 @@ _REMAINS: Final = (
 @pytest.mark.parametrize("row", ROWS, ids=str)
 def test_everyday_use(machine: Machine, peer: LabHost) -> None:
     hosts: Mapping[str, Host] = {host.name: host for host in (machine, peer)}
-    example, ping = demo.example()
-    for host in hosts.values():
-        host.run("docker tag busybox ubuntu")
+    example = demo.example(machine.ip)
     with step("first launch"):
         assert example[0][0] == machine.name
         machine.run(example[0][1], timeout=_LAUNCH_S)
     with step("doctor on the firewall"):
         heed_doctor(machine)
     with step("the rest of README.md's example"):
-        for name, command in example[1:-1]:
-            hosts[name].run(command, timeout=_LAUNCH_S)
-        assert demo.ping_from_inside(peer, example[-1][1], ping)
+        for name, command in example[1:]:
+            if " ping " in command:  # an emulated machine may miss the resolver's timeout
+                answers(hosts[name], command)
+            else:
+                hosts[name].run(command, timeout=_LAUNCH_S)
     with step("docker run"):
         for host, name in ((machine, "near"), (peer, "far")):
             names = f"--name {name} -h {name}.weave.local $(weave dns-args)"
