@@ -24,7 +24,6 @@ _LAB: Final = (
 )
 _TESTS: Final = (
     "chromium",  # the browser that the status page is tried in
-    "chromium-driver",
     "cpio",
     "dbus",  # which firewalld of a lab host is on
     "dnsperf",
