@@ -11,7 +11,7 @@ from weave_cli.names import IPTABLES_LOCK
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
     """Of a host that has just booted."""
-    (tmp_path / "run").mkdir()
+    (tmp_path / "run").mkdir(parents=True)
     return tmp_path
 
 
@@ -31,7 +31,7 @@ def test_lock_is_made_and_shared(root: Path) -> None:
 def test_lock_of_other_programs_counts(root: Path) -> None:
     """The router may have made one of its own, before anybody could share the host's."""
     lock, shared = _files(root)
-    shared.parent.mkdir()
+    shared.parent.mkdir(parents=True)
     shared.touch()
     lock.touch()
     host = lock.stat().st_ino
@@ -51,7 +51,7 @@ def test_container_with_the_second_name_only_makes_nothing(root: Path) -> None:
 
 def test_directory_in_the_place_of_the_lock_stays(root: Path) -> None:
     lock, shared = _files(root)
-    lock.mkdir()
+    lock.mkdir(parents=True)
     with pytest.raises(OSError):
         share_lock(root)
     assert not shared.exists()

@@ -28,6 +28,8 @@ OF_THE_PROCESS = {
 OF_WEAVE = {
     "weave_connections": "gauge",
     "weave_connection_terminations_total": "counter",
+    "weave_hosts": "gauge",
+    "weave_host_problem": "gauge",
     "weave_ips": "gauge",
     "weave_max_ips": "gauge",
     "weave_dns_entries": "gauge",
@@ -106,7 +108,9 @@ def test_addresses_and_names_are_those_of_this_host_and_of_the_lost() -> None:
         {**living, "Origin": us, "Tombstone": 1},
         {**living, "Origin": "another"},
     ]
-    found = [line for line in lines(metrics(report)) if not line.startswith("weave_connection")]
+    found = [
+        line for line in lines(metrics(report)) if not line.startswith(("weave_connection", "weave_host"))
+    ]
     assert found == [
         "weave_dns_entries 1",
         "weave_ipam_pending_allocates 1",
@@ -123,6 +127,8 @@ def test_parts_that_are_switched_off_have_no_numbers() -> None:
     del report["IPAM"], report["DNS"]
     assert set(types(metrics(report))) - OF_THE_PROCESS == {
         "weave_connections",
+        "weave_hosts",
+        "weave_host_problem",
         "weave_connection_terminations_total",
     }
 

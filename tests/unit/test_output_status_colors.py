@@ -8,11 +8,6 @@ from tests.fakes.router_http import FakeRouterApi
 from weave_cli.commands import root
 from weave_cli.output.drawing import color_states, plain
 
-_CONNECTIONS = """\
--> 10.0.0.2:6783         established fastdp 7a:00:00:00:00:02(failed) mtu=1376
-<- 10.0.0.3:40122        pending     sleeve 7a:00:00:00:00:03(host3)
--> 10.0.0.4:6783         failed      connection refused, retry: never
-"""
 _PEERS = """\
 7a:00:00:00:00:01(host1)
    -> 10.0.0.2:6783         7a:00:00:00:00:02(host2)              established
@@ -25,21 +20,18 @@ def _marked(text: str, meaning: str) -> str:
 
 
 def test_only_states_are_painted() -> None:
-    first, second, third = color_states(_CONNECTIONS, _marked).splitlines()
-    assert first.endswith("[good established] fastdp 7a:00:00:00:00:02(failed) mtu=1376")
-    assert "[warn pending]" in second and "[bad failed]      connection refused" in third
     assert color_states(_PEERS, _marked).endswith("[good established]\n")
     assert color_states(_SHARES, _marked).endswith("[bad - unreachable!]\n")
 
 
-@pytest.mark.parametrize("page", [_CONNECTIONS, _PEERS, _SHARES, "host2\n", ""])
+@pytest.mark.parametrize("page", [_PEERS, _SHARES, "host2\n", ""])
 def test_page_without_paint_is_as_it_was(page: str) -> None:
     assert color_states(page, plain) == page
 
 
 @pytest.fixture
 def api(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> FakeRouterApi:
-    api.answers["GET /status/connections"] = (200, _CONNECTIONS)
+    api.answers["GET /status/peers"] = (200, _PEERS)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
     return api
@@ -65,7 +57,7 @@ def test_colour_is_for_terminals_that_want_it(
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
-    assert root.run(["status", "connections"]) == 0
+    assert root.run(["status", "peers"]) == 0
     output = capsys.readouterr()
     assert ("\x1b[32mestablished\x1b[0m" in output.out) == is_coloured
-    assert is_coloured or output.out == _CONNECTIONS
+    assert is_coloured or output.out == _PEERS

@@ -176,7 +176,7 @@ async def test_links_have_the_address_that_was_asked_for() -> None:
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection("127.0.0.1", port)
         dialling.dial(f"127.0.0.2:{port}", lambda *_: None)
-        await until(lambda: listening._links)
+        await until(lambda: any(link.remote_ip for link in listening._links))
         assert [link.remote_ip for link in listening._links] == ["127.0.0.2"]
     finally:
         await dialling.stop()

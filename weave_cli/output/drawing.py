@@ -74,25 +74,12 @@ def fit(text: str, width: int) -> str:
 _STATES: Final[Mapping[str, str]] = {
     "established": "good",
     "pending": "warn",
-    "connecting": "warn",
-    "waiting": "warn",
-    "retrying": "bad",
-    "failed": "bad",
     "- unreachable!": "bad",
 }
 
-#: The state of a connection follows its address; other states are at the end of a line.
-_STATE: Final = re.compile(
-    r"(?P<before>^(?:->|<-) \S+ +)(?P<state>established|pending|connecting|waiting|retrying|failed)\b"
-    r"|(?P<last>established|pending|- unreachable!)(?= *$)",
-    re.MULTILINE,
-)
+#: States are at the end of a line.
+_STATE: Final = re.compile(f"(?:{'|'.join(_STATES)})(?= *$)", re.MULTILINE)
 
 
 def color_states(text: str, paint: Colorize) -> str:
-
-    def painted(match: re.Match[str]) -> str:
-        state = match["state"] or match["last"]
-        return (match["before"] or "") + paint(state, _STATES[state])
-
-    return _STATE.sub(painted, text)
+    return _STATE.sub(lambda match: paint(match[0], _STATES[match[0]]), text)
