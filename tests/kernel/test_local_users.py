@@ -13,11 +13,11 @@ from tests.kernel.routers import Router
 _CONNECT = """
 import encodings.idna, os, socket, sys
 os.setresuid(*[int(sys.argv[1])] * 3)
-with socket.create_connection((sys.argv[2], 6783), 5) as peer:
-    try:
+try:
+    with socket.create_connection((sys.argv[2], 6783), 5) as peer:
         print(peer.recv(5))
-    except ConnectionResetError:
-        print("refused")
+except ConnectionResetError:
+    print("refused")
 """
 
 
