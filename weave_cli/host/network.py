@@ -191,7 +191,7 @@ def tear_down() -> list[str]:
         ours = [link for link in list_links(netlink) if _is_ours(link)]
         removed = [link.name for link in ours if remove_link(netlink, link)]
     remove_rules()  # only now: they guard the devices
-    with suppress(OSError):  # whoever cannot remove policies has added none
+    with suppress(OSError):  # a kernel without IPsec has no policies
         remove_guard()
     return tunnels + removed
 
