@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from typing import Final
 
 _INTERRUPTED: Final = 130
+#: Most commands end before they have made so many objects, and most of those are modules, which stay.
+_OBJECTS_BETWEEN_COLLECTIONS: Final = 200_000
 
 
 def main() -> None:
     """Run a command, or answer a shell that completes one, and exit with its status."""
+    gc.set_threshold(_OBJECTS_BETWEEN_COLLECTIONS)
     try:
         from weave_cli.commands.root import run
         from weave_cli.settings import is_completing
@@ -24,9 +28,10 @@ def main() -> None:
         sys.exit(run(sys.argv[1:]))
     finally:
         # The command is done: an interrupt from here on would be reported as if it were not.
-        from weave_cli.interrupts import deafen
+        from weave_cli.interrupts import ignore_signals
 
-        deafen()
+        ignore_signals()
+        gc.freeze()  # or Python would search all modules for garbage at exit
 
 
 if __name__ == "__main__":

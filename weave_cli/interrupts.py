@@ -63,7 +63,7 @@ def listen() -> None:
             signal.signal(number, _on_signal)
 
 
-def deafen() -> None:
+def ignore_signals() -> None:
     """The process is about to end."""
     for number in SIGNALS:
         signal.signal(number, signal.SIG_IGN)

@@ -112,6 +112,6 @@ def test_what_is_ignored_stays_ignored() -> None:
 
 
 def test_at_the_end_nothing_is_heard() -> None:
-    interrupts.deafen()
+    interrupts.ignore_signals()
     for number in interrupts.SIGNALS:
         interrupt(number)

@@ -155,7 +155,12 @@ def find_sources() -> list[Path]:
             hint="Install weave with pip or pipx rather than as an archive.",
             code=Code.IMAGE,
         )
-    return sorted(path for path in _PACKAGE.rglob("*") if "__pycache__" not in path.parts and path.is_file())
+    found = []
+    for directory, subdirectories, names in os.walk(_PACKAGE):  # rglob takes four times as long
+        subdirectories[:] = sorted(set(subdirectories) - {"__pycache__"})
+        parent = Path(directory)
+        found += [parent / name for name in sorted(names)]
+    return [path for path in found if path.is_file()]
 
 
 def python_path(distributions: list[Distribution]) -> list[Path]:
