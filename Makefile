@@ -89,6 +89,7 @@ interop: venv needs ## tests beside the Go router WEAVER=/path/to/weaver; root
 
 .PHONY: test
 test: needs check ## everything that must hold before a change goes in; root
+	$(RUN) -m compileall -q weave_cli
 	status=0; \
 	$(PYTEST) -n $(WORKERS) --dist loadfile tests/unit tests/surface tests/sim tests/kernel || status=$$?; \
 	$(PYTEST) -n $(LAB_WORKERS) --dist loadfile tests/lab --engine $(ENGINE) || status=$$?; \

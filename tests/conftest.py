@@ -55,6 +55,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         tier = _tier(item)
         if tier:
             item.add_marker(tier)
+        if tier == "lab" and not item.get_closest_marker("timeout"):
+            # Each command has its own limit. A whole scenario takes minutes on a slow, busy machine.
+            item.add_marker(pytest.mark.timeout(900))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

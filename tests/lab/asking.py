@@ -21,8 +21,9 @@ def at_once(*jobs: Callable[[], T]) -> list[T]:
 
 
 def report(host: LabHost) -> Report:
-    """`weave report`."""
-    return cast(Report, json.loads(host.run("weave report")))
+    """`weave report`; by curl where possible, which takes a twentieth of the time."""
+    ask = "curl -sf -m 10 -H 'Accept: application/json' --unix-socket /run/weave/router.sock localhost/report"
+    return cast(Report, json.loads(host.run(f"{ask} || weave report")))
 
 
 def connections(host: LabHost) -> list[LocalConnection]:

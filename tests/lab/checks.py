@@ -17,8 +17,10 @@ def until(condition: Callable[[], T], timeout: float, what: str, *, every: float
     """The first true value of the condition; fails with `what` and the last value after `timeout` seconds.
 
     An AssertionError inside the condition counts as not yet, and so does a command that fails.
+    Pauses grow to a second: a `weave` command in a tight loop takes half a core from other tests.
     """
-    deadline = time.monotonic() + timeout
+    began = time.monotonic()
+    deadline = began + timeout
     last: object = None
     while True:
         try:
@@ -30,7 +32,7 @@ def until(condition: Callable[[], T], timeout: float, what: str, *, every: float
             last = problem
         if time.monotonic() >= deadline:
             raise AssertionError(f"not within {timeout:g} s: {what}; last seen: {last}")
-        time.sleep(every)
+        time.sleep(max(every, min((time.monotonic() - began) / 4, 1)))
 
 
 def is_refused(result: Result, says: str, status: int = 1) -> None:

@@ -31,13 +31,15 @@ def pytest_runtest_makereport(
 
 
 @pytest.fixture(scope="session")
-def lab_of() -> Iterator[Callable[[str], Lab]]:
+def lab_of(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterator[Callable[[str], Lab]]:
     """Gives the run's lab for an engine's version; ends them all, however the run ends."""
     labs: dict[str, Lab] = {}
+    own = tmp_path_factory.getbasetemp()
+    shared = own if worker_id == "master" else own.parent
 
     def find(version: str) -> Lab:
         if version not in labs:
-            labs[version] = Lab(engines.prepare(version))
+            labs[version] = Lab(engines.prepare(version), image_cache=shared)
         return labs[version]
 
     def terminated(number: int, frame: FrameType | None) -> None:
@@ -64,6 +66,7 @@ def engine(request: pytest.FixtureRequest) -> str:
 def lab(engine: str, lab_of: Callable[[str], Lab]) -> Iterator[Lab]:
     """The switch and its hosts, which start when they are asked for; clean again after the test."""
     found = lab_of(engine)
+    found.clean()  # nothing to do, unless the cleaning after the last test was broken off
     yield found
     for problem in found.clean():
         warnings.warn(f"a host could not be cleaned and was replaced: {problem}", stacklevel=1)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final, Protocol
 
-from tests.lab import busybox, slots
+from tests.lab import busybox, cleanup, disks, image_cache, slots
 from tests.lab.box import Box
 from tests.lab.engines import Engine
 from tests.lab.shell import CommandFailed, Result, run_shell
@@ -27,13 +27,6 @@ AS_DOCKER_USER: Final = (
 )
 
 _ENGINE_START: Final = 90.0
-_OURS: Final = ("weave", "weaveplugin")
-#: What tests and the product may leave on a host; prints nothing on a clean one.
-_LEFT: Final = """
-docker ps -aq; docker volume ls -q; docker plugin ls -q; docker network ls -q --filter type=custom
-ip -o link | grep -E ': v?weave'; iptables-save | grep -i weave
-ls -d /etc/systemd/system/weave* /run/docker/plugins/weave* 2>/dev/null || true
-"""
 
 
 class EngineSilent(Exception):
@@ -70,6 +63,8 @@ class LabHost:
         self._daemon: subprocess.Popen[bytes] | None = None
         self._inner: subprocess.Popen[bytes] | None = None
         self._touched = False
+        self.image_cache: Path | None = None
+        """Where the hosts of a run share their images. None: a new host has no image of weave."""
         self.at_boot: Callable[[LabHost], None] | None = None
         """What happens at a boot before the engine starts."""
         self.engine_keeper: EngineKeeper | None = None
@@ -214,9 +209,20 @@ class LabHost:
 
     def install(self) -> None:
         """First boot of an empty disk: also brings the image `busybox:latest`."""
+        disks.insert(self.disk)
+        if self.image_cache is None:
+            self._build_images()
+        elif image_cache.copy_or_build(
+            self.image_cache / self.engine.version, self.disk / "docker", self._build_images
+        ):
+            self.boot()
+        self._touched = False
+
+    def _build_images(self) -> None:
         self.boot()
         self.run(f"docker import --change 'CMD [\"sh\"]' {busybox.image_tar()} busybox:latest")
-        self._touched = False
+        if self.image_cache is not None:
+            self.run("weave setup", timeout=300)
 
     def neighbor(self, number: int) -> LabHost:
         """A new host on the same network, switched on, where no engine runs."""
@@ -271,18 +277,7 @@ class LabHost:
             self.boot()
         elif not self.engine_runs:
             self.start_engine()
-        if not self.run(_LEFT):
-            return None
-        others = " ".join(f"-e {name}" for name in _OURS)
-        self.sh(f"docker ps -a --format '{{{{.Names}}}}' | grep -vx {others} | xargs -r docker rm -fv")
-        reset = self.sh("weave reset --force")
-        if reset.status != 0:
-            return str(reset)
-        self.sh("docker ps -aq | xargs -r docker rm -fv")
-        self.sh("docker network ls -q --filter type=custom | xargs -r docker network rm")
-        self.sh("docker volume ls -q | xargs -r docker volume rm")
-        left = self.run(_LEFT)
-        return f"left behind: {left}" if left else None
+        return cleanup.remove_everything(self)
 
     def _signal_engine(self, command: str) -> None:
         if self._daemon is None:
@@ -303,7 +298,8 @@ class LabHost:
 class Lab:
     """Hosts on one switch, started when they are first asked for. Use as a context manager: nothing stays."""
 
-    def __init__(self, engine: Engine, *, mtu: int = 1500) -> None:
+    def __init__(self, engine: Engine, *, mtu: int = 1500, image_cache: Path | None = None) -> None:
+        self._image_cache = image_cache
         self.engine = engine
         self.slot = slots.claim()
         self._hosts: dict[int, LabHost] = {}
@@ -324,6 +320,7 @@ class Lab:
         if number not in self._hosts:
             box = Box(self.slot, self.switch, number)
             made = LabHost(box, number, self.switch.address(number), self.engine, self.environment())
+            made.image_cache = self._image_cache
             try:
                 made.install()
             except BaseException:

@@ -25,6 +25,7 @@ _LAB: Final = (
 _TESTS: Final = (
     "chromium",  # the browser that the status page is tried in
     "cpio",
+    "curl",
     "dbus",  # which firewalld of a lab host is on
     "dnsperf",
     "docker-compose",

@@ -162,7 +162,7 @@ def test_who_has_our_port_is_named(host: LabHost, kind: str, address: str, port:
     _has_no_trace(host)
 
 
-def test_a_default_range_that_the_host_routes_elsewhereis_refused(host: LabHost) -> None:
+def test_a_default_range_that_the_host_routes_elsewhere_is_refused(host: LabHost) -> None:
     with _route(host, "10.33.0.0/16"):
         refused = host.sh("weave launch")
         is_refused(refused, "10.32.0.0/12 overlaps with the route 10.33.0.0/16 of this host (lo)")
@@ -178,7 +178,6 @@ def test_a_given_range_that_the_host_routes_elsewhere_is_taken_with_a_warning(ho
     assert "Range: 10.32.0.0/12" in host.run("weave status")
 
 
-@pytest.mark.timeout(600)
 def test_garbage_on_every_port_is_refused_and_breaks_nothing(two_hosts: tuple[LabHost, LabHost]) -> None:
     one, two = two_hosts
     launch_joined(two_hosts)

@@ -73,7 +73,7 @@ def inspected(host: LabHost) -> Iterator[list[str]]:
     seen: list[str] = []
     host.run(
         "rm -f /run/inspected; touch /run/look; (while [ -e /run/look ]; do docker ps -aq"
-        " --filter label=works.weave.component=helper | xargs -r docker inspect; done"
+        " --filter label=works.weave.component=helper | xargs -r docker inspect; sleep 0.3; done"
         " >/run/inspected 2>/dev/null) </dev/null >/dev/null 2>&1 &"
     )
     try:

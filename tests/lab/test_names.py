@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from tests.lab.asking import report
 from tests.lab.checks import ping, resolves, until
 from tests.lab.dns_client import OUTSIDE, a, ask
@@ -40,7 +38,6 @@ def hostname(host: LabHost, words: str) -> str:
     return found.rstrip(".")
 
 
-@pytest.mark.timeout(600)
 def test_names_are_found_however_they_are_asked_for_and_go_with_their_containers(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
     run(host, "10.2.0.78/24", "--name=one -h seeone.weave.local")
@@ -104,7 +101,6 @@ def test_names_are_found_however_they_are_asked_for_and_go_with_their_containers
     assert resolves(host, "two", "seeone") == "10.2.0.78"
 
 
-@pytest.mark.timeout(600)
 def test_host_names_domains_and_the_world_outside(host: LabHost) -> None:
     host.run("weave launch --dns-domain=foo.bar.", timeout=120)
     for number, words in (
@@ -143,7 +139,6 @@ def test_host_names_domains_and_the_world_outside(host: LabHost) -> None:
         host.run(f"kill {outside}; mv /etc/resolv.before /etc/resolv.conf")
 
 
-@pytest.mark.timeout(600)
 def test_an_address_goes_from_container_to_container_and_is_reached_at_once(host: LabHost) -> None:
     assert host.run("weave --local launch --ipalloc-range=10.2.0.0/16", timeout=120) == ""
     host.run("weave --local run 10.2.1.43/24 --init --name=c1 -ti busybox")
@@ -161,7 +156,6 @@ def test_an_address_goes_from_container_to_container_and_is_reached_at_once(host
     assert host.run("docker ps -aq --filter label=works.weave") == ""
 
 
-@pytest.mark.timeout(600)
 def test_names_on_a_network_of_one_host_stay_there(two_hosts: tuple[LabHost, LabHost]) -> None:
     """Docker gives the same addresses to containers of both hosts. Containers get those that they reach."""
     two_hosts[0].run("weave launch", timeout=120)

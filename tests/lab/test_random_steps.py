@@ -39,7 +39,7 @@ def rounds_for(runner: Runner) -> Iterator[Round]:
         yield chooser.next_round(runner.seen)
 
 
-@pytest.mark.timeout(300 + 10 * _STEPS)
+@pytest.mark.timeout(900 + 10 * _STEPS)
 def test_docker_kernel_and_router_agree_after_random_steps(
     lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost], tmp_path: Path
 ) -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from tests.lab.asking import address, at_once, launch_joined, meets
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.hosts import LabHost
@@ -28,7 +26,6 @@ def restart_router(host: LabHost) -> None:
     until(lambda: host.sh("weave status").status == 0, 60, "the router is back")
 
 
-@pytest.mark.timeout(600)
 def test_a_launch_knows_the_last_one_s_peers_and_name_as_far_as_it_is_told_to(two_hosts: Two) -> None:
     one, two = two_hosts
     one.run("weave launch --init-peer-count=1 --ipalloc-range=10.2.0.0/16 $HOST1 $HOST2", timeout=120)
@@ -74,7 +71,6 @@ def test_a_launch_knows_the_last_one_s_peers_and_name_as_far_as_it_is_told_to(tw
         one.run("mv /etc/machine-id.before /etc/machine-id")
 
 
-@pytest.mark.timeout(600)
 def test_addresses_are_known_again_and_those_of_the_dead_are_free(two_hosts: Two) -> None:
     one, two = two_hosts
     launch_joined(two_hosts, "--ipalloc-range=10.2.0.0/16")
@@ -101,7 +97,6 @@ def test_addresses_are_known_again_and_those_of_the_dead_are_free(two_hosts: Two
     pings(two, "c4", first)
 
 
-@pytest.mark.timeout(600)
 def test_a_container_that_stopped_without_the_plugin_starts_with_its_address(host: LabHost) -> None:
     """Docker takes the interface out of the container, and cannot have it deleted."""
     host.run("weave launch", timeout=120)
@@ -123,7 +118,6 @@ def run_four_ways(host: LabHost) -> None:
     )
 
 
-@pytest.mark.timeout(600)
 def test_addresses_of_two_meshes_that_become_one_are_replaced_as_the_launch_says(two_hosts: Two) -> None:
     """One of them gives up its database, and keeps its containers."""
     _, two = two_hosts

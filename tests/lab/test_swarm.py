@@ -8,8 +8,6 @@ from __future__ import annotations
 import os
 import re
 
-import pytest
-
 from tests.lab.asking import address, at_once, launch_joined, meets
 from tests.lab.checks import ping, pings, resolves, until
 from tests.lab.engines import DEFAULT
@@ -22,7 +20,6 @@ SERVICE = (
 )
 
 
-@pytest.mark.timeout(900)  # a machine with other work takes four times as long
 @every_engine
 def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     one, two = two_hosts
