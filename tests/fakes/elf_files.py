@@ -17,7 +17,7 @@ def make_elf(
     rpath: str | None = None,
     runpath: str | None = None,
     interpreter: str | None = None,
-    carries_large_frames: bool = True,
+    is_64_bit: bool = True,
     order: str = "<",
     machine: int = 62,
 ) -> bytes:
@@ -30,24 +30,22 @@ def make_elf(
         entries.append((tag, len(strings)))
         strings += text.encode() + b"\0"
     loader = (interpreter or "").encode() + b"\0"
-    header_size, segment_size = (64, 56) if carries_large_frames else (52, 32)
+    header_size, segment_size = (64, 56) if is_64_bit else (52, 32)
     count = 3 if interpreter else 2
     at_strings = header_size + count * segment_size
     at_loader = at_strings + len(strings)
     at_dynamic = at_loader + len(loader)
     entries += [(_STRING_TABLE, _BASE + at_strings), (0, 0)]
-    dynamic = b"".join(
-        struct.pack(order + ("qQ" if carries_large_frames else "iI"), *entry) for entry in entries
-    )
+    dynamic = b"".join(struct.pack(order + ("qQ" if is_64_bit else "iI"), *entry) for entry in entries)
     end = at_dynamic + len(dynamic)
 
     segments = [(_LOAD, 0, end), (_DYNAMIC, at_dynamic, len(dynamic))]
     if interpreter:
         segments.append((_INTERPRETER, at_loader, len(loader)))
-    table = b"".join(_segment(order, carries_large_frames, *segment) for segment in segments)
-    ident = b"\x7fELF" + bytes([2 if carries_large_frames else 1, 1 if order == "<" else 2, 1]) + b"\0" * 9
+    table = b"".join(_segment(order, is_64_bit, *segment) for segment in segments)
+    ident = b"\x7fELF" + bytes([2 if is_64_bit else 1, 1 if order == "<" else 2, 1]) + b"\0" * 9
     header = struct.pack(
-        order + ("HHIQQQIHHHHHH" if carries_large_frames else "HHIIIIIHHHHHH"),
+        order + ("HHIQQQIHHHHHH" if is_64_bit else "HHIIIIIHHHHHH"),
         *(
             3,
             machine,
@@ -67,8 +65,8 @@ def make_elf(
     return ident + header + table + strings + loader + dynamic + DEBUG_DATA + b"\0" * 64
 
 
-def _segment(order: str, carries_large_frames: bool, kind: int, offset: int, size: int) -> bytes:
+def _segment(order: str, is_64_bit: bool, kind: int, offset: int, size: int) -> bytes:
     address = _BASE + offset
-    if carries_large_frames:
+    if is_64_bit:
         return struct.pack(order + "IIQQQQQQ", kind, 5, offset, address, address, size, size, 0x1000)
     return struct.pack(order + "IIIIIIII", kind, offset, address, address, size, size, 5, 0x1000)

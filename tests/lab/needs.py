@@ -31,6 +31,8 @@ _TESTS: Final = (
     "docker-compose",
     "fish",  # the shells that completion is tried in
     "gcc",  # makes what machines of user-mode Linux need
+    # builds the entrypoint wrapper for the other processor
+    "gcc-x86-64-linux-gnu" if os.uname().machine == "aarch64" else "gcc-aarch64-linux-gnu",
     "iperf3",
     "iputils-ping",
     "libc6-dev",
@@ -40,7 +42,7 @@ _TESTS: Final = (
     "python3-gi",
     "python3-venv",
     "qemu-system-x86",
-    "qemu-user",  # runs the waiting program of another processor
+    "qemu-user",  # runs the entrypoint wrapper of another processor
     "systemd",  # runs hosts of the lab that are to boot; it need not run the machine
     "zsh",
 )

@@ -17,7 +17,6 @@ _REQUIRED = {one.name: one.specifier for one in map(Requirement, _PROJECT["depen
     [
         ("aiohttp", "3.14.3"),  # GHSA-24c4-3p7v-29cm
         ("click", "8.3.2"),  # CVE-2026-7246
-        ("dnspython", "2.6.0"),  # CVE-2023-29483
         ("pynacl", "1.6.1"),  # CVE-2025-69277
         ("requests", "2.32.5"),  # CVE-2026-25645
         ("urllib3", "2.7.0"),  # CVE-2026-97687, CVE-2026-97689

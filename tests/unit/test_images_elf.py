@@ -13,20 +13,20 @@ from tests.fakes.elf_files import DEBUG_DATA, make_elf
 from weave_cli.images.elf import parse_elf, trim_elf
 
 
-@pytest.mark.parametrize("carries_large_frames", [True, False])
+@pytest.mark.parametrize("is_64_bit", [True, False])
 @pytest.mark.parametrize("order", ["<", ">"])
-def test_every_form_tells_what_it_needs(carries_large_frames: bool, order: str) -> None:
+def test_every_form_tells_what_it_needs(is_64_bit: bool, order: str) -> None:
     data = make_elf(
         needed=["libc.so.6", "libz.so.1"],
         runpath="$ORIGIN/../lib:/opt/lib",
         interpreter="/lib/ld.so.2",
-        carries_large_frames=carries_large_frames,
+        is_64_bit=is_64_bit,
         order=order,
         machine=183,
     )
     elf = parse_elf(data)
     assert elf is not None
-    assert elf.kind == (2 if carries_large_frames else 1, 183)
+    assert elf.kind == (2 if is_64_bit else 1, 183)
     assert elf.needed == ("libc.so.6", "libz.so.1")
     assert elf.search_path == ("$ORIGIN/../lib", "/opt/lib")
     assert elf.interpreter == "/lib/ld.so.2"
@@ -52,12 +52,10 @@ def test_other_files_are_no_elf_files(data: bytes) -> None:
     assert trim_elf(data) == data
 
 
-@pytest.mark.parametrize("carries_large_frames", [True, False])
+@pytest.mark.parametrize("is_64_bit", [True, False])
 @pytest.mark.parametrize("order", ["<", ">"])
-def test_trimming_loses_what_lies_behind_the_segments_and_nothing_else(
-    carries_large_frames: bool, order: str
-) -> None:
-    data = make_elf(needed=["libc.so.6"], carries_large_frames=carries_large_frames, order=order)
+def test_trimming_loses_what_lies_behind_the_segments_and_nothing_else(is_64_bit: bool, order: str) -> None:
+    data = make_elf(needed=["libc.so.6"], is_64_bit=is_64_bit, order=order)
     trimmed = trim_elf(data)
     assert len(trimmed) < data.index(DEBUG_DATA) + 1
     assert parse_elf(trimmed) == parse_elf(data)

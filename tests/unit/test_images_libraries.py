@@ -47,7 +47,7 @@ def test_own_search_path_comes_first(system: Path, tmp_path: Path) -> None:
 
 def test_libraries_of_another_machine_do_not_count(system: Path, tmp_path: Path) -> None:
     python = _write(tmp_path / "bin" / "python", make_elf(needed=["libone.so"]))
-    _write(system / "libone.so", make_elf(machine=3, carries_large_frames=False))
+    _write(system / "libone.so", make_elf(machine=3, is_64_bit=False))
     found = find_libraries([], python)
     assert found.paths == frozenset()
     assert found.missing == {"libone.so": python}

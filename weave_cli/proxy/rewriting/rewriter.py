@@ -11,6 +11,7 @@ from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.daemons.address_reaper import AddressReaper
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import WeaveError
+from weave_cli.proxy.entrypoint import install_wrapper
 from weave_cli.proxy.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting.attaching import Attacher
@@ -19,7 +20,6 @@ from weave_cli.proxy.rewriting.creation import Naming
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Commit, Exec, Inspect, List, Start
 from weave_cli.proxy.rewriting.hostname import HostnameRule
-from weave_cli.proxy.waiting.place import place_waiting_program
 from weave_cli.settings import Settings
 
 if TYPE_CHECKING:
@@ -143,7 +143,7 @@ def make_rewriter(options: RewritingOptions, settings: Settings, *, http_address
     from weave_cli.api.aio import AsyncRouterClient
 
     rule = HostnameRule(options.hostname_match, options.hostname_replacement)
-    place_waiting_program()
+    install_wrapper()
     return ContainerRewriter(
         options,
         settings,

@@ -1,4 +1,4 @@
-"""The waiting program as the kernel runs it, in namespaces of its own (checklist: 610).
+"""The entrypoint wrapper as the kernel runs it, in namespaces of its own (checklist: 610).
 
 That for the other processor runs under qemu-user, which passes the environment on in another order.
 """
@@ -16,7 +16,8 @@ import pytest
 
 from tests.kernel.namespaces import Underlay
 from weave_cli.host.guest import let_go, was_let_go
-from weave_cli.proxy.waiting.executable import make_waiting_program
+from weave_cli.names import WAIT_LIMIT_S
+from weave_cli.proxy.entrypoint import WRAPPERS
 
 Started = Callable[..., subprocess.Popen[str]]
 
@@ -32,14 +33,14 @@ def namespace(underlay: Underlay) -> str:
 def program(request: pytest.FixtureRequest, tmp_path: Path) -> list[str]:
     """The words that run it."""
     path = tmp_path / "w"
-    path.write_bytes(make_waiting_program(request.param))
+    path.write_bytes(WRAPPERS[request.param].read_bytes())
     path.chmod(0o755)
     return [str(path)] if os.uname().machine == request.param else [f"qemu-{request.param}", str(path)]
 
 
 @pytest.fixture
 def start(namespace: str, program: list[str]) -> Iterator[Started]:
-    """Starts the waiting program with these words; it is the process that `ip` was."""
+    """Starts the entrypoint wrapper with these words; it is the process that `ip` was."""
     launcher = [shutil.which(program[0]) or program[0], *program[1:]]
     begun: list[subprocess.Popen[str]] = []
 
@@ -68,7 +69,7 @@ def _end_of(process: subprocess.Popen[str]) -> tuple[int, str, str]:
 
 
 def _waits(process: subprocess.Popen[str]) -> bool:
-    """Is it the waiting program, and not yet the one that waits?"""
+    """Is it the entrypoint wrapper, and not yet the one that waits?"""
     return Path(f"/proc/{process.pid}/comm").read_text().strip() in ("w", "qemu-aarch64", "qemu-x86_64")
 
 
@@ -76,6 +77,17 @@ def _begins_to_wait(process: subprocess.Popen[str]) -> None:
     while not _waits(process):
         assert process.poll() is None
         time.sleep(0.005)
+
+
+def _build(directory: Path, flags: str = "") -> None:
+    command = ["make", "-s", "wrapper", f"WRAPPER_DIRECTORY={directory}", f"WRAPPER_FLAGS={flags}"]
+    subprocess.run(command, cwd=Path(__file__).parents[2], check=True)
+
+
+def test_the_binaries_are_built_from_the_source_with_the_proxys_time_limit(tmp_path: Path) -> None:
+    _build(tmp_path, f"-DWAIT_LIMIT_S={WAIT_LIMIT_S}")
+    for path in WRAPPERS.values():
+        assert (tmp_path / path.name).read_bytes() == path.read_bytes(), "run `make wrapper`"
 
 
 def test_610_the_program_begins_when_it_is_let_go_and_not_before(start: Started) -> None:
@@ -90,9 +102,12 @@ def test_610_the_program_begins_when_it_is_let_go_and_not_before(start: Started)
     assert _end_of(waiting) == (7, f"{pid} zero one two  /\n", "said\n")
 
 
-def test_the_program_begins_without_network_after_a_while(program: list[str], start: Started) -> None:
+def test_the_program_begins_without_network_after_a_while(
+    program: list[str], start: Started, tmp_path: Path
+) -> None:
     processor = program[0].removeprefix("qemu-") if len(program) > 1 else os.uname().machine
-    Path(program[-1]).write_bytes(make_waiting_program(processor, slow_polls=20))
+    _build(tmp_path, "-DWAIT_LIMIT_S=2")
+    (tmp_path / f"wrapper.{processor}").replace(program[-1])
     waiting = start("sh", "-c", "echo $$ $0", "zero")
     _begins_to_wait(waiting)
     began = time.monotonic()

@@ -1,1 +1,0 @@
-"""Writes the waiting program, which delays a container's own program until the container is attached."""
