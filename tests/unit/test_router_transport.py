@@ -4,6 +4,7 @@ import asyncio
 import logging
 import random
 import socket
+import struct
 from contextlib import suppress
 from dataclasses import replace
 
@@ -118,10 +119,10 @@ async def test_ten_thousand_random_packets_hurt_nobody(
 
 
 async def test_too_many_strangers_are_refused_until_some_leave(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transport, "_MAX_STRANGERS", 3)
+    monkeypatch.setattr(transport, "_MAX_HANDSHAKES", 3)
     owner, port = Owner(), free_port()
-    door = Transport(owner, US, clock, port)
-    await door.listen()
+    listener = Transport(owner, US, clock, port)
+    await listener.listen()
     try:
         silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(3)]
         for reader, _ in silent:
@@ -138,22 +139,22 @@ async def test_too_many_strangers_are_refused_until_some_leave(monkeypatch: pyte
         for one in (welcome, *(writer for _, writer in silent)):
             one.close()
     finally:
-        await door.stop()
+        await listener.stop()
     await until(lambda: len(owner.closed) == 5)
 
 
 async def test_one_address_cannot_keep_others_from_their_introduction(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(transport, "_MAX_STRANGERS", 3)
+    monkeypatch.setattr(transport, "_MAX_HANDSHAKES", 3)
     owner, port = Owner(), free_port()
-    door = Transport(owner, US, clock, port)
-    await door.listen()
+    listener = Transport(owner, US, clock, port)
+    await listener.listen()
     opened: list[asyncio.StreamWriter] = []
     try:
         for _ in range(3):
             opened.append((await asyncio.open_connection("127.0.0.1", port))[1])
-        await until(lambda: len(door._links) == 3)
+        await until(lambda: len(listener._links) == 3)
         others = ("127.0.0.2", 0)
         for _ in range(2):
             _, writer = await asyncio.open_connection("127.0.0.1", port, local_addr=others)
@@ -164,7 +165,7 @@ async def test_one_address_cannot_keep_others_from_their_introduction(
     finally:
         for writer in opened:
             writer.close()
-        await door.stop()
+        await listener.stop()
 
 
 async def test_links_have_the_address_that_was_asked_for() -> None:
@@ -204,13 +205,13 @@ async def test_port_that_is_taken_is_named() -> None:
 )
 async def test_dial_that_fails_says_why(address: str, reason: str) -> None:
     failures: list[tuple[str, str]] = []
-    door = Transport(Owner(), US, clock, 1)
-    door.dial(address, lambda *failure: failures.append(failure))
-    await until(lambda: failures and not door._dials)
+    listener = Transport(Owner(), US, clock, 1)
+    listener.dial(address, lambda *failure: failures.append(failure))
+    await until(lambda: failures and not listener._dials)
     ((dialled, text),) = failures
     assert dialled == address
     assert text.startswith(reason)
-    assert not door._links
+    assert not listener._links
 
 
 async def test_dial_that_nobody_answers_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -225,8 +226,8 @@ async def test_dial_that_nobody_answers_times_out(monkeypatch: pytest.MonkeyPatc
             one.setblocking(False)
             one.connect_ex(("127.0.0.1", port))
         failures: list[str] = []
-        door = Transport(Owner(), US, clock, 1)
-        door.dial(f"127.0.0.1:{port}", lambda _, reason: failures.append(reason))
+        listener = Transport(Owner(), US, clock, 1)
+        listener.dial(f"127.0.0.1:{port}", lambda _, reason: failures.append(reason))
         await until(lambda: failures)
         assert failures == [f"dial tcp 127.0.0.1:{port}: i/o timeout"]
         for one in waiting:
@@ -235,8 +236,8 @@ async def test_dial_that_nobody_answers_times_out(monkeypatch: pytest.MonkeyPatc
 
 async def test_end_is_told_once_whoever_ended_it() -> None:
     owner, port = Owner(), free_port()
-    door = Transport(owner, US, clock, port)
-    await door.listen()
+    listener = Transport(owner, US, clock, port)
+    await listener.listen()
     try:
         for _ in range(3):
             await send(port, HEADER)
@@ -245,4 +246,17 @@ async def test_end_is_told_once_whoever_ended_it() -> None:
         expected = "connection closed by peer while waiting for the features"
         assert owner.closed == [expected] * 3
     finally:
-        await door.stop()
+        await listener.stop()
+
+
+async def test_a_client_may_hang_up_before_it_is_accepted(caplog: pytest.LogCaptureFixture) -> None:
+    owner, port = Owner(), free_port()
+    listener = Transport(owner, US, clock, port)
+    await listener.listen()
+    try:
+        with socket.create_connection(("127.0.0.1", port)) as client:  # as a health check does it
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        await until(lambda: bool(owner.closed))
+    finally:
+        await listener.stop()
+    assert not [record for record in caplog.records if record.levelno >= logging.ERROR]

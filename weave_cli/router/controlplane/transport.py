@@ -35,9 +35,9 @@ log = logging.getLogger(__name__)
 
 #: Seconds for the kernel to say whether anybody listens at a dialled address.
 _DIAL_TIMEOUT_S: Final = 10.0
-#: Accepted connections whose introduction is not complete, so that strangers cannot use up memory. When there
+#: Accepted connections whose introduction is not complete, so that clients cannot use up memory. When there
 #: are more, the address that has the most of them loses one.
-_MAX_STRANGERS: Final = 200
+_MAX_HANDSHAKES: Final = 200
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,11 +122,12 @@ class PeerLink(asyncio.Protocol):
 
     def is_of_local_user(self) -> bool:
         """Whether a process of this host is at the other end that is not root's."""
-        if self._socket is None:
+        if self._transport is None:
             return False
         if self.remote_ip != self._local_ip and not is_own_address(self.remote_ip):
             return False
-        return find_tcp_owner(self._socket.getpeername(), self._socket.getsockname()) != 0
+        ask = self._transport.get_extra_info  # not the socket, which forgets its peer after a reset
+        return find_tcp_owner(ask("peername"), ask("sockname")) != 0
 
     def has_lost_address(self) -> bool:
         """Whether this host has another address now than when the connection began."""
@@ -155,7 +156,10 @@ class PeerLink(asyncio.Protocol):
         enable_keepalive(connection)
         # Peers take a reset for the end, and an ended connection must not linger (docs/protocol/mesh.md).
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        host, port = transport.get_extra_info("peername")[:2]
+        if (remote := transport.get_extra_info("peername")) is None:
+            self.close("connection reset by peer")
+            return
+        host, port = remote[:2]
         self.remote_ip = host
         self._local_ip = connection.getsockname()[0]
         self.address = self.address or f"{host}:{port}"
@@ -321,15 +325,15 @@ class Transport:
 
     def _make_room(self) -> None:
         """One address cannot keep others out: its newest connection goes, not theirs."""
-        strangers = [link for link in self._links if not (link.introduced or link.outbound)]
-        if len(strangers) <= _MAX_STRANGERS:
+        handshakes = [link for link in self._links if not (link.introduced or link.outbound)]
+        if len(handshakes) <= _MAX_HANDSHAKES:
             return
-        (busiest, count), *_ = Counter(link.remote_ip for link in strangers).most_common(1)
+        (busiest, count), *_ = Counter(link.remote_ip for link in handshakes).most_common(1)
         self._refusals.tell(
             busiest,
             f"too many connections without introduction: refusing one from {busiest}, which has {count}",
         )
-        newest = max((link for link in strangers if link.remote_ip == busiest), key=lambda link: link.number)
+        newest = max((link for link in handshakes if link.remote_ip == busiest), key=lambda link: link.number)
         self.forget(newest)
         newest.close("too many connections without introduction")
 

@@ -28,8 +28,8 @@ from weave_cli.router.nameserver.entries import (
 from weave_cli.router.nameserver.gossip import NameGossip, decode_message, split_message
 from weave_cli.router.nameserver.known_states import SHORTEST, KnownStates
 from weave_cli.router.nameserver.local_names import LocalNames
+from weave_cli.router.nameserver.pending_entries import KEPT_AFTER_LEAVING_S, PendingEntries
 from weave_cli.router.nameserver.reachability import Subnets, without_unreachable
-from weave_cli.router.nameserver.strangers import KEPT_AFTER_LEAVING_S, Strangers
 
 _log = logging.getLogger(__name__)
 
@@ -57,7 +57,7 @@ class _Received:
     timestamp: int
     entries: list[Entry]
     news: list[Entry]
-    has_strangers: bool
+    has_pending: bool
 
 
 class NameRegistry(Gossiper):
@@ -84,7 +84,7 @@ class NameRegistry(Gossiper):
         self._known_states = KnownStates()
         #: The complete state at a generation.
         self._state: tuple[int, NameGossip] | None = None
-        self._strangers = Strangers()
+        self._pending = PendingEntries()
         self._silent: frozenset[PeerName] = frozenset()
         self._unrepeated: set[Identity] = set()
         self._repeat_at: float | None = None
@@ -216,7 +216,7 @@ class NameRegistry(Gossiper):
             _check_clock(split[0], now)
             return None
         received = self._receive(data, now)
-        if split is not None and not received.has_strangers:
+        if split is not None and not received.has_pending:
             self._known_states.add(split[1], self.generation)
         return NameGossip(received.news) if received.news else None
 
@@ -234,7 +234,7 @@ class NameRegistry(Gossiper):
             entry for entry in self._entries.values() if entry.origin in names and entry.origin != self._us
         ]
         self._delete(gone)
-        self._strangers.keep(gone, now, for_s=KEPT_AFTER_LEAVING_S)
+        self._pending.keep(gone, now, for_s=KEPT_AFTER_LEAVING_S)
 
     def set_silent(self, names: frozenset[PeerName]) -> None:
         """These peers do not respond; all others do."""
@@ -251,7 +251,7 @@ class NameRegistry(Gossiper):
 
     def next_wake(self) -> float | None:
         """When to call on_wake, as Unix time; None if nothing is due."""
-        moments = (self._repeat_at, self._sweep_at, self._strangers.look_at)
+        moments = (self._repeat_at, self._sweep_at, self._pending.look_at)
         return min((due for due in moments if due is not None), default=None)
 
     def on_wake(self, now: float) -> None:
@@ -261,7 +261,7 @@ class NameRegistry(Gossiper):
             self._unrepeated.clear()
             self._repeat_at = None
             self._broadcast(repeated)
-        if self._strangers.look_at is not None and now >= self._strangers.look_at:
+        if self._pending.look_at is not None and now >= self._pending.look_at:
             self._take_strangers_in(now)
         if self._sweep_at is not None and now >= self._sweep_at:
             self._sweep(now)
@@ -271,7 +271,7 @@ class NameRegistry(Gossiper):
             self._repeat_at -= by_s
         if self._sweep_at is not None:
             self._sweep_at -= by_s
-        self._strangers.set_back(by_s)
+        self._pending.set_back(by_s)
 
     def _sweep(self, now: float) -> None:
         tombstones = [entry for entry in self._entries.values() if not entry.is_alive]
@@ -293,13 +293,13 @@ class NameRegistry(Gossiper):
                 corrected.append(right)
         news = self._take_in(received, now)
         self._announce(corrected, now)
-        strangers = [entry for entry in sent if entry.origin not in origins]
-        self._strangers.keep(strangers, now)
+        pending = [entry for entry in sent if entry.origin not in origins]
+        self._pending.keep(pending, now)
         return _Received(
             timestamp=timestamp,
             entries=received,
             news=news,
-            has_strangers=bool(strangers),
+            has_pending=bool(pending),
         )
 
     def _take_in(self, received: Iterable[Entry], now: float) -> list[Entry]:
@@ -312,7 +312,7 @@ class NameRegistry(Gossiper):
 
     def _take_strangers_in(self, now: float) -> None:
         """Add entries whose peers became known, and relay them as news."""
-        met = self._strangers.take(self._directory.is_known, now)
+        met = self._pending.take(self._directory.is_known, now)
         try:
             news = self._take_in(met, now)
         except RemoteProtocolError as problem:

@@ -23,7 +23,7 @@ _LOOK_AGAIN_S: Final = 0.5
 _MOST: Final = 1 << 14
 
 
-class Strangers:
+class PendingEntries:
     """Entries whose origin is unknown. `look_at` is when to call `take` again; None means never."""
 
     def __init__(self) -> None:
