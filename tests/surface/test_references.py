@@ -47,12 +47,12 @@ def _is_there(file: str, anchor: str) -> bool:
     return path.exists() and (not anchor or anchor.removeprefix("#") in _list_anchors(path))
 
 
-@pytest.mark.parametrize("path", [*SOURCES, *PAGES], ids=lambda path: str(path.relative_to(ROOT)))
-def test_files_that_are_named_exist(path: Path) -> None:
-    prose = _list_prose(path) if path.suffix == ".py" else enumerate(path.read_text().splitlines(), 1)
+def test_files_that_are_named_exist() -> None:
     assert [
-        f"line {line}: {file}{anchor}"
-        for line, text in prose
+        f"{path.relative_to(ROOT)}:{line}: {file}{anchor}"
+        for path in (*SOURCES, *PAGES)
+        if _FILE.search(content := path.read_text())
+        for line, text in (_list_prose(path) if path.suffix == ".py" else enumerate(content.splitlines(), 1))
         for file, anchor in _FILE.findall(text)
         if not _is_there(file, anchor)
     ] == []

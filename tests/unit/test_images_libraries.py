@@ -88,7 +88,9 @@ def test_nothing_that_this_python_maps_is_forgotten() -> None:
     script = "import _ssl, _sqlite3; print(open('/proc/self/maps').read())"
     maps = subprocess.run([sys.executable, "-I", "-c", script], check=True, capture_output=True, text=True)
     mapped = {line.split()[-1] for line in maps.stdout.splitlines() if ".so" in line}
-    extensions = {str(path) for path in Path(sys.base_prefix).rglob("lib-dynload/*")}
+    extensions = {
+        str(path) for entry in sys.path if entry.endswith("lib-dynload") for path in Path(entry).iterdir()
+    }
     assert {Path(name) for name in mapped - extensions} <= real
 
 
