@@ -9,10 +9,13 @@ import pytest
 from tests.fakes.router_http import FakeRouterApi
 from weave_cli.addresses import parse_cidr
 from weave_cli.commands import launch, root
-from weave_cli.containers.proxy_spec import ProxyOptions
-from weave_cli.containers.specs import PluginOptions, RouterOptions
+from weave_cli.contracts.launch_options import (
+    Component,
+    LaunchOptions,
+    make_daemon,
+)
 from weave_cli.errors import RouterProblem
-from weave_cli.operations import bridge_commands, launch_steps, router_call
+from weave_cli.operations import bridge_commands, router_call
 from weave_cli.operations import launch as operation
 from weave_cli.operations import status as operation_status
 from weave_cli.operations.status import AttachedInterface
@@ -46,11 +49,11 @@ def test_completion_after_an_unknown_command_is_silent(
 class Launched:
     """What the operation was given instead of launching."""
 
-    router: RouterOptions
-    plugin: PluginOptions
-    proxy: ProxyOptions | None
-    wants_plugin: bool
-    mtu: int | None
+    options: LaunchOptions
+    settings: Settings
+
+    def arguments(self, component: Component) -> tuple[str, ...]:
+        return make_daemon(component, self.options, self.settings).arguments
 
 
 @pytest.fixture
@@ -61,18 +64,9 @@ def launched(monkeypatch: pytest.MonkeyPatch) -> Launched:
     def exclusive_session() -> Iterator[tuple[Any, Any, Any]]:
         yield None, read_settings({}), None
 
-    def act(
-        _docker: Any,
-        settings: Settings,
-        router: RouterOptions,
-        plugin: PluginOptions,
-        _: Any,
-        *,
-        proxy: ProxyOptions | None,
-    ) -> Any:
-        given.router, given.plugin, given.proxy = router, plugin, proxy
-        given.wants_plugin, given.mtu = settings.wants_plugin, settings.mtu_bytes
-        return launch_steps.Launched(router="1", plugin="2")
+    def act(_docker: Any, settings: Settings, options: LaunchOptions, *_: Any) -> Any:
+        given.options, given.settings = options, options.apply_to(settings)
+        return {"router": "1", "plugin": "2"}
 
     monkeypatch.setattr(launch, "exclusive_session", exclusive_session)
     monkeypatch.setattr(operation, "launch", act)
@@ -82,13 +76,13 @@ def launched(monkeypatch: pytest.MonkeyPatch) -> Launched:
 def test_options_are_accepted_in_both_spellings_and_after_peers(launched: Launched) -> None:
     words = "launch --nickname=a host2 --port 7000 --no-dns host3:99 --ipalloc-range= --log-level debug"
     assert root.run(words.split()) == 0
-    assert launched.router == RouterOptions(
+    assert launched.options == LaunchOptions(
         peers=("host2", "host3:99"),
         nickname="a",
         port=7000,
-        wants_dns=False,
+        no_dns=True,
         ipalloc_range="",
-        arguments=("--log-level=debug",),
+        log_level="debug",
     )
 
 
@@ -96,13 +90,13 @@ def test_launch_accepts_options_of_router_plugin_and_proxy(launched: Launched) -
     listen = "-H tcp://0.0.0.0:1 -H unix:///p"
     words = f"{listen} --rewrite-inspect --hostname-match=a.* --no-multicast-route --tls --no-restart"
     assert root.run(["launch", *words.split(), "host2"]) == 0
-    assert (launched.router.peers, launched.router.restarts) == (("host2",), False)
-    assert launched.plugin == PluginOptions(arguments=("--no-multicast-route",), restarts=False)
-    assert launched.proxy == ProxyOptions(
-        listen=("tcp://0.0.0.0:1", "unix:///p"),
-        arguments=("--hostname-match=a.*", "--no-multicast-route", "--rewrite-inspect"),
-        wants_tls=True,
-        restarts=False,
+    assert (launched.options.peers, launched.options.no_restart) == (("host2",), True)
+    assert (launched.options.listen, launched.options.tls) == (("tcp://0.0.0.0:1", "unix:///p"), True)
+    assert launched.arguments("plugin") == ("--no-multicast-route",)
+    assert launched.arguments("proxy") == (
+        "--hostname-match=a.*",
+        "--no-multicast-route",
+        "--rewrite-inspect",
     )
 
 
@@ -119,7 +113,7 @@ def test_launch_accepts_plugin_false_and_proxy_false(
     launched: Launched, words: str, has_plugin: bool, has_proxy: bool
 ) -> None:
     assert root.run(["launch", *words.split()]) == 0
-    assert (launched.wants_plugin, launched.proxy is not None) == (has_plugin, has_proxy)
+    assert (launched.settings.wants_plugin, launched.settings.wants_proxy) == (has_plugin, has_proxy)
 
 
 @pytest.mark.parametrize(
@@ -137,26 +131,26 @@ def test_init_peer_count_equals_ipalloc_init_consensus(
     launched: Launched, words: list[str], first_ring: str | None
 ) -> None:
     assert root.run(["launch", *words]) == 0
-    assert launched.router.ipalloc_init == first_ring
+    assert launched.options.ipalloc_init == first_ring
 
 
 def test_password_and_trusted_subnets_reach_the_router_options(launched: Launched) -> None:
     words = "--password-file=/root/p --trusted-subnets=10.1.2.3/8,192.168.0.0/16 --min-protocol-version=2"
     assert root.run(["launch", *words.split()]) == 0
-    assert launched.router == RouterOptions(
-        password_files=("/root/p",),
+    assert launched.options == LaunchOptions(
+        password_file=("/root/p",),
         trusted_subnets="10.0.0.0/8,192.168.0.0/16",
-        arguments=("--min-protocol-version=2",),
+        min_protocol_version=2,
     )
     assert root.run(["launch", "-password", "wEaVe"]) == 0
-    assert launched.router == RouterOptions(password="wEaVe")
-    assert "wEaVe" not in repr(launched.router)
+    assert launched.options == LaunchOptions(password="wEaVe")
+    assert "wEaVe" not in repr(launched.options)
 
 
 def test_router_only_options_are_passed_on(launched: Launched) -> None:
     typed = ["--name=7a:0:0:0:0:1", "--no-discovery", "--conn-limit=0", "--dns-domain=foo."]
     assert root.run(["launch", *typed]) == 0
-    assert launched.router.arguments == ("--name=7a:00:00:00:00:01", *typed[1:])
+    assert launched.arguments("router") == ("--name=7a:00:00:00:00:01", *typed[1:])
 
 
 @pytest.mark.parametrize(
@@ -171,27 +165,29 @@ def test_old_options_without_effect_are_accepted_with_a_warning(
     launched: Launched, capsys: Output, words: str, says: str
 ) -> None:
     assert root.run(words.split()) == 0
-    assert launched.router in (RouterOptions(), RouterOptions(peers=("host2",)))
+    assert launched.options in (LaunchOptions(), LaunchOptions(peers=("host2",)))
     assert capsys.readouterr().err.startswith(says)
 
 
 def test_addresses_of_the_router_are_checked_and_completed(launched: Launched, capsys: Output) -> None:
     words = "--host=10.0.0.1 --dns-listen-address :5353 --metrics-addr=10.0.0.1:9100 --dns-ttl 10 --mtu=1300"
     assert root.run(["launch", *words.split()]) == 0
-    assert launched.router == RouterOptions(
+    assert launched.options == LaunchOptions(
         host="10.0.0.1",
-        dns_address="0.0.0.0:5353",
-        arguments=("--dns-ttl=10", "--metrics-addr=10.0.0.1:9100"),
+        mtu=1300,
+        dns_listen_address="0.0.0.0:5353",
+        dns_ttl=10,
+        metrics_addr="10.0.0.1:9100",
     )
-    assert launched.mtu == 1300
+    assert launched.settings.mtu_bytes == 1300
     assert root.run(["launch", "--metrics-addr=9100"]) == 1
     assert "--metrics-addr: invalid address: '9100'" in capsys.readouterr().err
 
 
 def test_old_option_names_work_with_a_warning(launched: Launched, capsys: Output) -> None:
     assert root.run("launch 10.2.1.1/24 -iprange 10.2.0.0/16 --nodiscovery -nickname=a host2".split()) == 0
-    assert launched.router == RouterOptions(
-        peers=("host2",), ipalloc_range="10.2.0.0/16", arguments=("--no-discovery",), nickname="a"
+    assert launched.options == LaunchOptions(
+        peers=("host2",), ipalloc_range="10.2.0.0/16", no_discovery=True, nickname="a"
     )
     assert [line.partition(":")[0] for line in capsys.readouterr().err.splitlines()] == ["WARNING"] * 4
 
@@ -199,16 +195,16 @@ def test_old_option_names_work_with_a_warning(launched: Launched, capsys: Output
 def test_launch_passes_plugin_options_to_the_plugin(launched: Launched) -> None:
     typed = ("--log-level=error", "--mesh-network-name=foo", "--no-multicast-route")
     assert root.run(["launch", *typed]) == 0
-    assert launched.plugin.arguments == typed
-    assert launched.router == RouterOptions(arguments=("--log-level=error",))
+    assert launched.arguments("plugin") == typed
+    assert launched.arguments("router") == ("--log-level=error",)
 
 
 @pytest.mark.parametrize("words", [["--mesh-network-name", ""], ["--mesh-network-name="]])
 def test_empty_network_name_differs_from_a_missing_one(launched: Launched, words: list[str]) -> None:
     assert root.run(["launch", *words]) == 0
-    assert launched.plugin == PluginOptions(arguments=("--mesh-network-name=",))
+    assert launched.arguments("plugin") == ("--mesh-network-name=",)
     assert root.run(["launch"]) == 0
-    assert launched.plugin == PluginOptions()
+    assert launched.arguments("plugin") == ()
 
 
 def test_unexpected_error_has_a_traceback_only_with_weave_debug(

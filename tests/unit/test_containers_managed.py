@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import io
 import tarfile
-from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -15,18 +15,18 @@ from weave_cli.containers.managed_plugin import (
     pack_plugin,
     remove_managed,
 )
-from weave_cli.containers.managed_spec import ManagedHost, make_config
-from weave_cli.containers.specs import PluginOptions
+from weave_cli.containers.managed_spec import make_config
 from weave_cli.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
-from weave_cli.settings import read_settings
 
-HOST = ManagedHost(
-    state_directory="/volumes/weavedb/_data",
-    docker_socket="/run/docker.sock",
-    image_environment=("PATH=/weave/bin", "PYTHONPATH=/a:/b=c"),
-    content="abc",
-)
-CONFIG = make_config(PluginOptions(), read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:1234"}), HOST)
+
+def _config(*arguments: str, address: str = "127.0.0.1:1234", content: str = "abc") -> dict[str, Any]:
+    volume, variables = "/volumes/weavedb/_data", ("PATH=/weave/bin", "PYTHONPATH=/a:/b=c")
+    return make_config(
+        arguments, address, volume=volume, socket="/run/docker.sock", variables=variables, content=content
+    )
+
+
+CONFIG = _config()
 
 
 def test_config_has_network_driver_host_network_and_capabilities() -> None:
@@ -53,8 +53,7 @@ def test_config_has_variables_for_python_docker_and_router() -> None:
 
 
 def test_options_are_in_the_entrypoint() -> None:
-    options = PluginOptions(arguments=("--log-level=debug", "--no-multicast-route"))
-    words = make_config(options, read_settings({}), HOST)["entrypoint"]
+    words = _config("--log-level=debug", "--no-multicast-route")["entrypoint"]
     assert words[:3] == ["python", "-m", "weave_cli.plugin"]
     assert {"--managed", "--log-level=debug", "--no-multicast-route"} <= set(words)
 
@@ -94,13 +93,7 @@ def test_created_plugin_is_recognized() -> None:
     found = find_managed(engine.client)
     assert found is not None and not found.is_enabled and found.version == __version__
     assert found.is_made_from(CONFIG)
-    for other in (
-        make_config(PluginOptions(arguments=("--log-level=debug",)), read_settings({}), HOST),
-        make_config(PluginOptions(), read_settings({}), HOST),
-        make_config(
-            PluginOptions(), read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:1234"}), replace(HOST, content="d")
-        ),
-    ):
+    for other in (_config("--log-level=debug"), _config(address="127.0.0.1:6784"), _config(content="d")):
         assert not found.is_made_from(other)
 
 

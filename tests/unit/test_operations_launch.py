@@ -12,14 +12,12 @@ from tests.fakes.docker_client import FakeContainer, FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving
 from weave_cli.containers.own_containers import AlreadyRunning, NameTaken, Restarting
-from weave_cli.containers.specs import PluginOptions, RouterOptions
+from weave_cli.contracts.launch_options import LaunchOptions
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.host.listeners import UNSEEN_OWNER
 from weave_cli.names import LABEL
-from weave_cli.operations import launch, launch_services, preflight, services, stop
-from weave_cli.operations import launch_steps as operation_launch_steps
-from weave_cli.operations.launch_steps import Launched
+from weave_cli.operations import launch, preflight, services, stop, supervisors
 from weave_cli.settings import Settings, read_settings
 
 
@@ -33,17 +31,17 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
 
     monkeypatch.setattr(preflight, "find_listener", lambda *_: None)
     monkeypatch.setattr(preflight, "check_range", lambda *_: None)
-    monkeypatch.setattr(operation_launch_steps, "find_image", lambda _: "current")
-    monkeypatch.setattr(operation_launch_steps, "is_plugin_listening", is_listening)
-    monkeypatch.setattr(launch, "remove_dead_sockets", lambda: None)
-    monkeypatch.setattr(launch, "install_failfast_spec", lambda _: made.calls.append("declare absence"))
-    monkeypatch.setattr(operation_launch_steps, "_POLL_S", 0.001)
-    monkeypatch.setattr(launch, "registering_addresses", lambda *_: nullcontext())
-    monkeypatch.setattr(launch, "read_bridge", lambda: None)
+    monkeypatch.setattr(supervisors, "find_image", lambda _: "current")
+    monkeypatch.setattr(supervisors, "is_plugin_listening", is_listening)
+    monkeypatch.setattr(supervisors, "remove_dead_sockets", lambda: None)
+    monkeypatch.setattr(supervisors, "install_failfast_spec", lambda _: made.calls.append("declare absence"))
+    monkeypatch.setattr(supervisors, "_POLL_S", 0.001)
+    monkeypatch.setattr(supervisors, "registering_addresses", lambda *_: nullcontext())
+    monkeypatch.setattr(supervisors, "read_bridge", lambda: None)
     monkeypatch.setattr(launch, "accept_bridges", lambda _: None)
-    monkeypatch.setattr(launch, "prepare_run_directory", lambda _: None)
+    monkeypatch.setattr(supervisors, "prepare_run_directory", lambda _: None)
     monkeypatch.setattr(launch, "warn_of_firewall", lambda *_: None)
-    monkeypatch.setattr(launch, "tear_down", lambda _: made.calls.append("tear down"))
+    monkeypatch.setattr(supervisors, "tear_down", lambda _: made.calls.append("tear down"))
     monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)
     monkeypatch.setattr(stop, "answer_for_plugin", nullcontext)
     monkeypatch.setattr(stop, "remove_failfast_spec", lambda: made.calls.append("withdraw absence"))
@@ -59,7 +57,7 @@ def api() -> Iterator[FakeRouterApi]:
 
 @pytest.fixture
 def settings(api: FakeRouterApi) -> Settings:
-    return read_settings({"WEAVE_HTTP_ADDR": api.address, "DOCKER_BRIDGE": "lo"})
+    return read_settings({"WEAVE_HTTP_ADDR": api.address, "DOCKER_BRIDGE": "lo", "WEAVE_NO_PROXY": "1"})
 
 
 def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
@@ -67,9 +65,9 @@ def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
         engine.add_network("weave", "weavemesh")
 
 
-def _launch(engine: FakeEngine, settings: Settings, plugin: PluginOptions | None = None) -> FakeReporter:
+def _launch(engine: FakeEngine, settings: Settings, options: LaunchOptions | None = None) -> FakeReporter:
     reporter = FakeReporter()
-    launch.launch(engine.client, settings, RouterOptions(), plugin or PluginOptions(), reporter)
+    launch.launch(engine.client, settings, options or LaunchOptions(), reporter)
     return reporter
 
 
@@ -89,9 +87,9 @@ def test_launch_starts_router_then_plugin(engine: FakeEngine, settings: Settings
 def test_launch_enables_a_disabled_managed_plugin(
     engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, has_services: bool
 ) -> None:
-    launched = Launched(router="weave-router.service", plugin="weave-plugin.service")
     monkeypatch.setattr(services, "are_installed", lambda: has_services)
-    monkeypatch.setattr(launch_services, "launch", lambda *_, **__: launched)
+    for step in ("find_running", "prepare", "serve"):
+        monkeypatch.setattr(supervisors.Services, step, lambda *_: None)
     monkeypatch.setattr(launch, "enable_managed_plugin", lambda *_: engine.calls.append("resume managed"))
     _launch(engine, settings)
     assert engine.calls[-1] == "resume managed"
@@ -108,7 +106,7 @@ def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, sett
     before = dict(engine.containers)
     reporter = FakeReporter()
     with pytest.raises(AlreadyRunning, match="weave is already running") as caught:
-        launch.launch(engine.client, settings, RouterOptions(), PluginOptions(arguments=("-x",)), reporter)
+        launch.launch(engine.client, settings, LaunchOptions(log_level="debug"), reporter)
     assert reporter.notices == []  # of the plugin, there is nothing to say then
     assert caught.value.exit_status == 1
     assert engine.containers == before
@@ -156,7 +154,7 @@ def test_foreign_network_is_accepted_without_default_network(
 ) -> None:
     engine.add_network("weave", "bridge")
     engine.add_network("other", "weavemesh")
-    _launch(engine, settings, PluginOptions(arguments=(f"--mesh-network-name={name}",)))
+    _launch(engine, settings, LaunchOptions(mesh_network_name=name))
     assert list(engine.containers) == ["weave", "weaveplugin"]
 
 
@@ -167,7 +165,7 @@ def test_running_plugin_is_left_alone_and_other_options_reported(
     assert _launch(engine, settings).notices == []
     assert engine.calls == ["create weave", "start weave"]
     del engine.containers["weave"]
-    reporter = _launch(engine, settings, PluginOptions(arguments=("--no-multicast-route",)))
+    reporter = _launch(engine, settings, LaunchOptions(no_multicast_route=True))
     assert "other options" in reporter.notices[0]
     assert engine.calls == ["create weave", "start weave"] * 2
 
@@ -207,19 +205,21 @@ def test_interrupted_launch_is_undone(engine: FakeEngine, settings: Settings) ->
     assert engine.containers == {}
 
 
-def test_router_timeout_is_an_error(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
+def test_router_timeout_is_an_error(
+    engine: FakeEngine, settings: Settings, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
     api.answers["GET /status"] = (503, "not yet")
-    made = engine.add_ours("weave", log="INFO: waiting")
-    with pytest.raises(DockerProblem, match="waiting"):
-        operation_launch_steps.wait_until(
-            lambda: False, engine.client, made.id, "weave", FakeReporter(), limit_s=0
-        )
+    monkeypatch.setattr(supervisors.Containers, "limit_s", 0)
+    engine.on_start = lambda container: setattr(container, "log", "INFO: waiting")
+    with pytest.raises(DockerProblem, match="not ready after 0 s; last log lines:\n  INFO: waiting"):
+        _launch(engine, settings)
+    assert engine.containers == {}
 
 
 def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
     api.answers.clear()
     engine.on_start = None
-    container_id = launch.launch_plugin(engine.client, settings, PluginOptions(), FakeReporter())
+    container_id = launch.launch(engine.client, settings, LaunchOptions(), FakeReporter(), "plugin")["plugin"]
     assert container_id == engine.containers["weaveplugin"].id
 
 
@@ -231,22 +231,21 @@ def test_plugin_starts_without_address_allocation(
     monkeypatch: pytest.MonkeyPatch,
     has_allocator: bool,
 ) -> None:
-    is_up: list[bool] = []
-    monkeypatch.setattr(launch, "wait_until", lambda is_ready, *_: is_up.append(is_ready()))
+    monkeypatch.setattr(supervisors.Containers, "limit_s", 0)
     engine.on_start = None
     if not has_allocator:
         api.answers["GET /ipinfo/defaultsubnet"] = (404, "404 page not found")
-    _launch(engine, settings)
-    assert is_up == [True, not has_allocator]
+    with pytest.raises(DockerProblem, match="weaveplugin was not ready") if has_allocator else nullcontext():
+        _launch(engine, settings)
 
 
 def test_launch_plugin_returns_the_id_of_a_running_plugin(engine: FakeEngine, settings: Settings) -> None:
     made = engine.add_ours("weaveplugin", command=["python", "-m", "weave_cli.plugin"])
     reporter = FakeReporter()
-    assert launch.launch_plugin(engine.client, settings, PluginOptions(), reporter) == made.id
+    assert launch.launch(engine.client, settings, LaunchOptions(), reporter, "plugin")["plugin"] == made.id
     assert reporter.notices == []
-    others = PluginOptions(arguments=("--mesh-network-name=mesh",))
-    assert launch.launch_plugin(engine.client, settings, others, reporter) == made.id
+    others = LaunchOptions(mesh_network_name="mesh")
+    assert launch.launch(engine.client, settings, others, reporter, "plugin")["plugin"] == made.id
     assert reporter.codes == [NoticeCode.OTHER_OPTIONS]
 
 
@@ -278,8 +277,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
         launch.launch(
             engine.client,
             settings,
-            RouterOptions(password_files=(str(file),)),
-            PluginOptions(),
+            LaunchOptions(password_file=(str(file),)),
             FakeReporter(),
         )
     assert engine.calls == []
@@ -287,8 +285,8 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
 
 def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
     reporter = FakeReporter()
-    options = RouterOptions(trusted_subnets="10.0.0.0/8")
-    launch.launch_router(engine.client, settings, options, reporter)
+    options = LaunchOptions(trusted_subnets="10.0.0.0/8")
+    launch.launch(engine.client, settings, options, reporter, "router")
     assert reporter.notices == ["WARNING: --trusted-subnets has no effect without a password."]
     assert "--trusted-subnets=10.0.0.0/8" in engine.containers["weave"].command
 
@@ -296,18 +294,18 @@ def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, sett
 def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Settings) -> None:
     elsewhere = replace(settings, docker_bridge="no-such-device")
     with pytest.raises(UsageProblem, match="no-such-device"):
-        launch.launch_router(engine.client, elsewhere, RouterOptions(), FakeReporter())
-    launch.launch_router(engine.client, elsewhere, RouterOptions(wants_dns=False), FakeReporter())
+        launch.launch(engine.client, elsewhere, LaunchOptions(), FakeReporter(), "router")
+    launch.launch(engine.client, elsewhere, LaunchOptions(no_dns=True), FakeReporter(), "router")
     assert "weave" in engine.containers
 
 
 def test_missing_image_is_built_first(
     engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(operation_launch_steps, "find_image", lambda _: "stale")
-    monkeypatch.setattr(operation_launch_steps, "restore_image", lambda _: False)
-    monkeypatch.setattr(operation_launch_steps, "build_image", lambda *_: engine.calls.append("build"))
-    launch.launch_router(engine.client, settings, RouterOptions(), FakeReporter())
+    monkeypatch.setattr(supervisors, "find_image", lambda _: "stale")
+    monkeypatch.setattr(supervisors, "restore_image", lambda _: False)
+    monkeypatch.setattr(supervisors, "build_image", lambda *_: engine.calls.append("build"))
+    launch.launch(engine.client, settings, LaunchOptions(), FakeReporter(), "router")
     assert engine.calls[0] == "build"
 
 
@@ -342,7 +340,7 @@ def test_image_is_checked_once(
         looks += 1
         return "current"
 
-    monkeypatch.setattr(operation_launch_steps, "find_image", look)
+    monkeypatch.setattr(supervisors, "find_image", look)
     _launch(engine, settings)
     assert looks == 1
 
@@ -379,15 +377,13 @@ def test_reason_of_a_router_that_refuses_to_start_is_found(log: str, refusal: tu
         else line.replace("I", f"INFO: {moment} x")
         for line in log.split("|")
     ]
-    assert operation_launch_steps.find_refusal(lines) == refusal
+    assert supervisors.find_refusal(lines) == refusal
 
 
 def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, settings)
     with pytest.raises(AlreadyRunning) as caught:
-        launch.launch(
-            engine.client, settings, RouterOptions(peers=("a", "b:7")), PluginOptions(), FakeReporter()
-        )
+        launch.launch(engine.client, settings, LaunchOptions(peers=("a", "b:7")), FakeReporter())
     assert "'weave connect a b:7'" in str(caught.value.hint)
 
 
@@ -410,7 +406,7 @@ def test_mistyped_peer_starts_nothing(
 ) -> None:
     _fail_lookups(monkeypatch, socket.EAI_NONAME)
     with pytest.raises(UsageProblem, match=says):
-        launch.launch_router(engine.client, settings, RouterOptions(peers=(peer,)), FakeReporter())
+        launch.launch(engine.client, settings, LaunchOptions(peers=(peer,)), FakeReporter(), "router")
     assert engine.calls == []
 
 
@@ -422,5 +418,5 @@ def test_name_that_the_router_may_resolve_is_left_to_it(
 ) -> None:
     _fail_lookups(monkeypatch, errno)
     settings = replace(settings, router_arguments=arguments)
-    launch.launch_router(engine.client, settings, RouterOptions(peers=("host2",)), FakeReporter())
+    launch.launch(engine.client, settings, LaunchOptions(peers=("host2",)), FakeReporter(), "router")
     assert "start weave" in engine.calls

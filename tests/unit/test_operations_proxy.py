@@ -13,11 +13,11 @@ from tests.fakes.reporter import FakeReporter
 from weave_cli.commands import root, stop
 from weave_cli.containers.client import Docker
 from weave_cli.containers.own_containers import AlreadyRunning, NameTaken
-from weave_cli.containers.proxy_spec import ProxyOptions, ProxyTls, make_proxy_spec
+from weave_cli.containers.specs import make_proxy_spec
+from weave_cli.contracts.launch_options import LaunchOptions, make_daemon
 from weave_cli.contracts.proxy_listeners import advertise, parse_place
 from weave_cli.errors import DockerProblem, HostProblem, UsageProblem
-from weave_cli.operations import launch_steps as operation_launch_steps
-from weave_cli.operations import preflight, proxy, proxy_beacon
+from weave_cli.operations import launch, preflight, proxy, proxy_beacon, supervisors
 from weave_cli.operations.plan import carry_out
 from weave_cli.operations.stop import plan_stop_proxy
 from weave_cli.output.progress import Progress
@@ -34,16 +34,16 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
         return ("unix:///var/run/weave/weave.sock",) if found and found.status == "running" else None
 
     monkeypatch.setattr(preflight, "find_listener", lambda *_: None)
-    monkeypatch.setattr(operation_launch_steps, "find_image", lambda _: "current")
-    monkeypatch.setattr(proxy, "find_proxy", find_proxy)
+    monkeypatch.setattr(supervisors, "find_image", lambda _: "current")
+    monkeypatch.setattr(supervisors, "find_proxy", find_proxy)
     monkeypatch.setattr(proxy_beacon, "find_proxy", find_proxy)
-    monkeypatch.setattr(operation_launch_steps, "_POLL_S", 0.001)
+    monkeypatch.setattr(supervisors, "_POLL_S", 0.001)
     return made
 
 
-def _launch(engine: FakeEngine, options: ProxyOptions | None = None, **variables: str) -> FakeReporter:
+def _launch(engine: FakeEngine, options: LaunchOptions | None = None, **variables: str) -> FakeReporter:
     reporter = FakeReporter()
-    proxy.launch_proxy(engine.client, read_settings(variables), options or ProxyOptions(), reporter)
+    launch.launch(engine.client, read_settings(variables), options or LaunchOptions(), reporter, "proxy")
     return reporter
 
 
@@ -62,7 +62,7 @@ def _words(engine: FakeEngine) -> tuple[str, ...]:
 def test_it_listens_as_the_user_reaches_docker(
     engine: FakeEngine, variables: dict[str, str], place: str
 ) -> None:
-    _launch(engine, ProxyOptions(), **variables)
+    _launch(engine, LaunchOptions(), **variables)
 
     assert engine.calls == ["create weaveproxy", "start weaveproxy"]
     assert f"-H={place}" in _words(engine)
@@ -71,7 +71,7 @@ def test_it_listens_as_the_user_reaches_docker(
 @pytest.mark.parametrize("place", ["unix://weave.sock", "http://a:1", "tcp://0.0.0.0", "tcp://h:0", "x"])
 def test_wrong_places_are_refused_before_anything_is_made(engine: FakeEngine, place: str) -> None:
     with pytest.raises(UsageProblem, match=f"cannot listen on {place}"):
-        _launch(engine, ProxyOptions(listen=(place,)))
+        _launch(engine, LaunchOptions(listen=(place,)))
 
     assert engine.calls == []
 
@@ -82,7 +82,7 @@ def test_port_of_another_program_is_refused_with_its_name(
     monkeypatch.setattr(preflight, "find_listener", lambda *_: "nginx (pid 7)")
 
     with pytest.raises(HostProblem, match=r"0\.0\.0\.0:80/tcp for the proxy: in use by nginx \(pid 7\)"):
-        _launch(engine, ProxyOptions(listen=("tcp://:80",)))
+        _launch(engine, LaunchOptions(listen=("tcp://:80",)))
 
     assert engine.calls == []
 
@@ -126,18 +126,24 @@ def test_stop_warns_if_docker_host_points_to_the_proxy(
 
 def test_selinux_lets_containers_execute_the_waiting_program() -> None:
     """Docker labels a named volume by itself only if its mount has no mode."""
-    spec = make_proxy_spec(ProxyOptions(listen=("tcp://:1",)), read_settings({}), image="i")
+    settings = read_settings({})
+    spec = make_proxy_spec(make_daemon("proxy", LaunchOptions(), settings), settings, "/d.sock")
     assert "weavewait:/weave/wait:rw,z" in map(str, spec.mounts)
 
 
-def test_options_reach_the_program() -> None:
-    options = ProxyOptions(
-        listen=("tcp://0.0.0.0:12375",), arguments=("--without-dns", "--hostname-from-label=a b")
+def test_options_reach_the_program(engine: FakeEngine, tmp_path: Path) -> None:
+    for name in ("ca", "cert", "key"):
+        (tmp_path / f"{name}.pem").touch()
+    options = LaunchOptions(
+        listen=("tcp://0.0.0.0:12375",), without_dns=True, tlsverify=True, hostname_from_label="a b"
     )
-    settings = read_settings({"WEAVE_PASSWORD": "corr3ct", "WEAVE_MTU": "1400"})
-    tls = ProxyTls(certificate="/c/cert.pem", key="/c/key.pem", ca="/c/ca.pem")
+    settings = read_settings(
+        {"WEAVE_PASSWORD": "corr3ct", "WEAVE_MTU": "1400", "DOCKER_CERT_PATH": str(tmp_path)}
+    )
 
-    spec = make_proxy_spec(options, settings, image="i", tls=tls)
+    spec = make_proxy_spec(
+        proxy.plan_proxy(engine.client, options, settings, FakeReporter()), settings, "/d.sock"
+    )
 
     assert set(spec.command[3:]) == {
         "-H=tcp://0.0.0.0:12375",
@@ -147,7 +153,7 @@ def test_options_reach_the_program() -> None:
         "--tlskey=/weave/tls/key.pem",
         "--tlscacert=/weave/tls/cacert.pem",
     }
-    assert "/c/key.pem:/weave/tls/key.pem:ro" in map(str, spec.mounts)
+    assert f"{tmp_path}/key.pem:/weave/tls/key.pem:ro" in map(str, spec.mounts)
     assert dict(spec.environment)["WEAVE_CIDR"] == "none"
     assert "corr3ct" not in repr(spec)
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from weave_cli.containers.proxy_spec import ProxyOptions, ProxyTls
+from weave_cli.contracts.launch_options import LaunchOptions
 from weave_cli.errors import HostProblem, UsageProblem
 from weave_cli.host.socket_server import Server, find_server
 from weave_cli.operations.proxy import choose_tls, find_usual_places
@@ -150,22 +150,22 @@ def _certificates(directory: Path) -> Settings:
 
 def test_options_replace_what_docker_does(tmp_path: Path) -> None:
     settings = _certificates(tmp_path)
-    files = {"certificate": f"{tmp_path}/cert.pem", "key": f"{tmp_path}/key.pem"}
-    anybody, verified = ProxyTls(**files), ProxyTls(**files, ca=f"{tmp_path}/ca.pem")
+    anybody = {"tlscert": f"{tmp_path}/cert.pem", "tlskey": f"{tmp_path}/key.pem"}
+    verified = anybody | {"tlscacert": f"{tmp_path}/ca.pem"}
 
-    def choose(docker: DaemonApi | None = None, **options: Any) -> ProxyTls | None:
+    def choose(docker: DaemonApi | None = None, **options: Any) -> dict[str, str]:
         def read(_: Settings) -> DaemonApi:
             assert docker is not None, "nobody should ask"
             return docker
 
-        return choose_tls(ProxyOptions(**options), settings, read=read)
+        return choose_tls(LaunchOptions(**options), settings, read=read)
 
-    assert choose(detects_tls=False) is None
-    assert choose(wants_tls=True) == anybody
-    assert choose(verifies=True) == verified
-    assert choose(_api()) is None
-    assert choose(_api(), tls_certificate=f"{tmp_path}/cert.pem") == anybody
-    assert choose(_api(), tls_ca=f"{tmp_path}/ca.pem") == verified
+    assert choose(no_detect_tls=True) == {}
+    assert choose(tls=True) == anybody
+    assert choose(tlsverify=True) == verified
+    assert choose(_api()) == {}
+    assert choose(_api(), tlscert=f"{tmp_path}/cert.pem") == anybody
+    assert choose(_api(), tlscacert=f"{tmp_path}/ca.pem") == verified
 
 
 def test_certificates_alone_do_not_make_it_less_strict_than_docker(tmp_path: Path) -> None:
@@ -175,20 +175,19 @@ def test_certificates_alone_do_not_make_it_less_strict_than_docker(tmp_path: Pat
     docker = DaemonApi(has_tls=True, verifies=True, files=files, addresses=())
 
     chosen = choose_tls(
-        ProxyOptions(tls_certificate=files["tlscert"], tls_key=files["tlskey"]),
+        LaunchOptions(tlscert=files["tlscert"], tlskey=files["tlskey"]),
         settings,
         read=lambda _: docker,
     )
 
-    assert chosen is not None
-    assert chosen.ca == files["tlscacert"]
+    assert chosen == files
 
 
 def test_tls_fails_without_files(tmp_path: Path) -> None:
     settings = read_settings({"DOCKER_CERT_PATH": str(tmp_path)})
 
     with pytest.raises(UsageProblem, match=r"no file .*/cert\.pem"):
-        choose_tls(ProxyOptions(verifies=True), settings)
+        choose_tls(LaunchOptions(tlsverify=True), settings)
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,10 @@ from tests.fakes.reporter import FakeReporter
 from weave_cli.containers import resumer
 from weave_cli.containers.lookup import find_our_container
 from weave_cli.names import PASSWORD_FILE
-from weave_cli.operations import launch_steps, resume, stop
+from weave_cli.operations import resume, stop
 from weave_cli.operations.plan import carry_out
 from weave_cli.operations.resume import plan_resumable_stop
+from weave_cli.operations.supervisors import Containers
 from weave_cli.settings import Settings, read_settings
 
 _RECORD = "/weave/resume"
@@ -67,7 +68,7 @@ def test_started_container_brings_back_what_ran(
 
 def test_launch_takes_the_name_back(engine: FakeEngine, settings: Settings) -> None:
     stop_all(engine, settings)
-    launch_steps.check_not_running(engine.client, "weave", "router")
+    Containers(engine.client, settings, FakeReporter()).check_not_running("router")
     assert engine.containers == {}
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from weave_cli.operations.service_state import clear_state, copy_state
+from weave_cli.operations.install_service import clear_state, copy_state
 
 _SWARM = {"swarm-plugin.db": "s", "plugin/swarm-plugin.db-wal": "w"}
 

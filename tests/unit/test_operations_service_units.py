@@ -1,23 +1,25 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 
 import pytest
 
+from tests.fakes.docker_client import FakeEngine
+from tests.fakes.reporter import FakeReporter
+from weave_cli.containers.specs import make_router_spec
+from weave_cli.contracts.launch_options import parse_daemon
 from weave_cli.operations.service_units import (
     DROP_IN,
     PLUGIN_UNIT,
     ROUTER_UNIT,
     SOCKET_UNIT,
-    ServicePlan,
-    plugin_container_arguments,
-    plugin_service_command,
+    make_units,
     read_command,
     restarts,
-    router_container_arguments,
-    router_service_command,
-    write_units,
 )
+from weave_cli.operations.supervisors import Services
+from weave_cli.settings import read_settings
 
 _ROUTER = (
     *("python", "-m", "weave_cli.router", "--port=6783", '--nickname=50% of "the" $HOME\\ x'),
@@ -27,81 +29,75 @@ _ROUTER = (
 _PLUGIN = ("python", "-m", "weave_cli.plugin", "--log-level=debug", "--mesh-network-name=")
 
 
-def plan(
-    *, has_plugin: bool = True, has_restart: bool = True, docker_host: str = "unix:///var/run/docker.sock"
-) -> ServicePlan:
-    router = router_service_command(_ROUTER)
-    plugin = plugin_service_command(_PLUGIN, http_address="127.0.0.1:7784")
-    return ServicePlan(
-        router=router,
-        plugin=plugin if has_plugin else None,
-        docker_host=docker_host,
-        router_restarts=has_restart,
-    )
+_ADDRESS = "127.0.0.1:7784"
+ROUTER = replace(parse_daemon("router", _ROUTER, _ADDRESS, restarts=True), password=b"s3cret")
+PLUGIN = parse_daemon("plugin", _PLUGIN, _ADDRESS, restarts=True)
 
 
 def test_service_command_keeps_options_and_peers() -> None:
-    assert plan().router == (
+    assert read_command(make_units([ROUTER], "/d.sock")[ROUTER_UNIT]) == (
         *(sys.executable, "-m", "weave_cli.router", "--port=6783", '--nickname=50% of "the" $HOME\\ x'),
-        *("--ipalloc-range=", "--no-dns", "--password-file=/var/lib/weave-service/password"),
-        *(
-            "--state-dir=/var/lib/weave-service",
-            "--resolv-conf=/etc/resolv.conf",
-            "--http-addr=127.0.0.1:7784",
-            "--control-socket=/run/weave/router/router-127.0.0.1:7784.sock",
-        ),
+        *("--ipalloc-range=", "--no-dns", "--http-addr=127.0.0.1:7784"),
+        *("--password-file=/var/lib/weave-service/password", "--state-dir=/var/lib/weave-service"),
+        *("--resolv-conf=/etc/resolv.conf", "--control-socket=/run/weave/router/router-127.0.0.1:7784.sock"),
         *("host2", "host3:7000"),
     )
 
 
-def test_service_command_is_stable() -> None:
-    assert router_service_command(plan().router) == plan().router
-
-
-def test_container_command_resumes() -> None:
-    assert router_container_arguments(plan().router) == (
-        *("--port=6783", '--nickname=50% of "the" $HOME\\ x', "--ipalloc-range=", "--no-dns"),
-        *("--password-file=/weave/password", "--resolv-conf=/weave/host/etc/resolv.conf"),
-        *("--follow-host-names", "--http-addr=127.0.0.1:7784"),
-        "--control-socket=/weavedb/router-127.0.0.1:7784.sock",
-        "--control-socket=/run/weave/router/router-127.0.0.1:7784.sock",
-        "--resume",
-    )
-    assert plugin_container_arguments(plan().plugin or ()) == _PLUGIN[3:]
-
-
-@pytest.mark.parametrize("option", ["--dns-follows-bridge", "--dns-address-may-come"])
-def test_weavedns_follows_the_bridge_as_a_service_and_on_the_way_back(option: str) -> None:
-    command = ("python", "-m", "weave_cli.router", "--http-addr=127.0.0.1:6784", option)
-    service = router_service_command(command)
-    assert service.count("--dns-follows-bridge") == 1 and "--dns-address-may-come" not in service
-    assert router_container_arguments(service).count("--dns-follows-bridge") == 1
-
-
-def test_commands_survive_a_round_trip_through_units() -> None:
-    units = write_units(plan())
-    assert read_command(units[ROUTER_UNIT]) == plan().router
-    assert read_command(units[PLUGIN_UNIT]) == plan().plugin
+def test_daemons_are_read_back_from_units_and_containers() -> None:
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
+    for command in (
+        read_command(units[ROUTER_UNIT]),
+        make_router_spec(ROUTER, read_settings({}), []).command,
+    ):
+        assert parse_daemon("router", command, _ADDRESS, restarts=True) == replace(ROUTER, password=None)
+    assert parse_daemon("plugin", read_command(units[PLUGIN_UNIT]), _ADDRESS, restarts=True) == PLUGIN
+    assert PLUGIN.arguments == _PLUGIN[3:]
     assert read_command("") == ()
 
 
+@pytest.mark.parametrize(
+    ("words", "follows"),
+    [
+        ("--dns-listen-address=127.0.0.1:53 --dns-follows-bridge", True),
+        ("--dns-listen-address=172.17.0.1:53 --dns-address-may-come", True),  # unit of an earlier release
+        ("--dns-listen-address=127.0.0.1:53", True),  # container of an earlier release
+        ("--dns-listen-address=10.0.0.1:5353", False),
+        ("--no-dns", False),
+    ],
+)
+def test_weavedns_of_a_service_follows_the_bridge_unless_it_listens_elsewhere(
+    words: str, follows: bool
+) -> None:
+    router = parse_daemon(
+        "router", [*_ROUTER[:3], "--docker-bridge=lo", *words.split()], _ADDRESS, restarts=True
+    )
+    unit = Services(FakeEngine().client, read_settings({}), FakeReporter()).make_units([router])[ROUTER_UNIT]
+    assert unit.count("--dns-follows-bridge") == follows and "--dns-address-may-come" not in unit
+
+
+def test_docker_also_starts_after_units_that_stay() -> None:
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
+    assert make_units([PLUGIN], "/d.sock", units)[DROP_IN] == units[DROP_IN]
+
+
 def test_restart_setting_is_read_from_the_unit() -> None:
-    units = write_units(plan(has_restart=False))
+    units = make_units([replace(ROUTER, restarts=False), PLUGIN], "/d.sock")
     assert not restarts(units[ROUTER_UNIT]) and "Restart=always" not in units[ROUTER_UNIT]
     assert restarts(units[PLUGIN_UNIT]) and "Restart=always" in units[PLUGIN_UNIT]
 
 
 def test_environment_escapes_specifiers_but_not_variables() -> None:
-    units = write_units(plan(docker_host="unix:///run/50%/$USER.sock"))
+    units = make_units([PLUGIN], "/run/50%/$USER.sock")
     assert 'Environment="DOCKER_HOST=unix:///run/50%%/$USER.sock"' in units[PLUGIN_UNIT].splitlines()
 
 
 def test_unwanted_plugin_has_no_units() -> None:
-    assert set(write_units(plan(has_plugin=False))) == {ROUTER_UNIT, DROP_IN}
+    assert set(make_units([ROUTER], "/d.sock")) == {ROUTER_UNIT, DROP_IN}
 
 
 def test_units_start_before_docker_and_do_not_block_it() -> None:
-    units = write_units(plan())
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
     assert all("Before=docker.service" in units[name] for name in (ROUTER_UNIT, PLUGIN_UNIT, SOCKET_UNIT))
     assert not any(word in units[DROP_IN] for word in ("Requires=", "BindsTo=", "Wants="))
     assert "TimeoutStartSec=0" in units[DROP_IN]

@@ -8,9 +8,10 @@ from tests.fakes.docker_client import FakeEngine, FakePlugin
 from tests.fakes.reporter import FakeReporter
 from weave_cli.containers import lookup
 from weave_cli.containers.own_containers import NameTaken
-from weave_cli.containers.specs import PluginOptions
+from weave_cli.contracts.launch_options import LaunchOptions
 from weave_cli.errors import DockerProblem
 from weave_cli.names import SWARM_DRIVER
+from weave_cli.operations import launch as operation
 from weave_cli.operations import stop, swarm_plugin
 from weave_cli.operations.plan import carry_out
 from weave_cli.operations.stop import plan_stop_plugin
@@ -27,19 +28,19 @@ def settings() -> Settings:
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     """An engine in a swarm, with the image."""
-    monkeypatch.setattr(swarm_plugin, "ensure_image", lambda *_: None)
-    monkeypatch.setattr(swarm_plugin, "content_id", lambda: "content")
+    monkeypatch.setattr(operation, "ensure_image", lambda *_: None)
+    monkeypatch.setattr(operation, "content_id", lambda: "content")
     monkeypatch.setattr(lookup, "read_image_environment", lambda *_: ("PATH=/weave/bin",))
     monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)
     monkeypatch.setattr(stop, "list_sockets", list)
     return FakeEngine(is_in_swarm=True)
 
 
-def launch(engine: FakeEngine, settings: Settings, *arguments: str) -> list[str]:
+def launch(engine: FakeEngine, settings: Settings, log_level: str | None = None) -> list[str]:
     """What the engine was asked to do."""
     before = len(engine.calls)
-    options = PluginOptions(arguments=arguments)
-    swarm_plugin.launch_managed_plugin(engine.client, settings, options, FakeReporter())
+    options = LaunchOptions(log_level=log_level)
+    operation.launch_managed_plugin(engine.client, settings, options, FakeReporter())
     return [call for call in engine.calls[before:] if "nameless" not in call]
 
 
@@ -66,9 +67,9 @@ def test_changed_options_or_installation_replace_the_plugin(
         f"enable {SWARM_DRIVER}",
     ]
     launch(engine, settings)
-    assert launch(engine, settings, "--log-level=debug") == replaced
-    monkeypatch.setattr(swarm_plugin, "content_id", lambda: "newer content")
-    assert launch(engine, settings, "--log-level=debug") == replaced
+    assert launch(engine, settings, "debug") == replaced
+    monkeypatch.setattr(operation, "content_id", lambda: "newer content")
+    assert launch(engine, settings, "debug") == replaced
 
 
 def test_foreign_plugin_is_refused(engine: FakeEngine, settings: Settings) -> None:
@@ -86,7 +87,7 @@ def test_plugin_that_cannot_be_enabled_is_removed(
     def refuse(_: object) -> None:
         raise DockerProblem("cannot enable plugin weave:swarm: dial unix")
 
-    monkeypatch.setattr(swarm_plugin, "enable_managed", refuse)
+    monkeypatch.setattr(operation, "enable_managed", refuse)
     with pytest.raises(DockerProblem, match="dial unix") as caught:
         launch(engine, settings)
     assert "weave launch-plugin --managed" in (caught.value.hint or "")

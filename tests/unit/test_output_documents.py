@@ -13,16 +13,14 @@ from tests.documents import read_document
 from tests.fakes.router_http import FakeRouterApi
 from tests.vectors.load import load
 from weave_cli.addresses import parse_cidr
-from weave_cli.commands import attach, expose, launch, proxy, root, run, setup
+from weave_cli.commands import attach, expose, launch, root, run, setup
 from weave_cli.errors import RouterProblem
 from weave_cli.operations import attach as operation_attach
-from weave_cli.operations import bridge_commands, dns, launch_steps
+from weave_cli.operations import bridge_commands, dns, supervisors
 from weave_cli.operations import expose as operation_expose
 from weave_cli.operations import launch as operation_launch
-from weave_cli.operations import proxy as operation_proxy
 from weave_cli.operations import run as operation_run
 from weave_cli.operations import status as operation_status
-from weave_cli.operations.launch_steps import Launched
 from weave_cli.operations.status import AttachedInterface
 from weave_cli.settings import read_settings
 
@@ -68,7 +66,6 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
         (attach, "docker_session"),
         (run, "docker_session"),
         (launch, "exclusive_session"),
-        (proxy, "exclusive_session"),
     ):
         monkeypatch.setattr(room, name, any_docker_session)
     monkeypatch.setattr(setup, "any_docker_session", any_docker_session)
@@ -82,10 +79,9 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(operation, name, lambda *_, **__: _CIDRS)
     monkeypatch.setattr(operation_run, "run", lambda *_, **__: "f00d")
     monkeypatch.setattr(operation_run, "start", lambda *_: None)
-    monkeypatch.setattr(launch_steps, "ensure_image", lambda *_: None)
-    monkeypatch.setattr(operation_launch, "launch", lambda *_, **__: Launched(router="1", plugin=None))
-    monkeypatch.setattr(operation_launch, "launch_plugin", lambda *_: "2")
-    monkeypatch.setattr(operation_proxy, "launch_proxy", lambda *_: "3")
+    monkeypatch.setattr(supervisors, "ensure_image", lambda *_: None)
+    ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
+    monkeypatch.setattr(operation_launch, "launch", lambda *given: ids[given[-1]])
 
 
 def _answer(words: list[str], written: Written, *, status: int = 0) -> dict[str, Any]:

@@ -20,27 +20,18 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
     attached containers stay connected. 'launch', 'stop' and 'reset' then act on the services. Run it again
     after an upgrade to renew the units and restart the services.
     """
-    if dry_run:
-        _print_plan(uninstall=uninstall)
-        return
-    with exclusive_session() as (docker, settings, progress):
-        from weave_cli.operations import install_service as act
-
-        if uninstall:
-            act.uninstall(docker, settings, progress)
-        else:
-            act.install(docker, settings, progress)
-
-
-def _print_plan(*, uninstall: bool) -> None:
-    with docker_session() as (docker, settings, _):
-        from weave_cli.operations.install_service import find_units, plan_uninstall
+    with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
+        from weave_cli.operations import install_service as operation
         from weave_cli.operations.plan import PlannedAction
 
-        if uninstall:
-            print_dry_run(plan_uninstall(settings))
-            return
-        units = find_units(docker, settings)
-    for path, text in units.items():
-        get_output().show(f"# {path}\n{text}")
-    print_dry_run(PlannedAction(act="write", kind="file", name=path) for path in units)
+        if uninstall and dry_run:
+            print_dry_run(operation.plan_uninstall(settings))
+        elif uninstall:
+            operation.uninstall(docker, settings, progress)
+        elif dry_run:
+            units = operation.find_units(docker, settings, progress)
+            for path, text in units.items():
+                get_output().show(f"# {path}\n{text}")
+            print_dry_run(PlannedAction(act="write", kind="file", name=path) for path in units)
+        else:
+            operation.install(docker, settings, progress)

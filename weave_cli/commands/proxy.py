@@ -2,48 +2,35 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
 from weave_cli.commands.command import command
 from weave_cli.commands.launch_command import LaunchCommand
+from weave_cli.commands.launch_options import daemon_options, proxy_options
 from weave_cli.commands.location import Needs, runs_remotely
-from weave_cli.commands.options import (
-    PROXY_ARGUMENTS,
-    log_level_option,
-    no_restart_option,
-    pass_on,
-    proxy_options,
-)
-from weave_cli.commands.output_options import answer_launched, get_output
-from weave_cli.commands.session import exclusive_session
+from weave_cli.commands.output_options import get_output
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import RouterProblem, UsageProblem, WeaveError
 from weave_cli.escaping import quote_word
 from weave_cli.settings import Settings, read_settings
-
-if TYPE_CHECKING:
-    from weave_cli.containers.proxy_spec import ProxyOptions
 
 _NO_PROXY: Final = "There is no proxy to point to: 'weave launch-proxy' starts it."
 
 
 @command("launch-proxy", kind=LaunchCommand)
 @proxy_options
-@log_level_option
-@no_restart_option
-def launch_proxy(**options: Any) -> None:
+@daemon_options
+def launch_proxy(**values: Any) -> None:
     """Start the Docker API proxy only.
 
     Containers created through it, as after 'eval $(weave env)', are on the network before their programs
     start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
     """
-    with exclusive_session() as (docker, settings, progress):
-        from weave_cli.operations.proxy import launch_proxy as act
+    from weave_cli.commands.launch import run_launch
 
-        container_id = act(docker, settings, make_proxy_options(options), progress)
-    answer_launched(proxy=container_id, text=f"{container_id}\n")
+    run_launch(values, only="proxy")
 
 
 @command("env", needs=Needs.NOTHING)
@@ -134,19 +121,3 @@ def proxy_config(context: click.Context) -> None:
     """Do what 'weave config' does."""
     get_output(context).tell("Warning: proxy-config is deprecated; please use config", NoticeCode.DEPRECATED)
     context.invoke(config)
-
-
-def make_proxy_options(options: dict[str, Any]) -> ProxyOptions:
-    from weave_cli.containers.proxy_spec import ProxyOptions
-
-    return ProxyOptions(
-        listen=options["listen"],
-        arguments=pass_on(options, PROXY_ARGUMENTS),
-        restarts=not options["no_restart"],
-        detects_tls=not options["no_detect_tls"],
-        wants_tls=options["tls"],
-        verifies=options["tlsverify"],
-        tls_ca=options["tlscacert"],
-        tls_certificate=options["tlscert"],
-        tls_key=options["tlskey"],
-    )

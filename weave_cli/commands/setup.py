@@ -25,9 +25,9 @@ def setup() -> None:
     is missing or outdated.
     """
     with any_docker_session() as (docker, _, progress):
-        from weave_cli.operations.launch_steps import ensure_image as act
+        from weave_cli.operations.supervisors import ensure_image
 
-        act(docker, progress)
+        ensure_image(docker, progress)
 
 
 @command("version", needs=Needs.NOTHING)

@@ -15,7 +15,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli import __version__
-from weave_cli.containers.specs import PluginOptions
 from weave_cli.names import (
     DOCKER_DIRECTORY,
     PLUGIN_STATE,
@@ -24,7 +23,7 @@ from weave_cli.names import (
     SWARM_SOCKET,
     SYSCTL_NET_MOUNT,
 )
-from weave_cli.settings import RESTARTED, Settings
+from weave_cli.settings import RESTARTED
 
 #: Variables with the version of weave that created it, and the image's content hash (images.recipe).
 VERSION_VARIABLE: Final = "WEAVE_PLUGIN_VERSION"
@@ -34,28 +33,27 @@ CONTENT_VARIABLE: Final = "WEAVE_PLUGIN_CONTENT"
 SWARM_JOURNAL: Final = "swarm-plugin.db"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ManagedHost:
-    """Properties of the host that the plugin is created for."""
+def make_config(
+    arguments: Sequence[str],
+    http_address: str,
+    *,
+    volume: str,
+    socket: str,
+    variables: Sequence[str],
+    content: str,
+) -> dict[str, Any]:
+    """volume: path of that with the router's state, which outlives the plugin until a reset.
 
-    state_directory: str
-    """Path of the volume with the router's state, which outlives the plugin until a reset."""
-    docker_socket: str
-    image_environment: tuple[str, ...]
-    """The image's variables, as `NAME=value`."""
-    content: str
-    """The image's content hash."""
-
-
-def make_config(options: PluginOptions, settings: Settings, host: ManagedHost) -> dict[str, Any]:
-    directory, _, name = host.docker_socket.rpartition("/")
-    environment = dict(word.split("=", 1) for word in host.image_environment)
+    socket: Docker's. variables: the image's, as `NAME=value`. content: the image's content hash.
+    """
+    directory, _, name = socket.rpartition("/")
+    environment = dict(word.split("=", 1) for word in variables)
     environment |= {
-        "WEAVE_HTTP_ADDR": settings.http_address,
+        "WEAVE_HTTP_ADDR": http_address,
         "DOCKER_HOST": f"unix://{DOCKER_DIRECTORY}/{name}",
         RESTARTED: "yes",
         VERSION_VARIABLE: __version__,
-        CONTENT_VARIABLE: host.content,
+        CONTENT_VARIABLE: content,
     }
     return {
         "description": f"weave {__version__}: driver {SWARM_DRIVER}, networks of a swarm",
@@ -63,7 +61,7 @@ def make_config(options: PluginOptions, settings: Settings, host: ManagedHost) -
         "entrypoint": [
             *("python", "-m", "weave_cli.plugin", "--managed"),
             f"--journal={STATE_DIRECTORY}/{PLUGIN_STATE}/{SWARM_JOURNAL}",
-            *options.arguments,
+            *arguments,
         ],
         "workdir": "/",
         "interface": {"types": ["docker.networkdriver/1.0"], "socket": SWARM_SOCKET},
@@ -71,22 +69,16 @@ def make_config(options: PluginOptions, settings: Settings, host: ManagedHost) -
         "linux": {"capabilities": ["CAP_NET_ADMIN", "CAP_NET_RAW"]},  # veth pairs, gratuitous ARP
         "env": [{"name": key, "value": value} for key, value in environment.items()],
         "mounts": [
-            _bind("state", host.state_directory, STATE_DIRECTORY, "rw"),
+            _bind("state", volume, STATE_DIRECTORY, "rw"),
             _bind("sysctl", "/proc/sys/net", SYSCTL_NET_MOUNT, "rw"),
-            # Docker omits the mounts below it for plugins, as `specs.Mount.is_shallow` does.
+            # Docker omits the mounts below it for plugins, as `specs.Mount.is_nonrecursive` does.
             _bind("docker", directory or "/", DOCKER_DIRECTORY, "ro"),
         ],
     }
 
 
 def _bind(name: str, source: str, target: str, mode: str) -> dict[str, Any]:
-    return {
-        "name": name,
-        "source": source,
-        "destination": target,
-        "type": "bind",
-        "options": ["bind", mode],
-    }
+    return {"name": name, "source": source, "destination": target, "type": "bind", "options": ["bind", mode]}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

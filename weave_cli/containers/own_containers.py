@@ -19,17 +19,10 @@ from docker.utils import version_lt
 from weave_cli import __version__
 from weave_cli.containers.client import Docker, docker_errors, list_container_rows, read_engine_facts
 from weave_cli.containers.extra_options import add_to_host_config
-from weave_cli.containers.specs import (
-    LOG_LIMITS,
-    MAPPED_CAPABILITIES,
-    STOP_GRACE_S,
-    ContainerSpec,
-    Mount,
-    SecretFile,
-)
+from weave_cli.containers.specs import LOG_LIMITS, MAPPED_CAPABILITIES, STOP_GRACE_S, ContainerSpec, Mount
 from weave_cli.error_codes import Code, ExitStatus
 from weave_cli.errors import DockerProblem
-from weave_cli.names import COMPONENT_LABEL, LABEL, STATE_VOLUME
+from weave_cli.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, STATE_VOLUME
 from weave_cli.settings import RESTARTED
 
 _CONFLICT: Final = 409
@@ -56,7 +49,7 @@ class Restarting(DockerProblem):
 
 
 def create_container(client: Docker, spec: ContainerSpec) -> str:
-    """Create a container with its secret files, but do not start it. Returns the full id."""
+    """Create a container with its password file, but do not start it. Returns the full id."""
     for volume in spec.volumes:
         ensure_volume(client, volume)
     mapped = MAPPED_CAPABILITIES if read_engine_facts(client).maps_user_ids else ()
@@ -89,9 +82,9 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             host_config=host_config,
         )
         container_id = str(answer["Id"])
-        for file in spec.secret_files:
-            directory = file.path.rpartition("/")[0]
-            client.api.put_archive(container_id, directory or "/", pack_file(file))
+        if spec.password is not None:
+            # The reader strips one newline, so the password itself may end with one.
+            write_file(client, container_id, PASSWORD_FILE, spec.password + b"\n")
         return container_id
 
 
@@ -126,6 +119,11 @@ def remove_container(client: Docker, name_or_id: str) -> None:
         except APIError as problem:
             if problem.status_code != _CONFLICT or "already in progress" not in str(problem.explanation):
                 raise
+
+
+def end_container(client: Docker, container_id: str) -> None:
+    stop_container(client, container_id)
+    remove_container(client, container_id)
 
 
 def ensure_volume(client: Docker, name: str) -> str:
@@ -175,14 +173,15 @@ def _nonrecursive_mount(client: Docker, mount: Mount) -> DockerMount:
     return made
 
 
-def pack_file(file: SecretFile) -> bytes:
-    """The file as a tar archive, readable only by root."""
+def write_file(client: Docker, container_id: str, path: str, data: bytes) -> None:
+    """Write a file that only root can read. Its directory must exist."""
+    directory, _, name = path.rpartition("/")
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
-        entry = tarfile.TarInfo(file.path.rpartition("/")[2])
-        entry.size, entry.mode = len(file.data), 0o600
-        archive.addfile(entry, io.BytesIO(file.data))
-    return packed.getvalue()
+        entry = tarfile.TarInfo(name)
+        entry.size, entry.mode = len(data), 0o600
+        archive.addfile(entry, io.BytesIO(data))
+    client.api.put_archive(container_id, directory, packed.getvalue())
 
 
 def list_stale_helpers(client: Docker, now: float) -> list[str]:

@@ -19,8 +19,8 @@ from weave_cli.containers import lookup
 from weave_cli.containers.client import Docker, docker_errors, list_container_rows
 from weave_cli.containers.facts import RESUMER
 from weave_cli.containers.helper_container import make_container_config
-from weave_cli.containers.own_containers import kill_container, pack_file, remove_container
-from weave_cli.containers.specs import LOG_LIMITS, SecretFile
+from weave_cli.containers.own_containers import kill_container, remove_container, write_file
+from weave_cli.containers.specs import LOG_LIMITS
 from weave_cli.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE
 from weave_cli.settings import HOST_ROOT, Settings
 
@@ -78,11 +78,10 @@ def create_resumer(client: Docker, settings: Settings, copies: Sequence[Copy]) -
         "ReadonlyRootfs": False,
         "LogConfig": {"Type": "json-file", "Config": LOG_LIMITS},
     }
-    record = SecretFile(path=str(_RECORD), data=json.dumps(copies).encode())
     remove_resumers(client)
     with docker_errors("create the container for 'docker start weave'"):
         made = _create(client, config, settings.router_container)
-        client.api.put_archive(made, str(_RECORD.parent), pack_file(record))
+        write_file(client, made, str(_RECORD), json.dumps(copies).encode())
 
 
 def list_resumers(client: Docker) -> list[str]:

@@ -1,4 +1,4 @@
-"""Describes the containers of router and plugin: command, capabilities, mounts.
+"""Describes the containers of router, plugin and proxy: command, capabilities, mounts.
 
 Least privilege: never `--privileged`, and only the listed capabilities.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.containers.extra_options import ExtraOptions, parse_extra_options
@@ -23,17 +23,21 @@ from weave_cli.names import (
     PLUGIN_CONTAINER,
     PLUGIN_SOCKET_DIRECTORY,
     PLUGIN_STATE,
+    PROXY_CONTAINER,
     STATE_DIRECTORY,
     SYSCTL_NET_MOUNT,
     TUN_CONTROL,
+    WAIT_DIRECTORY,
+    WAIT_VOLUME,
+    image_name,
 )
-from weave_cli.settings import Settings
+from weave_cli.settings import HOST_ROOT, Settings
+
+if TYPE_CHECKING:
+    from weave_cli.contracts.launch_options import Daemon
 
 #: The host's files appear in the router's container under this directory.
 HOST_FILES: Final = "/weave/host"
-RESOLVER_FILE: Final = f"{HOST_FILES}/etc/resolv.conf"
-#: Router option: follow the copies that Docker made of resolv.conf and hosts.
-FOLLOW_NAMES: Final = "--follow-host-names"
 
 _ROUTER_CAPABILITIES: Final = (
     "NET_ADMIN",  # bridge, VXLAN and TAP devices, forwarding entries, firewall
@@ -48,6 +52,17 @@ _PLUGIN_CAPABILITIES: Final = (
     "NET_ADMIN",  # veth pairs
     "NET_RAW",  # gratuitous ARP
 )
+_PROXY_CAPABILITIES: Final = (
+    "NET_ADMIN",  # veth pairs
+    "NET_RAW",  # gratuitous ARP
+    "SYS_ADMIN",  # enter the network namespaces of containers
+    "SYS_PTRACE",  # find them, and the host's files, in /proc
+    "KILL",  # end a container that cannot be attached
+    "DAC_OVERRIDE",  # /etc/hosts of containers; another user owns it with userns-remap
+    "FOWNER",  # and its permissions
+    "CHOWN",  # its socket gets the owner of Docker's
+    "NET_BIND_SERVICE",  # any port it is told to listen on
+)
 
 #: With userns-remap, volumes and files in containers belong to another user than root.
 MAPPED_CAPABILITIES: Final = ("DAC_OVERRIDE",)
@@ -60,8 +75,7 @@ STOP_GRACE_S: Final = 10
 LOG_LIMITS: Final = {"max-size": "10m", "max-file": "3"}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Mount:
+class Mount(NamedTuple):
     """A bind mount; or a named volume if the source has no slash."""
 
     source: str
@@ -75,14 +89,6 @@ class Mount:
     def __str__(self) -> str:
         mode = "ro" if self.is_read_only else "rw"
         return f"{self.source}:{self.target}:{mode}{',z' if self.is_shared else ''}"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SecretFile:
-    """A file that is copied into a new container, readable only by root. Its directory must exist."""
-
-    path: str
-    data: bytes = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,7 +112,8 @@ class ContainerSpec:
     profiles.
     """
 
-    secret_files: tuple[SecretFile, ...] = ()
+    password: bytes | None = field(default=None, repr=False)
+    """Goes into a file, because `docker inspect` shows command line and environment."""
     extra: ExtraOptions = field(default_factory=ExtraOptions)
     """Options that the user adds through variables."""
 
@@ -130,63 +137,10 @@ class ContainerSpec:
         return {LABEL: __version__, COMPONENT_LABEL: self.component}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RouterOptions:
-    """The user's options for the router; None if not given."""
+def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequence[str]) -> ContainerSpec:
+    """identity_files: those that identify this machine; the router's name is derived from them.
 
-    peers: tuple[str, ...] = ()
-    nickname: str | None = None
-    ipalloc_range: str | None = None
-    """Empty for no address allocator."""
-    ipalloc_default_subnet: str | None = None
-    ipalloc_init: str | None = None
-    """How the first ring is formed; see `weave_cli.contracts.ipam_init`."""
-    password: str | None = field(default=None, repr=False)
-    """Overrides WEAVE_PASSWORD; empty for none."""
-    password_files: tuple[str, ...] = ()
-    """Paths of files with the password; `-` is standard input. A second one has the old password."""
-    trusted_subnets: str | None = None
-    resumes: bool = False
-    """Connect to the previous peers; `peers` is empty then."""
-    restarts: bool = True
-    wants_dns: bool = True
-    dns_address: str | None = None
-    """`ip:port` where weaveDNS listens; None for port 53 on Docker's bridge."""
-    host: str | None = None
-    """Address of this host for connections with peers; None for all."""
-    port: int | None = None
-    """Overrides WEAVE_PORT."""
-    arguments: tuple[str, ...] = ()
-    """Arguments that only the router interprets."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PluginOptions:
-    """The user's options for the plugin."""
-
-    arguments: tuple[str, ...] = ()
-    """Arguments that only the plugin interprets."""
-    restarts: bool = True
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HostFacts:
-    """Properties of the host that the router's command line contains."""
-
-    hostname: str
-    docker_bridge_address: str | None
-    """Address of Docker's bridge, where weaveDNS listens; None without that bridge."""
-    identity_files: tuple[str, ...]
-    """Existing files that identify the machine; the router's name is derived from them."""
-
-
-def make_router_spec(
-    options: RouterOptions, settings: Settings, host: HostFacts, *, image: str, password: bytes | None = None
-) -> ContainerSpec:
-    """Describe the router's container.
-
-    The password is in a file, because `docker inspect` shows command line and environment. Docker copies
-    /etc/resolv.conf and /etc/hosts at the start; the plugin copies what they become.
+    Docker copies /etc/resolv.conf and /etc/hosts at the start; the plugin copies what they become.
     """
     extra = parse_extra_options("WEAVE_DOCKER_ARGS", settings.router_arguments)
     # --dns or --add-host override the host's resolver settings.
@@ -194,17 +148,18 @@ def make_router_spec(
     return ContainerSpec(
         name=settings.router_container,
         component="router",
-        image=image,
+        image=image_name(),
         command=(
             *("python", "-m", "weave_cli.router"),
-            *_router_arguments(options, settings, host),
+            *router.arguments,
+            f"--http-addr={router.http_address}",
             # For the plugin, which has the state, too; and for everybody who sees the host.
-            f"--control-socket={control_socket(settings.http_address, STATE_DIRECTORY)}",
-            f"--control-socket={control_socket(settings.http_address, ROUTER_DIRECTORY)}",
-            *([] if password is None else [f"--password-file={PASSWORD_FILE}"]),
-            f"--resolv-conf={RESOLVER_FILE}",
-            *([] if has_own_names else [FOLLOW_NAMES]),
-            *options.peers,
+            f"--control-socket={control_socket(router.http_address, STATE_DIRECTORY)}",
+            f"--control-socket={control_socket(router.http_address, ROUTER_DIRECTORY)}",
+            *([] if router.password is None else [f"--password-file={PASSWORD_FILE}"]),
+            f"--resolv-conf={HOST_FILES}/etc/resolv.conf",
+            *([] if has_own_names else ["--follow-host-names"]),
+            *router.peers,
         ),
         environment=(("WEAVE_CIDR", "none"),),
         capabilities=_ROUTER_CAPABILITIES,
@@ -213,68 +168,25 @@ def make_router_spec(
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
             Mount(source=ROUTER_DIRECTORY, target=ROUTER_DIRECTORY),
             Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
-            *(
-                Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True)
-                for path in host.identity_files
-            ),
+            *(Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True) for path in identity_files),
         ),
         hidden=(f"{STATE_DIRECTORY}/{PLUGIN_STATE}",),
         extra=extra,
-        restarts=options.restarts,
-        # The reader strips one newline, so the password itself may end with one.
-        secret_files=() if password is None else (SecretFile(path=PASSWORD_FILE, data=password + b"\n"),),
+        restarts=router.restarts,
+        password=router.password,
     )
 
 
-def _router_arguments(options: RouterOptions, settings: Settings, host: HostFacts) -> list[str]:
-    """All options as `--option=value`, because values may be empty."""
-    follows_bridge = (
-        options.wants_dns and options.dns_address is None and host.docker_bridge_address is not None
-    )
-    values: dict[str, object] = {
-        "host": options.host,
-        "port": settings.port if options.port is None else options.port,
-        "nickname": options.nickname or host.hostname,
-        "http-addr": settings.http_address,
-        "http-changes": settings.http_changes,
-        "status-addr": settings.status_address,
-        "docker-bridge": settings.docker_bridge,
-        "ipalloc-range": options.ipalloc_range,
-        "ipalloc-default-subnet": options.ipalloc_default_subnet,
-        "ipalloc-init": options.ipalloc_init,
-        "trusted-subnets": options.trusted_subnets or None,
-        "dns-listen-address": (f"{host.docker_bridge_address}:53" if follows_bridge else options.dns_address),
-        "mtu": settings.mtu_bytes,
-    }
-    switches = {
-        "resume": options.resumes,
-        "no-dns": not options.wants_dns,
-        "dns-follows-bridge": follows_bridge,
-        "no-fastdp": not settings.wants_fastdp,
-    }
-    return [
-        *(f"--{name}={value}" for name, value in values.items() if value is not None),
-        *(f"--{name}" for name, is_on in switches.items() if is_on),
-        *options.arguments,
-    ]
-
-
-def make_plugin_spec(
-    options: PluginOptions, settings: Settings, *, image: str, docker_socket: str | None = None
-) -> ContainerSpec:
-    """Describe the plugin's container.
-
-    docker_socket: target of the settings' path, if that is a symbolic link.
-    """
-    docker, docker_host = docker_access(docker_socket or settings.docker_socket)
+def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> ContainerSpec:
+    docker, docker_host = docker_access(docker_socket)
     return ContainerSpec(
         name=PLUGIN_CONTAINER,
         component="plugin",
-        image=image,
-        command=("python", "-m", "weave_cli.plugin", *options.arguments),
+        image=image_name(),
+        command=("python", "-m", "weave_cli.plugin", *plugin.arguments),
         environment=(
             ("WEAVE_CIDR", "none"),
-            ("WEAVE_HTTP_ADDR", settings.http_address),
+            ("WEAVE_HTTP_ADDR", plugin.http_address),
             ("DOCKER_HOST", docker_host),
         ),
         capabilities=_PLUGIN_CAPABILITIES,
@@ -290,13 +202,52 @@ def make_plugin_spec(
             Mount(source="/run", target=f"{HOST_FILES}/run", is_nonrecursive=True),
             docker,
         ),
-        restarts=options.restarts,
+        restarts=plugin.restarts,
         extra=parse_extra_options("WEAVEPLUGIN_DOCKER_ARGS", settings.plugin_arguments),
     )
 
 
+def make_proxy_spec(proxy: Daemon, settings: Settings, docker_socket: str) -> ContainerSpec:
+    """The proxy attaches containers, so it gets the same access as commands."""
+    docker, docker_host = docker_access(docker_socket)
+    certificates = {
+        option: Mount(source=path, target=f"/weave/tls/{option.removeprefix('tls')}.pem", is_read_only=True)
+        for option, path in proxy.certificates.items()
+    }
+    environment = {
+        "WEAVE_CIDR": "none",
+        "WEAVE_HTTP_ADDR": proxy.http_address,
+        "WEAVE_CONTAINER_NAME": settings.router_container,
+        "DOCKER_BRIDGE": settings.docker_bridge,
+        "WEAVE_MTU": None if settings.mtu_bytes is None else str(settings.mtu_bytes),
+        HOST_ROOT: "/proc/1/root",
+        "DOCKER_HOST": docker_host,
+    }
+    return ContainerSpec(
+        name=PROXY_CONTAINER,
+        component="proxy",
+        image=image_name(),
+        command=(
+            *("python", "-m", "weave_cli.proxy"),
+            *proxy.arguments,
+            *(f"--{option}={mount.target}" for option, mount in certificates.items()),
+        ),
+        environment=tuple((name, text) for name, text in environment.items() if text is not None),
+        capabilities=_PROXY_CAPABILITIES,
+        sees_host=True,
+        mounts=(
+            Mount(source=WAIT_VOLUME, target=WAIT_DIRECTORY, is_shared=True),
+            Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
+            docker,
+            *certificates.values(),
+        ),
+        restarts=proxy.restarts,
+        extra=parse_extra_options("WEAVEPROXY_DOCKER_ARGS", settings.proxy_arguments),
+    )
+
+
 def docker_access(socket: str) -> tuple[Mount, str]:
-    """The mount that a container needs to reach Docker, and its DOCKER_HOST.
+    """The mount that a container needs to reach Docker, and its DOCKER_HOST. socket: not a symbolic link.
 
     Mounts the directory, because a restarted engine creates a new socket, and with live-restore containers
     keep running meanwhile. Docker mounts network namespaces below it.
@@ -308,5 +259,9 @@ def docker_access(socket: str) -> tuple[Mount, str]:
 
 def find_mesh_network_name(command: Sequence[str]) -> str:
     """The network that a plugin with this command line creates; empty for none."""
-    prefix = "--mesh-network-name="
-    return next((word.removeprefix(prefix) for word in command if word.startswith(prefix)), MESH_NETWORK)
+    return find_option(command, "--mesh-network-name", MESH_NETWORK)
+
+
+def find_option(command: Sequence[str], option: str, default: str = "") -> str:
+    """The value of an option in a daemon's command line."""
+    return next((word.partition("=")[2] for word in command if word.startswith(f"{option}=")), default)

@@ -1,199 +1,272 @@
-"""`weave launch`: starts router, proxy and plugin in this order, and waits until each is ready.
+"""`weave launch` and its parts: check everything, then start router, proxy and plugin in this order.
 
 The plugin needs the router's default subnet. On errors and interrupts, what was started is removed.
 """
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager, ExitStack
-from functools import partial
+import socket
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import Final
 
-from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.addresses import parse_cidr
 from weave_cli.api.answers import NoAllocator
 from weave_cli.api.sync import RouterClient
-from weave_cli.containers import lookup, own_containers
-from weave_cli.containers.client import Docker
+from weave_cli.containers import lookup, networks, own_containers
+from weave_cli.containers.client import Docker, read_engine_facts
 from weave_cli.containers.facts import OurContainer
-from weave_cli.containers.proxy_spec import ProxyOptions
-from weave_cli.containers.specs import PluginOptions, RouterOptions, make_plugin_spec
-from weave_cli.contracts.host_files import real_host_path
-from weave_cli.error_codes import NoticeCode
-from weave_cli.host.bridge import read_bridge
-from weave_cli.host.run_directory import prepare_run_directory
-from weave_cli.names import DEFAULT_RANGE, PLUGIN_CONTAINER, image_name
-from weave_cli.operations import launch_services, services
-from weave_cli.operations.bridge import accept_bridges, tear_down, warn_of_firewall
-from weave_cli.operations.launch_steps import (
-    Launched,
-    check_network,
-    check_not_running,
-    check_router,
-    end_container,
-    ensure_image,
-    make_plugin_check,
-    start_container,
-    undo_on_failure,
-    wait_until,
+from weave_cli.containers.managed_plugin import (
+    create_managed,
+    disable_managed,
+    enable_managed,
+    find_managed,
+    remove_managed,
 )
+from weave_cli.containers.managed_spec import make_config
+from weave_cli.containers.specs import (
+    find_mesh_network_name,
+)
+from weave_cli.contracts.control_socket import TcpChanges
+from weave_cli.contracts.host_files import real_host_path
+from weave_cli.contracts.launch_options import (
+    Component,
+    Daemon,
+    LaunchOptions,
+    make_daemon,
+    make_router,
+    parse_daemon,
+)
+from weave_cli.error_codes import Code, NoticeCode
+from weave_cli.errors import DockerProblem, UsageProblem
+from weave_cli.host.interfaces import find_dns_address
+from weave_cli.images.recipe import content_id
+from weave_cli.interrupts import unbroken, undone_by
+from weave_cli.names import (
+    DEFAULT_RANGE,
+    GLOBAL_DRIVER,
+    MESH_DRIVER,
+    PLUGIN_CONTAINER,
+    PROXY_CONTAINER,
+    SWARM_DRIVER,
+    image_name,
+)
+from weave_cli.operations import preflight, services
+from weave_cli.operations.bridge import accept_bridges, warn_of_firewall
 from weave_cli.operations.passwords import choose_password
-from weave_cli.operations.plugin_fallback import install_failfast_spec
-from weave_cli.operations.plugin_sockets import remove_dead_sockets
 from weave_cli.operations.proxy import (
-    check_places,
-    find_running_proxy,
-    serve_proxy,
-    undo_proxy_on_failure,
+    plan_proxy,
 )
 from weave_cli.operations.reporter import Reporter
-from weave_cli.operations.router_restore import registering_addresses
-from weave_cli.operations.stop import end_plugin
+from weave_cli.operations.supervisors import Containers, Services, Supervisor, ensure_image
 from weave_cli.operations.swarm_plugin import enable_managed_plugin
-from weave_cli.settings import Settings
+from weave_cli.settings import Settings, is_older
+
+#: The first version that uses the router's unix socket.
+_FIRST_WITH_SOCKET: Final = "0.2"
 
 
 def launch(
     client: Docker,
     settings: Settings,
-    router: RouterOptions,
-    plugin: PluginOptions,
+    options: LaunchOptions,
     reporter: Reporter,
-    *,
-    proxy: ProxyOptions | None = None,
-) -> Launched:
-    """Start everything that is wanted; a plugin or proxy that is already running stays as it is."""
-    if services.are_installed():
-        launched = launch_services.launch(client, settings, router, plugin, reporter, proxy=proxy)
-    else:
-        launched = _launch_containers(client, settings, router, plugin, reporter, proxy)
-    if settings.wants_plugin:
-        enable_managed_plugin(client, reporter)
-    subnet = _find_subnet(settings)
-    if (
-        router.ipalloc_range is None
-        and router.ipalloc_default_subnet is None
-        and str(subnet) != DEFAULT_RANGE
-    ):
-        reporter.notice(f"Keeping the address range {subnet}, which other hosts share.", NoticeCode.NOTE)
-    warn_of_firewall(subnet, reporter)
-    return launched
+    only: Component | None = None,
+) -> dict[Component, str]:
+    """Start all daemons that are wanted, or only one; returns IDs of containers or names of services.
 
-
-def _find_subnet(settings: Settings) -> Cidr:
-    """The default subnet of containers."""
-    try:
-        return RouterClient(settings.http_address).default_subnet()
-    except NoAllocator:
-        return parse_cidr(DEFAULT_RANGE)
-
-
-def _launch_containers(
-    client: Docker,
-    settings: Settings,
-    router: RouterOptions,
-    plugin: PluginOptions,
-    reporter: Reporter,
-    proxy: ProxyOptions | None,
-) -> Launched:
-    password = choose_password(router, settings, reporter)
-    check_not_running(client, settings.router_container, "router", router.peers)
-    plugin_id = _find_running_plugin(client, plugin, settings, reporter) if settings.wants_plugin else None
-    if settings.wants_plugin and plugin_id is None:
-        check_network(client, plugin)
-    running = None if proxy is None else find_running_proxy(client)
-    places = [] if proxy is None or running is not None else check_places(client, proxy, settings, reporter)
-    proxy_id = None if running is None else running.id
-    with _undo_router_on_failure(client, settings, reporter), ExitStack() as undoings:
-        router_id = _serve_router(client, settings, router, password, reporter)
-        if proxy is not None and proxy_id is None:
-            undoings.enter_context(undo_proxy_on_failure(client))
-            proxy_id = serve_proxy(client, settings, proxy, places, reporter)
-        if settings.wants_plugin and plugin_id is None:
-            # The checks were done above, and the router's launch has built the image.
-            plugin_id = _serve_plugin(client, settings, plugin, reporter)
-    return Launched(router=router_id, plugin=plugin_id, proxy=proxy_id)
-
-
-def launch_router(client: Docker, settings: Settings, options: RouterOptions, reporter: Reporter) -> str:
-    """Start the router and wait until it is ready; returns the ID of its container, or its service."""
-    if services.are_installed():
-        return launch_services.launch_router(client, settings, options, reporter)
-    return _serve_router(client, settings, options, choose_password(options, settings, reporter), reporter)
-
-
-def _serve_router(
-    client: Docker, settings: Settings, options: RouterOptions, password: bytes | None, reporter: Reporter
-) -> str:
-    check_not_running(client, settings.router_container, "router", options.peers)
-    spec = check_router(client, settings, options, password, reporter)
-    ensure_image(client, reporter)
-    api = RouterClient(settings.http_address)
-    with _undo_router_on_failure(client, settings, reporter):
-        accept_bridges(reporter)
-        prepare_run_directory(settings.http_address)
-        with registering_addresses(client, api, reporter):
-            container_id = start_container(client, spec, reporter)
-            wait_until(api.is_ready, client, container_id, settings.router_container, reporter)
-    return container_id
-
-
-def launch_plugin(client: Docker, settings: Settings, options: PluginOptions, reporter: Reporter) -> str:
-    """Start the plugin and wait until it listens and has created its network; returns the container ID.
-
-    Without a router, the plugin creates its network later. Without address allocation, it creates none.
+    A plugin that is already running stays as it is. So does a proxy, unless only it was asked for.
     """
-    if services.are_installed():
-        return launch_services.launch_plugin(client, settings, options, reporter)
-    running = _find_running_plugin(client, options, settings, reporter)
-    if running is not None:
-        return running
-    check_network(client, options)
-    ensure_image(client, reporter)
-    return _serve_plugin(client, settings, options, reporter)
+    settings = options.apply_to(settings)
+    wanted = (
+        {only: True}
+        if only
+        else {"router": True, "plugin": settings.wants_plugin, "proxy": settings.wants_proxy}
+    )
+    containers = Containers(client, settings, reporter)
+    main = Services(client, settings, reporter) if services.are_installed() else containers
+    # In the order of their start. The proxy is always a container, because it needs Docker.
+    supervisors: dict[Component, Supervisor] = {"router": main, "proxy": containers, "plugin": main}
+    running: dict[Component, str] = {}
+    new: dict[Component, Daemon] = {}
+
+    if wanted.get("router"):
+        password = choose_password(options, settings, reporter)
+        main.check_not_running("router", options.peers)
+    if wanted.get("plugin"):
+        plugin = make_daemon("plugin", options, settings)
+        if found := main.find_running("plugin"):
+            _warn_of_other_options(found, plugin, reporter)
+            running["plugin"] = found.id
+        else:
+            _check_network(client, find_mesh_network_name(plugin.arguments))
+            new["plugin"] = plugin
+    if only == "proxy":
+        containers.check_not_running("proxy")
+    if wanted.get("proxy"):
+        if found := containers.find_running("proxy"):
+            running["proxy"] = found.id
+        else:
+            new["proxy"] = plan_proxy(client, options, settings, reporter)
+    if wanted.get("router"):
+        new["router"] = _plan_router(client, options, settings, password, reporter)
+
+    running |= _start([(one, new[name]) for name, one in supervisors.items() if name in new], reporter)
+    if only is None:
+        if settings.wants_plugin:
+            enable_managed_plugin(client, reporter)
+        _check_subnet(options, settings, reporter)
+    return running
 
 
-def _serve_plugin(client: Docker, settings: Settings, options: PluginOptions, reporter: Reporter) -> str:
-    remove_dead_sockets()
-    install_failfast_spec(reporter)
-    docker_socket = real_host_path(settings.docker_socket)
-    spec = make_plugin_spec(options, settings, image=image_name(), docker_socket=docker_socket)
-    is_serving = make_plugin_check(client, spec.command, settings.http_address)
-    with undo_on_failure(client, PLUGIN_CONTAINER, partial(end_plugin, client)):
-        container_id = start_container(client, spec, reporter)
-        wait_until(is_serving, client, container_id, PLUGIN_CONTAINER, reporter)
-    return container_id
+def _start(planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter) -> dict[Component, str]:
+    """Start all or none."""
+    for supervisor in dict(planned):
+        supervisor.prepare([daemon for one, daemon in planned if one is supervisor])
+    started = {}
+    with ExitStack() as stack:
+        for supervisor, daemon in planned:
+            stack.enter_context(undone_by(supervisor.make_undo(daemon.component)))
+            if daemon.component == "router":
+                accept_bridges(reporter)
+            started[daemon.component] = supervisor.serve(daemon)
+    return started
 
 
-def _find_running_plugin(
-    client: Docker, options: PluginOptions, settings: Settings, reporter: Reporter
-) -> str | None:
-    """ID of a running plugin. Raises an error if its name is taken, or if Docker keeps restarting it."""
-    found = lookup.find_our_container(client, PLUGIN_CONTAINER)
-    if found is None or not (found.is_ours and found.is_running):
-        check_not_running(client, PLUGIN_CONTAINER, "plugin")
-        return None
-    if found.command != make_plugin_spec(options, settings, image=image_name()).command:
+def _plan_router(
+    client: Docker, options: LaunchOptions, settings: Settings, password: bytes | None, reporter: Reporter
+) -> Daemon:
+    """Check options and host."""
+    preflight.check_peers(options.peers, settings)
+    settings = _admit_older_clients(client, settings, reporter)
+    preflight.check_subnet(options.ipalloc_range, options.ipalloc_default_subnet)
+    preflight.check_tun()
+    preflight.check_first_ring(options.ipalloc_range, options.ipalloc_init)
+    preflight.check_range(options.ipalloc_range, reporter)
+    for variable in settings.ignored:
+        reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
+    if options.trusted_subnets and password is None:
+        reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
+    bridge_address = find_dns_address(settings.docker_bridge)
+    dns_address = None if options.no_dns else options.dns_listen_address or bridge_address
+    if dns_address is None and not options.no_dns:
+        raise UsageProblem(
+            f"the bridge {settings.docker_bridge} has no address for weaveDNS to listen on",
+            hint="Name Docker's bridge in DOCKER_BRIDGE, or launch with --no-dns.",
+            code=Code.BRIDGE_MISSING,
+        )
+    preflight.check_host(options.host)
+    # With a password, the port after the mesh's is needed as well, by the kernel's other overlay.
+    for needed in preflight.list_needed_ports(
+        settings.port, settings.http_address, dns_address, mesh_address=options.host
+    ):
+        preflight.check_port(needed)
+    router = make_router(options, settings, hostname=socket.gethostname(), bridge_address=bridge_address)
+    return replace(router, password=password)
+
+
+def _admit_older_clients(client: Docker, settings: Settings, reporter: Reporter) -> Settings:
+    """Let root change the router over TCP if a plugin or proxy of an earlier release runs."""
+    if settings.http_changes is not None:
+        return settings
+    versions = {
+        found.name: found.version
+        for name in (PLUGIN_CONTAINER, PROXY_CONTAINER)
+        if (found := lookup.find_our_container(client, name)) is not None and found.is_running
+    }
+    managed = find_managed(client)
+    if managed is not None and managed.is_enabled:
+        versions[SWARM_DRIVER] = managed.version
+    older = [name for name, version in versions.items() if version and is_older(version, _FIRST_WITH_SOCKET)]
+    if not older:
+        return settings
+    reporter.notice(
+        f"Still running from an earlier version: {', '.join(older)}. So that they can use the router, root"
+        " may change it over TCP until the next launch, also from containers with the host's network.\n"
+        "To end that: 'weave stop', then 'weave launch'.",
+        NoticeCode.NOTE,
+    )
+    return replace(settings, http_changes=TcpChanges.ROOT)
+
+
+def _check_network(client: Docker, name: str) -> None:
+    """Refuse a network name that another driver uses: the plugin would wait for it forever."""
+    facts = networks.inspect_network(client, name) if name else None
+    if facts is not None and facts["Name"] == name and facts["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER):
+        raise own_containers.NameTaken(
+            f"cannot launch the plugin: there is a network named {name} already (driver {facts['Driver']})",
+            hint=f"Remove it: docker network rm {name}. Or choose another name with --mesh-network-name.",
+        )
+
+
+def _warn_of_other_options(found: OurContainer, plugin: Daemon, reporter: Reporter) -> None:
+    if parse_daemon("plugin", found.command, plugin.http_address, restarts=plugin.restarts) != plugin:
         reporter.notice(
-            f"{PLUGIN_CONTAINER} is already running with other options, which were kept.\n"
+            f"{found.name} is already running with other options, which were kept.\n"
             "To change them: 'weave stop-plugin', then 'weave launch-plugin'.",
             NoticeCode.OTHER_OPTIONS,
         )
-    return found.id
 
 
-def _undo_router_on_failure(
-    client: Docker, settings: Settings, reporter: Reporter
-) -> AbstractContextManager[None]:
-    """On errors and interrupts, remove the container, and volume and bridge if they did not exist before."""
-    had_volume, had_bridge = (
-        own_containers.has_volume(client, settings.state_volume),
-        read_bridge() is not None,
+def _check_subnet(options: LaunchOptions, settings: Settings, reporter: Reporter) -> None:
+    """Report if the router's default subnet is an unexpected one, or a firewall blocks it."""
+    try:
+        subnet = RouterClient(settings.http_address).default_subnet()
+    except NoAllocator:
+        subnet = parse_cidr(DEFAULT_RANGE)
+    is_given = options.ipalloc_range is not None or options.ipalloc_default_subnet is not None
+    if not is_given and str(subnet) != DEFAULT_RANGE:
+        reporter.notice(f"Keeping the address range {subnet}, which other hosts share.", NoticeCode.NOTE)
+    warn_of_firewall(subnet, reporter)
+
+
+def launch_managed_plugin(
+    client: Docker, settings: Settings, options: LaunchOptions, reporter: Reporter
+) -> str:
+    """Install or update the plugin for swarms and enable it; returns its ID."""
+    if not read_engine_facts(client).is_in_swarm:
+        raise DockerProblem(
+            "cannot launch the managed plugin: this host is not part of a swarm",
+            hint="First 'docker swarm init', or 'docker swarm join ...' as a manager prints it.\n"
+            "Without a swarm: 'weave launch', then 'weave network create'.",
+        )
+    found = find_managed(client)
+    if found is not None and found.version is None:
+        raise own_containers.NameTaken(
+            f"there is a plugin {SWARM_DRIVER} already, which was not created by weave",
+            hint=f"Remove it: docker plugin rm -f {SWARM_DRIVER}",
+        )
+    ensure_image(client, reporter)
+    config = make_config(
+        make_daemon("plugin", options, settings).arguments,
+        settings.http_address,
+        volume=own_containers.ensure_volume(client, settings.state_volume),
+        socket=real_host_path(settings.docker_socket),
+        variables=lookup.read_image_environment(client, image_name()),
+        content=content_id(),
     )
-
-    def undo(made: OurContainer) -> None:
-        end_container(client, made)
-        if not had_volume:
-            own_containers.remove_volume(client, settings.state_volume)
-        if not had_bridge:
-            tear_down(reporter)
-
-    return undo_on_failure(client, settings.router_container, undo)
+    if found is not None and found.is_made_from(config):
+        enable_managed_plugin(client, reporter)
+        return found.id
+    with unbroken():
+        if found is not None:
+            reporter.progress(f"replacing plugin {SWARM_DRIVER} of weave {found.version}")
+            # Containers stay connected, but Docker's calls to the driver fail until the new one runs.
+            disable_managed(client)
+            remove_managed(client)
+        reporter.progress(f"installing plugin {SWARM_DRIVER}")
+        try:
+            create_managed(client, config, image=image_name())
+            enable_managed(client)
+        except DockerProblem as problem:
+            remove_managed(client)
+            raise DockerProblem(
+                problem.message,
+                hint=problem.hint or "Fix that, then repeat 'weave launch-plugin --managed'.",
+                code=Code.START_FAILED,
+            ) from problem
+    made = find_managed(client)
+    if made is None:
+        raise DockerProblem(f"plugin {SWARM_DRIVER} was removed while it was launched", hint="Try again.")
+    return made.id

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from weave_cli.containers.specs import RouterOptions
+from weave_cli.contracts.launch_options import LaunchOptions
 from weave_cli.contracts.password_file import (
     describe_unseen,
     join_passwords,
@@ -31,7 +31,7 @@ def read_passwords_elsewhere(paths: Sequence[str]) -> bytes:
     return _join([password for _, password in _read_files(paths)]) + b"\n"
 
 
-def choose_password(options: RouterOptions, settings: Settings, reporter: Reporter) -> bytes | None:
+def choose_password(options: LaunchOptions, settings: Settings, reporter: Reporter) -> bytes | None:
     """Return the content of the router's password file, or None for a network without; raises UsageProblem.
 
     Options take precedence over WEAVE_PASSWORD; an empty --password means none. Invisible bytes stay part of
@@ -50,16 +50,16 @@ def choose_password(options: RouterOptions, settings: Settings, reporter: Report
     return _join([password for _, password in found]) if found else None
 
 
-def _read(options: RouterOptions, settings: Settings) -> list[tuple[str | None, bytes]]:
+def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, bytes]]:
     """The passwords, the new one first, each with the path of its file if it has one."""
-    if options.password_files:
+    if options.password_file:
         if options.password is not None:
             raise UsageProblem(
                 "--password and --password-file contradict each other",
                 hint="Give one of them.",
                 code=Code.BAD_PASSWORD,
             )
-        return _read_files(options.password_files)
+        return _read_files(options.password_file)
     text = settings.password if options.password is None else options.password
     # Restores the bytes of arguments that are not valid UTF-8.
     return [(None, text.encode("utf-8", "surrogateescape"))] if text else []

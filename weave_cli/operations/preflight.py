@@ -1,16 +1,18 @@
-"""Checks before anything is changed: root, Linux, free ports and free address ranges. Does not use Docker."""
+"""Checks before anything is changed: root, Linux, peers, ports and address ranges. Does not use Docker."""
 
 from __future__ import annotations
 
 import os
 import platform
+import re
+import socket
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.kernel_ports import choose_ports, list_kernel_ports
+from weave_cli.contracts.peer_targets import split_target
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import HostProblem, UsageProblem
 from weave_cli.host.listeners import UNSEEN_OWNER, find_listener
@@ -19,7 +21,7 @@ from weave_cli.host.routes import list_routes
 from weave_cli.host.tap import is_tun_present
 from weave_cli.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.operations.reporter import Reporter
-from weave_cli.settings import LOWEST_KERNEL, is_older
+from weave_cli.settings import LOWEST_KERNEL, Settings, is_older
 
 Protocol = Literal["tcp", "udp"]
 
@@ -27,8 +29,7 @@ _PROTOCOLS: Final[tuple[Protocol, ...]] = ("tcp", "udp")
 _OTHER_PORT: Final = "choose another port with WEAVE_PORT, the same on all hosts"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NeededPort:
+class NeededPort(NamedTuple):
     """A port that the router listens on; address: None for all addresses.
 
     instead: what the user can do if the port is in use. is_optional: the router can do without it.
@@ -36,7 +37,7 @@ class NeededPort:
 
     protocol: Protocol
     port: int
-    address: str | None = None
+    address: str | None
     purpose: str
     instead: str
     is_optional: bool = False
@@ -80,19 +81,6 @@ def check_host(address: str | None) -> None:
         )
 
 
-def check_ports(
-    port: int, http_address: str, dns_address: str | None, mesh_address: str | None = None
-) -> None:
-    """Raise HostProblem if a port of the router is in use.
-
-    dns_address: where weaveDNS will listen, with `:PORT` if that is not 53; None if it is disabled.
-    mesh_address: that for peers; None for all. The port after the mesh's is needed with a password, too, by
-    the other one of the kernel's overlays.
-    """
-    for needed in list_needed_ports(port, http_address, dns_address, mesh_address=mesh_address):
-        _check_port(needed)
-
-
 def list_needed_ports(
     port: int,
     http_address: str,
@@ -101,56 +89,27 @@ def list_needed_ports(
     *,
     mesh_address: str | None = None,
 ) -> Iterator[NeededPort]:
-    """All ports of the router; arguments as for check_ports.
+    """All ports of the router. mesh_address: that for peers; None for all.
 
+    dns_address: where weaveDNS listens, with `:PORT` if that is not 53; None if it is disabled.
     clear_sources: networks of hosts that send frames in clear; None for everybody.
     """
     wireguard = choose_ports(port, clear_sources).wireguard
     http_host, _, http_port = http_address.rpartition(":")
-    yield NeededPort(protocol="tcp", port=port, address=mesh_address, purpose="the mesh", instead=_OTHER_PORT)
-    yield NeededPort(
-        protocol="udp", port=port, address=mesh_address, purpose="overlay sleeve", instead=_OTHER_PORT
-    )
+    yield NeededPort("tcp", port, mesh_address, "the mesh", _OTHER_PORT)
+    yield NeededPort("udp", port, mesh_address, "overlay sleeve", _OTHER_PORT)
     for each in list_kernel_ports(port, clear_sources):
-        yield NeededPort(
-            protocol="udp",
-            port=each,
-            purpose="WireGuard" if each == wireguard else "VXLAN",
-            instead=_OTHER_PORT,
-            is_optional=each == wireguard,
-        )
-    yield NeededPort(
-        protocol="tcp",
-        port=int(http_port),
-        address=http_host,
-        purpose="the HTTP API",
-        instead="choose another address with WEAVE_HTTP_ADDR",
-    )
+        purpose = "WireGuard" if each == wireguard else "VXLAN"
+        yield NeededPort("udp", each, None, purpose, _OTHER_PORT, is_optional=each == wireguard)
+    instead = "choose another address with WEAVE_HTTP_ADDR"
+    yield NeededPort("tcp", int(http_port), http_host, "the HTTP API", instead)
     if dns_address is not None:
         dns_host, _, dns_port = dns_address.partition(":")
         for protocol in _PROTOCOLS:
-            yield NeededPort(
-                protocol=protocol,
-                port=int(dns_port or 53),
-                address=dns_host,
-                purpose="weaveDNS",
-                instead="launch with --no-dns",
-            )
+            yield NeededPort(protocol, int(dns_port or 53), dns_host, "weaveDNS", "launch with --no-dns")
 
 
-def check_proxy_port(port: int, address: str) -> None:
-    _check_port(
-        NeededPort(
-            protocol="tcp",
-            port=port,
-            address=address,
-            purpose="the proxy",
-            instead="choose another port with -H",
-        )
-    )
-
-
-def _check_port(needed: NeededPort) -> None:
+def check_port(needed: NeededPort) -> None:
     protocol, port, address = needed.protocol, needed.port, needed.address
     owner = find_listener(protocol, port, address)
     # A UDP socket without process belongs to the VXLAN device that a stopped router leaves behind.
@@ -235,3 +194,44 @@ def find_overlap(wanted: Cidr) -> tuple[Cidr, str] | None:
         if route.network.overlaps(wanted.network):
             return route, device
     return None
+
+
+def check_peers(peers: Sequence[str], settings: Settings) -> None:
+    """Raise UsageProblem only for peers that the router would refuse as well."""
+    names = []
+    for host, _ in map(split_target, peers):
+        if re.fullmatch(r"\d+(\.\d+)+", host):
+            _check_address(host)
+        else:
+            names.append(host)
+    # WEAVE_DOCKER_ARGS can give the router names that this host does not know.
+    if not settings.router_arguments:
+        _check_names(names)
+
+
+def _check_address(host: str) -> None:
+    try:
+        socket.inet_aton(host)
+    except OSError:
+        raise _bad_peer(f"invalid peer address: {host}") from None
+
+
+def _check_names(names: Sequence[str]) -> None:
+    for name in names:
+        try:
+            socket.getaddrinfo(name, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
+        except UnicodeError:
+            raise _bad_peer(f"invalid peer name: {name}") from None
+        except OSError as problem:
+            if problem.errno == socket.EAI_NONAME:
+                raise _bad_peer(f"lookup {name}: no such host") from None
+            return  # at boot, the name server may be up by the time the router asks
+
+
+def _bad_peer(message: str) -> UsageProblem:
+    # Scripts see the same code whether we or the router refuse the peer.
+    return UsageProblem(
+        message,
+        hint="Give the IPv4 address of another host, or a name that resolves.",
+        code=Code.START_FAILED,
+    )

@@ -20,7 +20,6 @@ from weave_cli.errors import DockerProblem
 from weave_cli.host.network import list_our_devices
 from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER, TAP_DEVICE, WAIT_LIMIT_S
 from weave_cli.operations import services
-from weave_cli.operations.launch_steps import end_container
 from weave_cli.operations.plan import PlannedAction, Step, carry_out, removal, removals
 from weave_cli.operations.plugin_fallback import remove_failfast_spec
 from weave_cli.operations.plugin_sockets import answer_for_plugin, list_sockets, remove_dead_sockets
@@ -187,7 +186,7 @@ def plan_end(client: Docker, found: OurContainer, reporter: Reporter) -> Step:
         if found.is_service:
             services.stop(found.id)
         else:
-            end_container(client, found)
+            own_containers.end_container(client, found.id)
 
     act, kind = ("stop", "service") if found.is_service else ("remove", "container")
     return Step(end, [PlannedAction(act=act, kind=kind, name=found.name)])
