@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import logging
 import random
-import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -42,7 +41,6 @@ from weave_cli.router.dataplane.settings import DataPlaneSettings
 from weave_cli.router.dns.early_sockets import SENTINEL
 from weave_cli.router.inquiry.messages import CHANNEL as INQUIRY_CHANNEL
 from weave_cli.router.inquiry.messages import FACTS, RESPONDER, SEEN
-from weave_cli.router.introduction import make_introduction
 from weave_cli.router.mesh.name_conflicts import CHANNEL as CONFLICT_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.network_setup import make_networks
@@ -54,7 +52,9 @@ from weave_cli.router.services import (
     make_allocator,
     make_apis,
     make_dns,
+    make_introduction,
     make_registry,
+    name_responder,
 )
 from weave_cli.router.tasks import unless
 from weave_cli.router.wire.intro import Features
@@ -62,7 +62,7 @@ from weave_cli.router.wire.intro import Features
 log = logging.getLogger(__name__)
 
 #: Seconds that a broadcast takes to leave before whoever asked us to leave the mesh ends us.
-_FAREWELL_S: Final = 0.3
+_LAST_GOSSIP_S: Final = 0.3
 
 
 class Router:
@@ -190,7 +190,7 @@ class Router:
         self.exposures = ExposureManager(
             self._store, self._dataplane.upkeep.want_exposures, self._pump.run_for_caller
         )
-        self._responder = self._make_responder()
+        self._responder = Responder(self.addresses, self.names, name_responder(self._name, options.nickname))
         self._inquiries = self._make_inquiries()
         self.isolated_networks = self._dataplane.isolated_networks
         self._apis = make_apis(options, self)
@@ -204,12 +204,8 @@ class Router:
         """
         resumes = SENTINEL.exists() or self._options.resumes
         log.info("our name is %s(%s)", format_peer_name(self._name), self._options.nickname)
-        log.info(
-            "communication between peers %s",
-            "is unencrypted"
-            if self._options.password_file is None
-            else "via untrusted networks is encrypted",
-        )
+        how = "via untrusted networks is encrypted" if self._options.password_file else "is unencrypted"
+        log.info("communication between peers %s", how)
         if resumes:
             self._targets.recall(self._options.peers)
         else:
@@ -323,7 +319,7 @@ class Router:
         if self._allocator:
             self._allocator.leave(_clock())
             self._pump.run()
-            await asyncio.sleep(_FAREWELL_S)
+            await asyncio.sleep(_LAST_GOSSIP_S)
 
     # What happens by itself
 
@@ -376,11 +372,6 @@ class Router:
             overlays=self._dataplane.connections.overlays,
             extra={**self._dataplane.features(), **self._node.features(), **self._guard.features()},
         )
-
-    def _make_responder(self) -> Responder:
-        label = re.sub(r"[^a-z0-9]+", "-", self._options.nickname.lower()).strip("-")[:40]
-        unique = format_peer_name(self._name).replace(":", "")
-        return Responder(self.addresses, self.names, f"weave-test-{label or 'host'}-{unique}")
 
     def _make_inquiries(self) -> InquiryService:
         whole = self._options.address_range

@@ -42,10 +42,10 @@ async def _run(options: Options) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    weaver = Router(options)
+    router = Router(options)
     try:
-        await weaver.start(stopping)
+        await router.start(stopping)
         await stopping.wait()
         log.info("stopping")
     finally:
-        await weaver.stop()
+        await router.stop()

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import random
+import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from weave_cli.contracts.control_socket import RUN_DIRECTORY, TcpChanges, control_socket
 from weave_cli.contracts.host_names import HOST_FILES
-from weave_cli.names import PeerName
+from weave_cli.contracts.password_file import read_password_file, split_passwords
+from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.controlplane.former_names import save_former_names, take_former_names
 from weave_cli.router.controlplane.kept_names import KeptNames
 from weave_cli.router.controlplane.name_history import find_replacement, joins_existing_mesh
 from weave_cli.router.controlplane.name_service import NameRecordService
 from weave_cli.router.controlplane.store import Store
+from weave_cli.router.controlplane.transport import Introduction
 from weave_cli.router.dns.address import DnsAddressFollower
 from weave_cli.router.dns.server import DnsServer
 from weave_cli.router.http.clients import ApiClients
@@ -27,6 +31,7 @@ from weave_cli.router.nameserver.recovery import RecoveringNames
 from weave_cli.router.nameserver.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.nameserver.registry import NameRegistry
 from weave_cli.router.options import Options
+from weave_cli.router.wire.intro import Features
 
 
 def choose_name(options: Options, store: Store, uid: int) -> PeerName:
@@ -34,18 +39,35 @@ def choose_name(options: Options, store: Store, uid: int) -> PeerName:
 
     `weave rejoin` replaces each of them.
     """
-    return find_replacement(store, _choose_name(options, store, uid))
+    name = options.name or store.peer_name()
+    if not name:
+        from weave_cli.host.identity import choose_peer_name
+
+        name = choose_peer_name(random.Random(uid), root=HOST_FILES if HOST_FILES.is_dir() else Path("/"))
+    return find_replacement(store, name)
 
 
-def _choose_name(options: Options, store: Store, uid: int) -> PeerName:
-    if options.name:
-        return options.name
-    if stored := store.peer_name():
-        return stored
-    from weave_cli.host.identity import choose_peer_name
+def name_responder(name: PeerName, nickname: str) -> str:
+    """The DNS label under which this host answers connectivity tests."""
+    label = re.sub(r"[^a-z0-9]+", "-", nickname.lower()).strip("-")[:40]
+    return f"weave-test-{label or 'host'}-{format_peer_name(name).replace(':', '')}"
 
-    root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
-    return choose_peer_name(random.Random(uid), root=root)
+
+def make_introduction(options: Options, features: Callable[[str], Features]) -> Introduction:
+    """With a password, each time with a key pair of its own. Raises UsageProblem if its file is none."""
+    lowest = options.lowest_protocol_version
+    if options.password_file is None:
+        return Introduction(features=features, host=options.host, lowest_version=lowest)
+    from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
+
+    password, old_password = split_passwords(read_password_file(options.password_file))
+    return Introduction(
+        features=features,
+        host=options.host,
+        make_secret=lambda: Secret(password, os.urandom(KEY_SIZE), old_password),
+        has_old_password=old_password is not None,
+        lowest_version=lowest,
+    )
 
 
 def make_allocator(
