@@ -8,13 +8,9 @@ import time
 from typing import Final
 
 from weave_cli.escaping import escape_line, escape_terminal
+from weave_cli.names import LOG_LEVELS
 
-LEVELS: Final = {
-    "debug": logging.DEBUG,
-    "info": logging.INFO,
-    "warning": logging.WARNING,
-    "error": logging.ERROR,
-}
+LEVELS: Final = {name: logging.getLevelNamesMapping()[name.upper()] for name in LOG_LEVELS}
 
 
 class _Formatter(logging.Formatter):

@@ -17,6 +17,9 @@ PeerName = NewType("PeerName", int)
 #: Means "nobody" on the wire; never a router's own name.
 UNKNOWN_PEER: Final = PeerName(0)
 
+#: Values of --log-level, for commands and daemons.
+LOG_LEVELS: Final = ("debug", "info", "warning", "error")
+
 # Network devices
 BRIDGE: Final = "weave"
 VXLAN_DEVICE: Final = "weave-vxlan"

@@ -23,9 +23,7 @@ from weave_cli.commands.suggestions import (
 from weave_cli.commands.typed_words import OptionalValue
 from weave_cli.contracts.ipam_init import parse_ipam_init
 from weave_cli.errors import UsageProblem
-from weave_cli.names import format_peer_name, parse_peer_name
-
-_LEVELS: Final = ("debug", "info", "warning", "error")
+from weave_cli.names import LOG_LEVELS, format_peer_name, parse_peer_name
 
 _parse_peer = parsed_by(lambda text: format_peer_name(parse_peer_name(text)))
 _parse_subnet = parsed_by(lambda text: text and str(parse_subnet(text)))
@@ -228,7 +226,9 @@ proxy_among_others_options = stack(
 )
 
 daemon_options = stack(
-    click.option("--log-level", type=click.Choice(_LEVELS), help="Log level of the daemons (default info)"),
+    click.option(
+        "--log-level", type=click.Choice(LOG_LEVELS), help="Log level of the daemons (default info)"
+    ),
     click.option("--no-restart", is_flag=True, help="Disable automatic restart"),
 )
 
