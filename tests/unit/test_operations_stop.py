@@ -49,7 +49,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     monkeypatch.setattr(reset, "list_failfast_specs", lambda: [Path("/etc/docker/plugins/weave.json")])
     monkeypatch.setattr(reset, "list_bridge_removals", lambda: [removal("device", "weave")])
     monkeypatch.setattr(reset, "tear_down", lambda _: made.calls.append("tear down"))
-    monkeypatch.setattr(reset, "_FAREWELL_S", 0)
+    monkeypatch.setattr(reset, "_LAST_GOSSIP_S", 0)
     monkeypatch.setattr(services, "uninstall", lambda: made.calls.append("uninstall services"))
     return made
 

@@ -12,8 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from docker.errors import NotFound
@@ -72,8 +71,7 @@ _PLUGIN_MISSING: Final = re.compile(
 _OWNER_STOPPED: Final = re.compile(r"cannot join network\b.* of a non running container")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FailedContainer:
+class FailedContainer(NamedTuple):
     """A container that Docker should have started."""
 
     id: str
@@ -138,8 +136,7 @@ def restart_failed(client: Docker, failed: FailedContainer) -> bool:
     return True
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DisconnectedContainer:
+class DisconnectedContainer(NamedTuple):
     """A stopped container whose network was removed."""
 
     id: str

@@ -8,8 +8,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.api.sync import RouterClient
 from weave_cli.contracts.report_states import is_ourself
@@ -32,8 +31,7 @@ class NotJoined(RouterProblem):
     code = Code.NOT_JOINED
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Awaited:
+class Awaited(NamedTuple):
     """A peer from the command line, with its IPv4 addresses; none if its name cannot be resolved."""
 
     text: str

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from weave_cli.interrupts import FINISHED, unbroken
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PlannedAction:
+class PlannedAction(NamedTuple):
     """A line of a dry run, such as `remove` `container` `weave`."""
 
     act: str
@@ -32,8 +31,7 @@ def removals(kind: str, find: Callable[[], Iterable[object]]) -> Iterator[Planne
         yield removal(kind, str(name))
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
+class Step(NamedTuple):
     run: Callable[[], object]
     actions: Iterable[PlannedAction] = ()
     """What `run` does; a generator where it takes time to find out, because only a dry run asks."""

@@ -9,8 +9,7 @@ import json
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from weave_cli.contracts.host_files import on_host
@@ -31,8 +30,7 @@ _OPTIONS: Final = (
 _HINT: Final = f"Say it yourself: {_OPTIONS}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DaemonApi:
+class DaemonApi(NamedTuple):
     """Docker's own TCP ports."""
 
     has_tls: bool

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -35,7 +34,7 @@ from weave_cli.operations.swarm_plugin import (
 from weave_cli.settings import Settings
 
 #: Time for the router's last gossip to reach other hosts.
-_FAREWELL_S: Final = 0.5
+_LAST_GOSSIP_S: Final = 0.5
 
 
 def plan_reset(client: Docker, settings: Settings, reporter: Reporter, *, force: bool) -> list[Step]:
@@ -46,7 +45,7 @@ def plan_reset(client: Docker, settings: Settings, reporter: Reporter, *, force:
     """
     retry = DockerRetry(client, reporter)
     steps = retry.run(lambda: list(_plan_reset(client, settings, reporter, retry, force=force)))
-    return [replace(step, run=partial(retry.run, step.run)) for step in steps]
+    return [Step(partial(retry.run, step.run), step.actions) for step in steps]
 
 
 def _plan_reset(
@@ -55,10 +54,29 @@ def _plan_reset(
     router = find_component(client, settings.router_container)
     plugin = find_component(client, PLUGIN_CONTAINER) if settings.wants_plugin else None
     proxy = find_component(client, PROXY_CONTAINER)
+    gossip_ends_at = 0.0
+
+    def leave() -> None:
+        nonlocal gossip_ends_at
+        reporter.progress("handing addresses over")
+        try:
+            RouterClient(settings.http_address).leave()
+            gossip_ends_at = time.monotonic() + _LAST_GOSSIP_S
+        except RouterProblem as problem:
+            warning = f"WARNING: addresses were not handed over to other hosts: {problem.message}"
+            reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
+
     if not force:
         if settings.wants_plugin:
             _check_unused(client)
-        yield from _plan_leave(client, router, settings, reporter)
+        if router is not None:
+            _check_running(router)
+            yield Step(leave, _list_handover(settings, reporter))
+        elif own_containers.has_volume(client, settings.state_volume) or services.list_files():
+            reporter.notice(
+                "The router is not running, so this host's addresses were not handed over to other hosts.",
+                NoticeCode.NOT_HANDED_OVER,
+            )
     _warn_about_disconnected(client, reporter)
 
     def attempt(act: Callable[[Docker, Reporter], None]) -> None:
@@ -74,6 +92,7 @@ def _plan_reset(
         yield Step(partial(attempt, _remove_networks), _list_network_removals(client))
         yield Step(partial(attempt, remove_managed_plugin), list_managed_plugin_removal(client))
         yield Step(remove_dead_sockets, removals("socket", list_sockets))
+    yield Step(lambda: time.sleep(max(0.0, gossip_ends_at - time.monotonic())))
     for found in (router, proxy):
         if found is not None:
             yield plan_end(client, found, reporter)
@@ -106,37 +125,13 @@ def _check_unused(client: Docker) -> None:
         )
 
 
-def _plan_leave(
-    client: Docker, router: OurContainer | None, settings: Settings, reporter: Reporter
-) -> Iterator[Step]:
-    """Raises RouterProblem if the router is stopped and so cannot hand addresses over."""
-    if router is None:
-        if own_containers.has_volume(client, settings.state_volume) or services.list_files():
-            reporter.notice(
-                "The router is not running, so this host's addresses were not handed over to other hosts.",
-                NoticeCode.NOT_HANDED_OVER,
-            )
-    elif not router.is_running:
+def _check_running(router: OurContainer) -> None:
+    if not router.is_running:
         raise RouterProblem(
             "cannot leave the cluster: the router is not running",
             hint="Launch it again and repeat, or go without handing over addresses: weave reset --force",
             code=Code.ROUTER_STOPPED,
         )
-    else:
-        yield Step(partial(_leave, settings, reporter), _list_handover(settings, reporter))
-
-
-def _leave(settings: Settings, reporter: Reporter) -> None:
-    reporter.progress("handing addresses over")
-    try:
-        RouterClient(settings.http_address).leave()
-    except RouterProblem as problem:
-        reporter.notice(
-            f"WARNING: addresses were not handed over to other hosts: {problem.message}",
-            NoticeCode.NOT_HANDED_OVER,
-        )
-    else:
-        time.sleep(_FAREWELL_S)
 
 
 def _list_handover(settings: Settings, reporter: Reporter) -> Iterator[PlannedAction]:

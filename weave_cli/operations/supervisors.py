@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -37,6 +38,7 @@ from weave_cli.host.run_directory import prepare_run_directory
 from weave_cli.images.builder import build_image, find_image, restore_image
 from weave_cli.interrupts import unbroken
 from weave_cli.names import (
+    BRIDGE,
     DOCKER_BRIDGE,
     PLUGIN_STATE,
 )
@@ -173,7 +175,8 @@ class Containers(Supervisor):
         """With the router go volume and bridge, unless they were there before."""
         client, volume = self._client, self._settings.state_volume
         makes_volume = component == "router" and not own_containers.has_volume(client, volume)
-        makes_bridge = component == "router" and read_bridge() is None
+        # `read_bridge` is slow to import, and a launch that succeeds does without it.
+        had_device = any(name == BRIDGE for _, name in socket.if_nameindex())
 
         def undo() -> None:
             made = lookup.find_our_container(client, self._name(component))
@@ -185,7 +188,7 @@ class Containers(Supervisor):
                 own_containers.end_container(client, made.id)
             if makes_volume:
                 own_containers.remove_volume(client, volume)
-            if makes_bridge:
+            if component == "router" and not (had_device and read_bridge()):
                 tear_down(self._reporter)
 
         return undo
