@@ -7,12 +7,13 @@ import pytest
 
 from tests.fakes.docker_client import FakeEngine
 from tests.fakes.reporter import FakeReporter
+from weave_cli.commands import resume_main
 from weave_cli.containers import resumer
 from weave_cli.containers.lookup import find_our_container
 from weave_cli.names import PASSWORD_FILE
-from weave_cli.operations import resume, stop
+from weave_cli.operations import stop
 from weave_cli.operations.plan import carry_out
-from weave_cli.operations.resume import plan_resumable_stop
+from weave_cli.operations.stop import plan_resumable_stop
 from weave_cli.operations.supervisors import Containers
 from weave_cli.settings import Settings, read_settings
 
@@ -21,10 +22,10 @@ _RECORD = "/weave/resume"
 
 @pytest.fixture
 def settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Settings:
-    for module in (stop, resume):
+    for module in (stop, resume_main):
         monkeypatch.setattr(module, "remove_dead_sockets", lambda: None)
     monkeypatch.setattr(stop, "remove_failfast_spec", lambda: None)
-    monkeypatch.setattr(resume, "install_failfast_spec", lambda _: None)
+    monkeypatch.setattr(resume_main, "install_failfast_spec", lambda _: None)
     monkeypatch.setattr("weave_cli.operations.lock._PATH", tmp_path / "lock")
     return read_settings({})
 
@@ -58,7 +59,7 @@ def test_started_container_brings_back_what_ran(
     stop_all(engine, settings)
     (tmp_path / "resume").write_bytes(engine.containers["weave"].files[_RECORD][1])
     monkeypatch.setattr(resumer, "_RECORD", tmp_path / "resume")
-    resume.resume(engine.client, settings, FakeReporter())
+    resume_main.resume(engine.client, settings, FakeReporter())
     assert {name: (one.status, one.command) for name, one in engine.containers.items()} == {
         "weave": ("running", ["router", "--port=7000"]),
         "weaveproxy": ("running", ["proxy"]),

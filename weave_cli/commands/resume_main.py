@@ -1,15 +1,41 @@
-"""Program of the container that `weave stop` leaves: see operations/resume.py."""
+"""Program of the container that `weave stop` leaves: see containers/resumer.py."""
 
 from __future__ import annotations
 
 import sys
 
-from weave_cli.containers.client import open_docker
+from weave_cli.containers import lookup
+from weave_cli.containers.client import Docker, docker_errors, open_docker
+from weave_cli.containers.own_containers import remove_container
+from weave_cli.containers.resumer import (
+    read_record,
+    start_copy,
+)
 from weave_cli.errors import WeaveError
-from weave_cli.operations.resume import resume
+from weave_cli.operations.lock import host_lock
+from weave_cli.operations.plugin_fallback import install_failfast_spec
+from weave_cli.operations.plugin_sockets import remove_dead_sockets
+from weave_cli.operations.reporter import Reporter
+from weave_cli.operations.swarm_plugin import enable_managed_plugin
 from weave_cli.output.console import tell_problem
 from weave_cli.output.progress import Progress
-from weave_cli.settings import read_settings
+from weave_cli.settings import Settings, read_settings
+
+
+def resume(client: Docker, settings: Settings, reporter: Reporter) -> None:
+    """Start what ran before, then remove this container, which ends this process."""
+    name = settings.router_container
+    own = lookup.get_container_id(client, name)
+    with host_lock(reporter):
+        with docker_errors(f"rename container {name}"):
+            client.api.rename(own, f"{name}-resumer")
+        install_failfast_spec(reporter)
+        remove_dead_sockets()
+        for copy in read_record():
+            start_copy(client, copy)
+        if settings.wants_plugin:
+            enable_managed_plugin(client, reporter)
+        remove_container(client, own)
 
 
 def main() -> int:

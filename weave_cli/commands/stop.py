@@ -30,7 +30,7 @@ def stop(*, dry_run: bool) -> None:
 
     'docker start weave' starts all of them again, with the same options.
     """
-    from weave_cli.operations.resume import plan_resumable_stop
+    from weave_cli.operations.stop import plan_resumable_stop
 
     _apply(plan_resumable_stop, dry_run=dry_run)
 

@@ -1,4 +1,8 @@
-"""The container that `weave stop` leaves for `docker start weave`: the resumer. See operations/resume.py.
+"""`docker start weave` after `weave stop`, with which scripts for Weave Net resume.
+
+`weave stop` removes router, plugin and proxy, and leaves a container with the router's name that has never
+run: the resumer. When it is started, it creates the three again as they were, and removes itself. For all
+other commands it does not exist. It uses no volume, and Docker does not start it after a reboot.
 
 It has copies of the containers that ran, passwords included, in a file that only root can read.
 """

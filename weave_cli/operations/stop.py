@@ -14,6 +14,7 @@ from weave_cli.containers import lookup, networks, own_containers
 from weave_cli.containers.client import Docker
 from weave_cli.containers.facts import OurContainer
 from weave_cli.containers.networks import WeaveNetwork
+from weave_cli.containers.resumer import copy_container, create_resumer, stop_resumers
 from weave_cli.containers.specs import find_mesh_network_name
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import DockerProblem
@@ -26,6 +27,17 @@ from weave_cli.operations.plugin_sockets import answer_for_plugin, list_sockets,
 from weave_cli.operations.reporter import Reporter
 from weave_cli.operations.swarm_plugin import disable_managed_plugin, explain_kept_plugin, find_stoppable
 from weave_cli.settings import Settings
+
+
+def plan_resumable_stop(client: Docker, settings: Settings, reporter: Reporter) -> Iterator[Step]:
+    """Stop everything, and leave the resumer if the router ran."""
+    router = copy_container(client, settings.router_container)
+    others = [PROXY_CONTAINER, *([PLUGIN_CONTAINER] if settings.wants_plugin else [])]
+    copies = [copy for name in others if (copy := copy_container(client, name)) is not None]
+    yield Step(partial(stop_resumers, client))
+    yield from plan_stop(client, settings, reporter)
+    if router is not None:
+        yield Step(partial(create_resumer, client, settings, [router, *copies]))
 
 
 def plan_stop(client: Docker, settings: Settings, reporter: Reporter) -> Iterator[Step]:

@@ -8,8 +8,7 @@ here.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from contextlib import nullcontext
 
 from weave_cli.containers import networks
 from weave_cli.containers.client import Docker
@@ -56,7 +55,9 @@ def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
     found = find_ours(client)
     if found is None:
         return
-    with answering(found):
+    directory = DIRECTORY / found.id
+    needs_fallback = not found.is_enabled and directory.is_dir()
+    with answer_on_socket(directory / SWARM_SOCKET) if needs_fallback else nullcontext():
         left = networks.list_swarm_networks(client)
         for network in left:
             if not network.attached:
@@ -104,16 +105,6 @@ def explain_kept_plugin(in_use: Sequence[WeaveNetwork]) -> str:
         "Docker would wait 15 s and more for each of them that ends. To stop it all the same:"
         f" docker plugin disable -f {SWARM_DRIVER}"
     )
-
-
-@contextmanager
-def answering(found: ManagedPlugin) -> Iterator[None]:
-    """Make sure that Docker's calls to the plugin are answered, by a fallback server if it does not run."""
-    with ExitStack() as stack:
-        directory = Path(DIRECTORY, found.id)
-        if not found.is_enabled and directory.is_dir():
-            stack.enter_context(answer_on_socket(directory / SWARM_SOCKET))
-        yield
 
 
 def _names(network: WeaveNetwork) -> str:
