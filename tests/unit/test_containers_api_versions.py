@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -100,15 +98,3 @@ def test_daemon_survives_engine_upgrade_and_downgrade(
         "29.0.0",
         "20.10.24",
     ]
-
-
-def test_load_imports_the_sdk_before_threads_need_it() -> None:
-    code = """
-import asyncio, sys
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.settings import read_settings
-assert "docker" not in sys.modules
-asyncio.run(AsyncDockerClient(read_settings({})).load())
-assert "docker" in sys.modules and "weave_cli.containers.recovery" in sys.modules
-"""
-    subprocess.run([sys.executable, "-c", code], check=True)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli import __version__
-from weave_cli.plugin.program import read_options
+from weave_cli.plugin.options import read_options
 from weave_cli.settings import read_settings
 
 SETTINGS = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:7784"})

@@ -13,14 +13,10 @@ import pytest
 
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import ContainerEvent
 from weave_cli.proxy.exchange import Answer, Exchange, Refusal, Request, parse_target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting import rewriter as room
-from weave_cli.proxy.rewriting.creation import Naming
-from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
 from weave_cli.settings import read_settings
 
@@ -57,13 +53,7 @@ async def _with_rewriter(
     docker: FakeDockerApi, options: RewritingOptions | None = None
 ) -> AsyncIterator[ContainerRewriter]:
     settings = docker.settings(WEAVE_HTTP_ADDR=_NOBODY, DOCKER_BRIDGE="lo")
-    rewriter = ContainerRewriter(
-        options or RewritingOptions(),
-        settings,
-        Naming(rule=HostnameRule("(.*)", "$1")),
-        AsyncDockerClient(settings),
-        AsyncRouterClient(_NOBODY),
-    )
+    rewriter = ContainerRewriter(options or RewritingOptions(), settings, _NOBODY)
     try:
         yield rewriter
     finally:

@@ -7,6 +7,7 @@ import os
 import signal
 import socket
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.socket_keeper import keep_socket
 from weave_cli.plugin.server import DriverServer
 from weave_cli.proxy import listening
-from weave_cli.proxy.listening import Beacon
+from weave_cli.proxy.listening import announce, open_beacon
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import InitialRing
 from weave_cli.settings import RESTARTED
@@ -91,9 +92,8 @@ async def test_proxy_listens_again(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert not (tmp_path / "weave.sock").exists()
     path = tmp_path / "beacon.sock"
     monkeypatch.setattr(listening, "PROXY_BEACON", str(path))
-    beacon = Beacon(["unix:///x"])
-    beacon.open()
-    serving = asyncio.create_task(beacon.serve())
+    beacon = open_beacon()
+    serving = asyncio.create_task(beacon.serve(partial(announce, ["unix:///x"])))
     await comes_back(path)
     reader, writer = await asyncio.open_unix_connection(str(path))
     assert await reader.read() == b"unix:///x\n"

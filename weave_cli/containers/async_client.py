@@ -6,19 +6,16 @@ The threads are daemon threads, so a hanging call delays neither the program nor
 from __future__ import annotations
 
 import asyncio
-import importlib
 import logging
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar
+from typing import Concatenate, Final, ParamSpec, TypeVar
 
+from weave_cli.containers.client import Docker, open_docker
+from weave_cli.containers.events import Event, EventStream
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import DockerProblem
 from weave_cli.settings import Settings
-
-if TYPE_CHECKING:
-    from weave_cli.containers.client import Docker
-    from weave_cli.containers.events import Event, EventStream
 
 log = logging.getLogger(__name__)
 
@@ -31,8 +28,6 @@ _LONGEST_DELAY_S: Final = 20.0
 
 
 class AsyncDockerClient:
-    """Await `load` once before anything else."""
-
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._client: Docker | None = None
@@ -43,18 +38,11 @@ class AsyncDockerClient:
         """Seconds since Docker closed its event stream; 0 while it is open."""
         return 0.0 if self._lost_at is None else asyncio.get_running_loop().time() - self._lost_at
 
-    async def load(self) -> None:
-        """Import the SDK, which takes 0.2 s: after the sockets listen, and before several threads need it.
-
-        It has circular imports, which cause errors and deadlocks if two threads import it at the same time.
-        """
-        await in_thread(_import_sdk, "docker")
-
     async def call(
-        self, function: Callable[Concatenate[Docker, P], T], *arguments: P.args, **words: P.kwargs
+        self, function: Callable[Concatenate[Docker, P], T], *arguments: P.args, **options: P.kwargs
     ) -> T:
         """Run `function` with a client in a thread. Raises DockerProblem as it does."""
-        return await in_thread(lambda: function(self._opened(), *arguments, **words), "docker")
+        return await in_thread(lambda: function(self._opened(), *arguments, **options), "docker")
 
     async def follow_events(
         self, on_subscribed: Callable[[], None], on_event: Callable[[Event], None]
@@ -88,9 +76,6 @@ class AsyncDockerClient:
             on_subscribed()
 
         def read() -> None:
-            from weave_cli.containers.client import open_docker
-            from weave_cli.containers.events import EventStream
-
             # A separate client, because the stream occupies its connection.
             client = open_docker(self._settings)
             self._drop_outdated_client(client)
@@ -115,14 +100,7 @@ class AsyncDockerClient:
                 self._client = None
 
     def _opened(self) -> Docker:
-        from weave_cli.containers.client import open_docker
-
         with self._opening:
             if self._client is None:
                 self._client = open_docker(self._settings)
             return self._client
-
-
-def _import_sdk() -> None:
-    for module in ("attachments", "client", "events", "networks", "recovery"):
-        importlib.import_module(f"weave_cli.containers.{module}")

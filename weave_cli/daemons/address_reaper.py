@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import find_attached, list_running_ids
+from weave_cli.containers.events import ContainerEvent, Event
 from weave_cli.errors import DockerProblem, RouterProblem
-
-if TYPE_CHECKING:
-    from weave_cli.containers.events import Event
 
 log = logging.getLogger(__name__)
 
@@ -39,8 +38,6 @@ class AddressReaper:
         self._told = ""
 
     def on_event(self, event: Event) -> None:
-        from weave_cli.containers.events import ContainerEvent
-
         if isinstance(event, ContainerEvent):
             if event.action == "destroy":
                 self._queue.put_nowait((event.container_id, True))
@@ -83,8 +80,6 @@ class AddressReaper:
             asyncio.get_running_loop().call_later(self._grace_s, now)
 
     async def _look_at_all(self) -> None:
-        from weave_cli.containers.attachments import list_running_ids
-
         owners = {ident for ident in await self._router.list_owned() if _CONTAINER_ID.fullmatch(ident)}
         if owners:
             running, _ = await self._docker.call(list_running_ids, frozenset[str]())
@@ -92,8 +87,6 @@ class AddressReaper:
                 self._look_later(container_id)
 
     async def _look(self, container_id: str, *, is_gone: bool) -> None:
-        from weave_cli.containers.attachments import find_attached
-
         if not is_gone:
             found = await self._docker.call(find_attached, container_id)
             if found is not None and found.pid:

@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -24,15 +25,11 @@ async def in_thread(function: Callable[[], T], name: str) -> T:
         try:
             result = function()
         except Exception as problem:
-            answer = _bind(future.set_exception, problem)
+            answer = partial(future.set_exception, problem)
         else:
-            answer = _bind(future.set_result, result)
+            answer = partial(future.set_result, result)
         with suppress(RuntimeError):  # the loop has been closed
             loop.call_soon_threadsafe(settle, answer)
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return await future
-
-
-def _bind(function: Callable[[T], None], value: T) -> Callable[[], None]:
-    return lambda: function(value)

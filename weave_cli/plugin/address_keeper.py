@@ -14,18 +14,17 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.addresses import Cidr, Range, format_address, parse_address, parse_cidr
 from weave_cli.api.sync import RouterUnreachable
+from weave_cli.containers.assigned_addresses import AssignedAddress, list_assigned
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.events import Event
+from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem, RouterProblem, StoreProblem
 from weave_cli.plugin.allocations import ReleaseQueue
 from weave_cli.plugin.journal import ContainerAddress, HeldAddress, Journal
-
-if TYPE_CHECKING:
-    from weave_cli.containers.assigned_addresses import AssignedAddress
-    from weave_cli.containers.events import Event
 
 log = logging.getLogger(__name__)
 
@@ -116,9 +115,7 @@ class AddressKeeper:
 
     async def run(self) -> None:
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(self._interval_s):
-                    await self._wake.wait()
+            await wait_for_event(self._wake, self._interval_s)
             self._wake.clear()
             changed, is_all, created = self._changed, self._is_all_changed, self._created
             self._changed, self._is_all_changed = set(), False
@@ -137,8 +134,6 @@ class AddressKeeper:
         claims_again: also what the router had or refused before. Only when something may be lost: if
         two hosts have stopped containers with one address, each claim takes it from the other.
         """
-        from weave_cli.containers.assigned_addresses import list_assigned
-
         before = self._journal.list_container_addresses()
         found = await self._docker.call(list_assigned, self._drivers, containers)
         former = {(one.container, one.network): one for one in before}

@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 from weave_cli.addresses import Cidr, format_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
+from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import RouterProblem, StoreProblem
 from weave_cli.plugin.journal import Journal
 
@@ -185,12 +186,7 @@ class ReleaseQueue:
                 if not await self._retry(address):
                     break
             self._wake.clear()
-            wait_s = _RETRY_S if address is not None else None
-            try:
-                async with asyncio.timeout(wait_s):
-                    await self._wake.wait()
-            except TimeoutError:
-                continue
+            await wait_for_event(self._wake, None if address is None else _RETRY_S)
 
     def _begin(self, address: int, work: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
         """Do something about an address, after what is in progress."""

@@ -18,7 +18,9 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from weave_cli.addresses import format_address
+from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem, UsageProblem
+from weave_cli.host.veth import is_link_present
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
 
@@ -30,12 +32,6 @@ _GRANT_S: Final = 3.0
 _DOCKER_LIMIT_S: Final = 2.0
 
 
-def _is_link_present(name: str) -> bool:
-    from weave_cli.host.veth import is_link_present
-
-    return is_link_present(name)
-
-
 class ConflictDetector:
     """The grants and endpoints of this host, by address."""
 
@@ -44,7 +40,7 @@ class ConflictDetector:
         journal: Journal,
         has_endpoint: Callable[[str, str], Awaitable[bool]],
         *,
-        is_link_present: Callable[[str], bool] = _is_link_present,
+        is_link_present: Callable[[str], bool] = is_link_present,
         grant_s: float = _GRANT_S,
     ) -> None:
         """has_endpoint: asks Docker whether a network has an endpoint; raises DockerProblem.
@@ -75,12 +71,9 @@ class ConflictDetector:
     async def grant(self, address: int) -> None:
         """Reserve the address for the container that asks now. Raises UsageProblem if another one has it."""
         while (earlier := self._grants.get(address)) is not None:
-            try:
-                async with asyncio.timeout(self._grant_s):
-                    await earlier.wait()
-            except TimeoutError:
-                if self._grants.get(address) is earlier:
-                    self.end_grant(address)
+            await wait_for_event(earlier, self._grant_s)
+            if self._grants.get(address) is earlier:
+                self.end_grant(address)
         ours = self._grants[address] = asyncio.Event()
         try:
             await self.check(address)

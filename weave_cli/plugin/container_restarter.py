@@ -10,16 +10,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Coroutine, Sequence
-from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import list_driver_networks
+from weave_cli.containers.client import Docker
+from weave_cli.containers.recovery import FailedContainer, list_failed, list_sharing, restart_failed
+from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem
 from weave_cli.plugin.router_monitor import RouterMonitor
-
-if TYPE_CHECKING:
-    from weave_cli.containers.client import Docker
-    from weave_cli.containers.recovery import FailedContainer
 
 log = logging.getLogger(__name__)
 
@@ -58,10 +57,7 @@ class ContainerRestarter:
             await self._wake.wait()
             self._wake.clear()
             for pause_s in self._pauses_s:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(pause_s):
-                        await self._wake.wait()
-                if self._wake.is_set():
+                if await wait_for_event(self._wake, pause_s):
                     break
                 if self._monitor.contact is None:
                     break  # they would fail again; the router's return wakes us
@@ -76,8 +72,6 @@ class ContainerRestarter:
         await asyncio.gather(*(self._start(one, limit) for one in found))
 
     async def _start(self, failed: FailedContainer, limit: asyncio.Semaphore) -> None:
-        from weave_cli.containers.recovery import list_sharing, restart_failed
-
         async with limit:
             try:
                 async with self._connecting:
@@ -105,9 +99,6 @@ def _log_started(failed: FailedContainer) -> None:
 
 
 def _list_failed(client: Docker, drivers: frozenset[str]) -> list[FailedContainer]:
-    from weave_cli.containers.attachments import list_driver_networks
-    from weave_cli.containers.recovery import list_failed
-
     ours = [
         network.id
         for network in list_driver_networks(client)

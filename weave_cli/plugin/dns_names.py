@@ -5,14 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from weave_cli.addresses import parse_address
 from weave_cli.api.aio import AsyncRouterClient
+from weave_cli.containers.attachments import AttachedContainer
 from weave_cli.plugin.network_scope import LocalSubnets, find_subnet
-
-if TYPE_CHECKING:
-    from weave_cli.containers.attachments import AttachedContainer
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 

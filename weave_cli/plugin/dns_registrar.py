@@ -14,23 +14,22 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.addresses import Cidr, format_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import AttachedContainer, find_attached, list_running_ids
+from weave_cli.containers.events import Event, NetworkEvent
 from weave_cli.errors import DockerProblem, RouterProblem, StoreProblem
+from weave_cli.host.veth import is_link_present
 from weave_cli.names import GLOBAL_DRIVER, HOST_LINK_PREFIX
 from weave_cli.plugin.dns_names import DnsName, attached_names, read_registered, wanted_names
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_scope import LocalSubnets, list_scopes
 from weave_cli.plugin.protocol import host_link
 from weave_cli.plugin.router_monitor import RouterMonitor
-
-if TYPE_CHECKING:
-    from weave_cli.containers.attachments import AttachedContainer
-    from weave_cli.containers.events import Event, NetworkEvent
 
 log = logging.getLogger(__name__)
 
@@ -52,12 +51,6 @@ _REMOVAL_DELAY_S: Final = 0.5
 _RETRY_S: Final = 5.0
 
 
-def _is_link_present(name: str) -> bool:
-    from weave_cli.host.veth import is_link_present
-
-    return is_link_present(name)
-
-
 class DnsRegistrar:
     """Keeps the router's DNS names in step with running containers."""
 
@@ -70,7 +63,7 @@ class DnsRegistrar:
         drivers: Collection[str],
         *,
         retry_s: float = _RETRY_S,
-        is_link_present: Callable[[str], bool] = _is_link_present,
+        is_link_present: Callable[[str], bool] = is_link_present,
     ) -> None:
         """drivers: containers on networks of these drivers get names.
 
@@ -129,8 +122,6 @@ class DnsRegistrar:
         asyncio.get_running_loop().call_later(delay_s, self._queue.put_nowait, work)
 
     async def _handle(self, event: Event) -> None:
-        from weave_cli.containers.events import NetworkEvent
-
         container_id = event.container_id
         if isinstance(event, NetworkEvent):
             if event.driver in self._drivers:
@@ -192,8 +183,6 @@ class DnsRegistrar:
 
     async def _update(self, container_id: str) -> None:
         """Inspect one container and update its names."""
-        from weave_cli.containers.attachments import find_attached
-
         contact = self._monitor.contact
         if contact is None or contact.domain is None:
             return  # a resync will follow
@@ -256,8 +245,6 @@ class DnsRegistrar:
 
         The router is asked first, or a container that starts in between would look dead.
         """
-        from weave_cli.containers.attachments import find_attached, list_running_ids
-
         self._has_retry = False
         contact = self._monitor.contact
         if contact is None or contact.domain is None:

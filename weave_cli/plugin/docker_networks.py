@@ -9,16 +9,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import DockerNetwork, list_driver_networks
+from weave_cli.containers.networks import create_network, remove_network
 from weave_cli.errors import DockerProblem, RouterProblem
 from weave_cli.names import GLOBAL_DRIVER, MESH_DRIVER, MULTICAST_OPTION, SHARED_KEY_OPTION, SHARED_LABEL
 from weave_cli.plugin.stopped_containers import StoppedContainers
-
-if TYPE_CHECKING:
-    from weave_cli.containers.attachments import DockerNetwork
 
 log = logging.getLogger(__name__)
 
@@ -75,9 +74,6 @@ class DefaultNetwork:
             delay_s = min(delay_s * 2, _LONGEST_RETRY_S)
 
     async def _ensure_once(self) -> None:
-        from weave_cli.containers.attachments import list_driver_networks
-        from weave_cli.containers.networks import create_network
-
         networks = await self._docker.call(list_driver_networks)
         present = [network for network in networks if network.name == self._name]
         if present:
@@ -104,8 +100,6 @@ class DefaultNetwork:
         """Keep one network of that name. Docker creates a second one if the plugin is killed during the first
         request.
         """
-        from weave_cli.containers.networks import remove_network
-
         left = len(network_ids)
         for network_id in reversed(network_ids):
             if left == 1:
@@ -166,8 +160,6 @@ class MeshWideNetworks:
 
     async def sync(self) -> None:
         """Synchronize once; whatever Docker refuses is retried next time."""
-        from weave_cli.containers.attachments import list_driver_networks
-
         rows = await self._router.list_network_entries()
         wanted = [(row["name"], row["version"], row["removed"]) for row in rows]
         if wanted == self._synced:
@@ -189,8 +181,6 @@ class MeshWideNetworks:
             return False
 
     async def _create(self, row: Row, present: DockerNetwork | None) -> bool:
-        from weave_cli.containers.networks import create_network
-
         name = row["name"]
         if present is not None:
             if present.labels.get(SHARED_LABEL) != name:
@@ -218,8 +208,6 @@ class MeshWideNetworks:
         return was_made
 
     async def _remove(self, row: Row, present: DockerNetwork | None) -> bool:
-        from weave_cli.containers.networks import remove_network
-
         if present is not None and present.labels.get(SHARED_LABEL) == row["name"]:
             await self._docker.call(remove_network, present.id)
             log.info("removed shared network %s", row["name"])

@@ -28,7 +28,7 @@ from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
 from weave_cli.plugin.router_monitor import StartupGrace
-from weave_cli.plugin.server import CallHandler
+from weave_cli.plugin.server import CallHandler, always
 from weave_cli.plugin.start_detection import StartDetector
 
 log = logging.getLogger(__name__)
@@ -80,8 +80,12 @@ class IpamDriver:
 
     def calls(self) -> dict[str, CallHandler]:
         return {
-            "IpamDriver.GetCapabilities": self.get_capabilities,
-            "IpamDriver.GetDefaultAddressSpaces": self.get_address_spaces,
+            "IpamDriver.GetCapabilities": always(
+                {"RequiresMACAddress": False, "RequiresRequestReplay": False}
+            ),
+            "IpamDriver.GetDefaultAddressSpaces": always(
+                {"LocalDefaultAddressSpace": "weavelocal", "GlobalDefaultAddressSpace": "weaveglobal"}
+            ),
             "IpamDriver.RequestPool": self.request_pool,
             "IpamDriver.ReleasePool": self.release_pool,
             "IpamDriver.RequestAddress": self.request_address,
@@ -90,12 +94,6 @@ class IpamDriver:
 
     async def close(self) -> None:
         await self._pending.close()
-
-    async def get_capabilities(self, _body: Mapping[str, Any]) -> Reply:
-        return {"RequiresMACAddress": False, "RequiresRequestReplay": False}
-
-    async def get_address_spaces(self, _body: Mapping[str, Any]) -> Reply:
-        return {"LocalDefaultAddressSpace": "weavelocal", "GlobalDefaultAddressSpace": "weaveglobal"}
 
     async def request_pool(self, body: Mapping[str, Any]) -> Reply:
         """Reserves nothing: pools of several networks may overlap, their addresses do not."""

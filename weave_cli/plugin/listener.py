@@ -14,12 +14,14 @@ import os
 import shutil
 import socket
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from weave_cli.contracts.plugin_sockets import follow, link_to
 from weave_cli.errors import HostProblem
+from weave_cli.host.unix_sockets import bind_unix_socket
 from weave_cli.names import HOST_PROCESSES, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 
 BACKLOG: Final = 128
@@ -29,15 +31,23 @@ _OWN_DIRECTORY: Final = f"{_OWN_DIRECTORIES}/{os.urandom(16).hex()}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Listener:
+class DriverSocket:
     """A listening socket."""
 
     socket: socket.socket
     inode: int | None
     """Inode of its file, which we remove at the end; None if the file belongs to somebody else."""
 
+    def unlink(self, path: str) -> None:
+        """Remove its file, unless another process has replaced it; may be called twice."""
+        with suppress(FileNotFoundError):
+            if os.lstat(path).st_ino == self.inode:
+                os.unlink(path)
 
-def listen(path: str, *, own_directory: str = _OWN_DIRECTORY, processes: str = HOST_PROCESSES) -> Listener:
+
+def listen(
+    path: str, *, own_directory: str = _OWN_DIRECTORY, processes: str = HOST_PROCESSES
+) -> DriverSocket:
     """Listen on `path`, atomically replacing a dead socket. Raises HostProblem.
 
     own_directory: for the socket itself if `processes` is the host's /proc.
@@ -50,30 +60,26 @@ def listen(path: str, *, own_directory: str = _OWN_DIRECTORY, processes: str = H
     process = _find_own_process(processes)
     place = new if process is None else f"{own_directory}/{os.path.basename(path)}"
     _remove_former()
-    listener = socket.socket(socket.AF_UNIX)
     try:
-        for made in (new, place):
-            os.makedirs(os.path.dirname(made), exist_ok=True)
-            with suppress(FileNotFoundError):
-                os.unlink(made)
-        listener.setblocking(False)
-        listener.bind(place)
-        os.chmod(place, 0o600)
-        listener.listen(BACKLOG)
-        if process is not None:
-            os.symlink(link_to(place, process), new)
-        inode = os.lstat(new).st_ino
-        os.rename(new, path)
-    except BaseException as problem:
-        listener.close()
-        if isinstance(problem, OSError):
-            raise HostProblem(f"cannot listen on {path}: {problem.strerror}") from problem
-        raise
-    return Listener(socket=listener, inode=inode)
+        with ExitStack() as undo:
+            os.makedirs(os.path.dirname(path), exist_ok=True)
+            for made in (new, place):  # we may still listen there ourselves
+                Path(made).unlink(missing_ok=True)
+            listener = undo.enter_context(bind_unix_socket(place, mode=0o600))
+            listener.setblocking(False)
+            listener.listen(BACKLOG)
+            if process is not None:
+                os.symlink(link_to(place, process), new)
+            inode = os.lstat(new).st_ino
+            os.rename(new, path)
+            undo.pop_all()
+    except OSError as problem:
+        raise HostProblem(f"cannot listen on {path}: {problem.strerror}") from problem
+    return DriverSocket(socket=listener, inode=inode)
 
 
-def listen_early(arguments: Sequence[str]) -> dict[str, Listener]:
-    """Listeners by path, created before the command line is parsed; for managed plugins only.
+def listen_early(arguments: Sequence[str]) -> dict[str, DriverSocket]:
+    """Sockets by path, created before the command line is parsed; for managed plugins only.
 
     After a failure the plugin tries again later and logs the error.
     """

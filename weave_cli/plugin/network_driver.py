@@ -19,7 +19,7 @@ from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
-from weave_cli.plugin.server import CallHandler
+from weave_cli.plugin.server import CallHandler, always
 from weave_cli.plugin.veth_pairs import VethPairs
 
 log = logging.getLogger(__name__)
@@ -56,31 +56,22 @@ class NetworkDriver:
         self._is_global = is_global
 
     def calls(self) -> dict[str, CallHandler]:
-        ignored = dict.fromkeys(
-            (
-                "NetworkDriver.DiscoverNew",
-                "NetworkDriver.DiscoverDelete",
-                "NetworkDriver.ProgramExternalConnectivity",
-                "NetworkDriver.RevokeExternalConnectivity",
-                "NetworkDriver.FreeNetwork",
-                "NetworkDriver.Leave",
-            ),
-            _acknowledge,
-        )
         return {
-            **ignored,
-            "NetworkDriver.GetCapabilities": self.get_capabilities,
+            "NetworkDriver.DiscoverNew": always({}),
+            "NetworkDriver.DiscoverDelete": always({}),
+            "NetworkDriver.ProgramExternalConnectivity": always({}),
+            "NetworkDriver.RevokeExternalConnectivity": always({}),
+            "NetworkDriver.FreeNetwork": always({}),
+            "NetworkDriver.Leave": always({}),
+            "NetworkDriver.GetCapabilities": always({"Scope": "global" if self._is_global else "local"}),
             "NetworkDriver.AllocateNetwork": self.allocate_network,
             "NetworkDriver.CreateNetwork": self.create_network,
             "NetworkDriver.DeleteNetwork": self.delete_network,
             "NetworkDriver.CreateEndpoint": self.create_endpoint,
-            "NetworkDriver.EndpointOperInfo": self.describe_endpoint,
+            "NetworkDriver.EndpointOperInfo": always({"Value": {}}),
             "NetworkDriver.DeleteEndpoint": self.delete_endpoint,
             "NetworkDriver.Join": self.join,
         }
-
-    async def get_capabilities(self, _body: Mapping[str, Any]) -> Reply:
-        return {"Scope": "global" if self._is_global else "local"}
 
     async def allocate_network(self, body: Mapping[str, Any]) -> Reply:
         return {"Options": body.get("Options") or {}}
@@ -144,9 +135,6 @@ class NetworkDriver:
             is_ours=self._journal.find_serial(request.address) is not None,
         )
 
-    async def describe_endpoint(self, _body: Mapping[str, Any]) -> Reply:
-        return {"Value": {}}
-
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)
         with suppress(UsageProblem, StoreProblem):
@@ -185,20 +173,6 @@ class NetworkDriver:
         self._links.delete_later(endpoint_id)
         if facts is not None and facts.isolation_key:
             self._on_unused(facts.isolation_key)
-
-
-async def _acknowledge(_body: Mapping[str, Any]) -> Reply:
-    return {}
-
-
-async def activate(_body: Mapping[str, Any]) -> Reply:
-    """Tells Docker which drivers the socket offers."""
-    return {"Implements": ["NetworkDriver", "IpamDriver"]}
-
-
-async def activate_networks(_body: Mapping[str, Any]) -> Reply:
-    """The same for a driver without an IPAM driver."""
-    return {"Implements": ["NetworkDriver"]}
 
 
 def endpoint_mac(address: int, network_id: str, facts: NetworkConfig | None, *, is_ours: bool) -> str:

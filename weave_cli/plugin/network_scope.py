@@ -7,15 +7,14 @@ here.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.containers.client import Docker
+from weave_cli.containers.networks import list_rows
 from weave_cli.errors import UsageProblem
 from weave_cli.names import GLOBAL_DRIVER
 from weave_cli.plugin.network_config import parse_config
-
-if TYPE_CHECKING:
-    from weave_cli.containers.client import Docker
 
 #: IPv4 subnets of a network that exists on this host only; None for a network of all hosts.
 LocalSubnets = tuple[Cidr, ...] | None
@@ -23,8 +22,6 @@ LocalSubnets = tuple[Cidr, ...] | None
 
 def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubnets]:
     """The networks of these drivers by id. Docker does not call the plugin for this."""
-    from weave_cli.containers.networks import list_rows
-
     return {row["Id"]: _find_scope(row) for row in list_rows(client) if row["Driver"] in drivers}
 
 

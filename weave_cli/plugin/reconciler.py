@@ -12,13 +12,20 @@ import asyncio
 import logging
 import math
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.addresses import Cidr, format_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import (
+    DockerNetwork,
+    ResourcesInUse,
+    list_driver_networks,
+    read_resources_in_use,
+)
+from weave_cli.containers.client import read_engine_facts
+from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, StoreProblem, UsageProblem
 from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import ReleaseQueue
@@ -27,9 +34,6 @@ from weave_cli.plugin.journal import HeldAddress, Journal
 from weave_cli.plugin.network_config import default_config, parse_config
 from weave_cli.plugin.orphans import LeakCounter, Orphans, OrphanTracker
 from weave_cli.plugin.veth_pairs import VethPairs
-
-if TYPE_CHECKING:
-    from weave_cli.containers.attachments import DockerNetwork, ResourcesInUse
 
 log = logging.getLogger(__name__)
 
@@ -71,8 +75,6 @@ class Reconciler:
 
     async def refresh_options(self) -> None:
         """Record the options of all networks if Docker answers quickly: it may itself be waiting for us."""
-        from weave_cli.containers.attachments import list_driver_networks
-
         try:
             async with asyncio.timeout(_REFRESH_LIMIT_S):
                 self._record_options(await self._docker.call(list_driver_networks))
@@ -95,17 +97,12 @@ class Reconciler:
                 log.info("skipped the comparison with Docker: %s", problem)
                 self._tracker.reset()
             next_look = min(began + self._interval_s, self._tracker.next_due() or math.inf)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(max(next_look - clock(), 0.0)):
-                    await self._wake.wait()
-            if self._wake.is_set():
+            if await wait_for_event(self._wake, max(next_look - clock(), 0.0)):
                 self._wake.clear()
                 # A returning router may have lost addresses. They are claimed again first, so removals wait.
                 self._tracker.reset()
 
     async def _find_orphans(self) -> Orphans:
-        from weave_cli.containers.attachments import list_driver_networks, read_resources_in_use
-
         networks = [
             network
             for network in await self._docker.call(list_driver_networks)
@@ -147,8 +144,6 @@ class Reconciler:
 
         None in a swarm: its leader allocates addresses for containers of other hosts.
         """
-        from weave_cli.containers.client import read_engine_facts
-
         unrecorded = {
             cidr.address
             for ident, cidrs in owned.items()

@@ -10,10 +10,8 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import os
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from typing import Any, Final
 
 from aiohttp import web
@@ -21,7 +19,7 @@ from aiohttp import web
 from weave_cli.daemons.socket_keeper import keep_socket
 from weave_cli.errors import WeaveError
 from weave_cli.plugin.fault_injection import inject_fault
-from weave_cli.plugin.listener import BACKLOG, Listener, listen
+from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequest
 
 log = logging.getLogger(__name__)
@@ -39,6 +37,15 @@ _KEEPALIVE_S: Final = 3600.0
 _SHUTDOWN_LIMIT_S: Final = 1.0
 
 
+def always(reply: dict[str, Any]) -> CallHandler:
+    """For a call whose answer never changes."""
+
+    async def answer(_body: Mapping[str, Any]) -> dict[str, Any]:
+        return reply
+
+    return answer
+
+
 class DriverServer:
     """Serves one driver's calls on its socket."""
 
@@ -48,22 +55,21 @@ class DriverServer:
         calls: Mapping[str, CallHandler],
         *,
         deadline_s: float = DEADLINE_S,
-        handed: Listener | None = None,
+        handed: DriverSocket | None = None,
     ) -> None:
         """calls: by method, as in `NetworkDriver.Join`; handed: a socket that already listens at `path`."""
         self.path = path
-        self._handed = handed
+        self._socket = handed
         self._calls = calls
         self._deadline_s = deadline_s
         self._runner: web.ServerRunner | None = None
         self._site: web.SockSite | None = None
         self._keeper: asyncio.Task[None] | None = None
         """Makes the socket's file again."""
-        self._inode: int | None = None
 
     async def start(self) -> None:
         """Raises HostProblem if another process listens there, or the path is not writable."""
-        listener = self._handed or listen(self.path)
+        listener = self._socket or listen(self.path)
         server = web.Server(self._handle, access_log=None, keepalive_timeout=_KEEPALIVE_S)
         self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_LIMIT_S)
         await self._runner.setup()
@@ -71,9 +77,9 @@ class DriverServer:
         self._keeper = asyncio.create_task(keep_socket(self.path, self._listen_again))
         log.info("Listening on %s", self.path)
 
-    async def _accept_on(self, listener: Listener) -> None:
+    async def _accept_on(self, listener: DriverSocket) -> None:
         assert self._runner is not None
-        self._inode = listener.inode
+        self._socket = listener
         self._site = web.SockSite(self._runner, listener.socket, backlog=BACKLOG)
         await self._site.start()
 
@@ -87,9 +93,8 @@ class DriverServer:
         """Remove the socket file for good, unless another process has replaced it; may be called twice."""
         if self._keeper is not None:
             self._keeper.cancel()
-        with suppress(FileNotFoundError):
-            if os.lstat(self.path).st_ino == self._inode:
-                os.unlink(self.path)
+        if self._socket is not None:
+            self._socket.unlink(self.path)
 
     async def stop(self) -> None:
         """Refuse new calls and finish those in progress."""
@@ -108,7 +113,7 @@ class DriverServer:
                 inject_fault(name, "before")
                 reply = await call(body)
                 inject_fault(name, "after")
-                return _success(reply)
+                return _respond(200, reply)
         except BadRequest as problem:
             log.warning("%s: bad request: %s", name, problem)
             return web.Response(status=400, text=f"{problem}\n")
@@ -139,12 +144,12 @@ async def _read_body(request: web.BaseRequest) -> Mapping[str, Any]:
     return body
 
 
-def _success(reply: dict[str, Any]) -> web.Response:
-    return web.Response(body=json.dumps(reply).encode() + b"\n", content_type="application/json")
-
-
 def _failure(name: str, text: str) -> web.Response:
     """Uses status 500, where Docker always reads "Err"; with 200 the field's name depends on the call."""
     log.warning("%s failed: %s", name, text)
-    body = json.dumps({"Err": text}).encode() + b"\n"
-    return web.Response(status=500, body=body, content_type="application/json")
+    return _respond(500, {"Err": text})
+
+
+def _respond(status: int, reply: Mapping[str, Any]) -> web.Response:
+    body = json.dumps(reply).encode() + b"\n"
+    return web.Response(status=status, body=body, content_type="application/json")

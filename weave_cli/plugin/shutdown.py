@@ -17,6 +17,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.engine_http import call
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import DockerProblem, StoreProblem
 from weave_cli.names import HOST_PROCESSES
@@ -32,11 +34,32 @@ _POLL_S: Final = 0.1
 _LAST_RELEASE_S: Final = 0.5
 _ANSWER_S: Final = 1.0
 _DOCKER: Final = "dockerd"
+#: A Docker that is shutting down closed its event stream at most this long before it stops us.
+_SHUTDOWN_GAP_S: Final = 0.5
+#: Allowance for the time until we noticed, and until we asked.
+_SLACK_S: Final = 1.0
+
+
+async def is_docker_ending(docker: AsyncDockerClient, settings: Settings) -> bool:
+    """A killed Docker that is just restarting also stops containers, but makes no more calls for them.
+
+    systemd restarts it after a tenth of a second.
+    """
+    away_s = docker.away_s()
+    return (
+        away_s < _SHUTDOWN_GAP_S
+        and not await has_docker_started(within_s=away_s + _SLACK_S)
+        and not await is_docker_reachable(settings)
+    )
 
 
 async def is_docker_reachable(settings: Settings) -> bool:
     """Does Docker's API answer? It does not during a shutdown."""
-    return await in_thread(lambda: _ping(settings), "docker")
+    try:
+        await in_thread(lambda: call(settings, "GET", "/version", timeout_s=_ANSWER_S), "docker")
+    except DockerProblem:
+        return False
+    return True
 
 
 async def has_docker_started(within_s: float, *, processes: str = HOST_PROCESSES) -> bool:
@@ -75,13 +98,3 @@ async def drain_endpoints(
             log.warning("%d endpoints were not deleted in time", len(left))
     except StoreProblem as problem:
         log.error("%s", problem)
-
-
-def _ping(settings: Settings) -> bool:
-    from weave_cli.containers.engine_http import call
-
-    try:
-        call(settings, "GET", "/version", timeout_s=_ANSWER_S)
-    except DockerProblem:
-        return False
-    return True

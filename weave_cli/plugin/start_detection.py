@@ -15,7 +15,9 @@ from contextlib import contextmanager
 from typing import Final
 
 from weave_cli.addresses import Cidr, format_address
+from weave_cli.containers.assigned_addresses import list_unconnected
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.locked import find_locked
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import DockerProblem
 from weave_cli.plugin.conflicts import ConflictDetector
@@ -94,8 +96,6 @@ class StartDetector:
         return sorted(found, key=lambda one: kept.get(one.address, 0))[-_MOST_CANDIDATES:]
 
     async def _find_starting(self, pool: Pool, stopped: Set[str]) -> str | None:
-        from weave_cli.containers.assigned_addresses import list_unconnected
-
         unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers)
         found: Set[str] = unconnected.keys() & {self._expected} & stopped
         limit_s = _ANSWER_AT_BOOT_S if found else _ANSWER_S
@@ -113,6 +113,4 @@ class StartDetector:
         return None
 
     async def _find_locked(self, containers: Collection[str], limit_s: float) -> frozenset[str]:
-        from weave_cli.containers.locked import find_locked
-
         return await in_thread(lambda: find_locked(self._settings, containers, limit_s), "docker")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.recovery import list_disconnected, reconnect
 from weave_cli.errors import DockerProblem
 
 log = logging.getLogger(__name__)
@@ -19,8 +20,6 @@ class StoppedContainers:
 
     async def reconnect(self, network: str) -> None:
         """Connect them to the new network of that name. Raises DockerProblem."""
-        from weave_cli.containers.recovery import list_disconnected, reconnect
-
         for container in await self._docker.call(lambda client: list(list_disconnected(client, network))):
             if container.is_lost:
                 self._warn_once(

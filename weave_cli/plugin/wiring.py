@@ -1,17 +1,29 @@
-"""Creates the plugin's components and connects them; program.py starts them."""
+"""Creates the plugin's components and connects them, runs them and stops them."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import TYPE_CHECKING, Any, Final
+import signal
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
 
 from weave_cli.api.aio import AsyncRouterClient
+from weave_cli.api.presence import tell_router
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import has_endpoint
+from weave_cli.containers.client import read_engine_facts
+from weave_cli.containers.events import Event
+from weave_cli.contracts.firewall_lock import keep_lock_shared
+from weave_cli.contracts.host_names import HOST_FILES, keep_copies
 from weave_cli.daemons.address_reaper import AddressReaper
+from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.program import supervise
 from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
-from weave_cli.names import GLOBAL_DRIVER, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.host.run_directory import keep_router_linked
+from weave_cli.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import ReleaseQueue
 from weave_cli.plugin.conflicts import ConflictDetector
@@ -20,209 +32,110 @@ from weave_cli.plugin.dns_registrar import DnsRegistrar
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
 from weave_cli.plugin.ipam_driver import IpamDriver
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.listener import Listener
-from weave_cli.plugin.network_driver import NetworkDriver, activate, activate_networks
+from weave_cli.plugin.listener import DriverSocket
+from weave_cli.plugin.network_driver import NetworkDriver
+from weave_cli.plugin.options import PluginOptions
 from weave_cli.plugin.orphans import LeakCounter
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.reconciler import RECONCILE_INTERVAL_S, Reconciler
 from weave_cli.plugin.router_monitor import RouterMonitor, StartupGrace
-from weave_cli.plugin.server import CallHandler, DriverServer
-from weave_cli.plugin.shutdown import drain_endpoints, has_docker_started, is_docker_reachable
+from weave_cli.plugin.server import CallHandler, DriverServer, always
+from weave_cli.plugin.shutdown import (
+    drain_endpoints,
+    is_docker_ending,
+)
 from weave_cli.plugin.start_detection import StartDetector
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.settings import Settings
-
-if TYPE_CHECKING:
-    from weave_cli.containers.events import Event
+from weave_cli.settings import Settings, plugin_look_s
 
 log = logging.getLogger(__name__)
 
-DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER)
 
 #: Journal entry: does the engine share networks between hosts?
 _SHARING_KEY: Final = "engine shares networks"
 _ENGINE_LIMIT_S: Final = 1.0
 #: After a network is deleted, its containers' interfaces remain for up to a second.
 _REMOVAL_DELAY_S: Final = 3.0
-#: A Docker that is shutting down closed its event stream at most this long before it stops us.
-_SHUTDOWN_GAP_S: Final = 0.5
-#: Allowance for the time until we noticed, and until we asked.
-_SLACK_S: Final = 1.0
 
 
 class Plugin:
-    """All components, created but not running."""
-
-    def __init__(
-        self,
-        settings: Settings,
-        *,
-        http_address: str,
-        journal_path: str,
-        wants_multicast_route: bool,
-        drivers: Collection[str] = DRIVERS,
-        interval_s: float = RECONCILE_INTERVAL_S,
-        handed: Mapping[str, Listener] | None = None,
-    ) -> None:
-        """drivers: whose networks this plugin manages; interval_s: of the reconciler.
-
-        handed: sockets that are already listening, by path. Raises StoreProblem if the journal cannot be
-        opened.
-        """
+    def __init__(self, options: PluginOptions, settings: Settings, sockets: dict[str, DriverSocket]) -> None:
+        """sockets: those that listen already, by path. Raises StoreProblem if the journal is unusable."""
+        drivers = (SWARM_DRIVER,) if options.managed else (MESH_DRIVER, GLOBAL_DRIVER)
+        self._options = options
         self._settings = settings
-        self._handed = handed or {}
-        self._wants_multicast_route = wants_multicast_route
-        self._journal = Journal(journal_path)
-        self._docker = AsyncDockerClient(settings)
-        self._router = AsyncRouterClient(http_address)
-        startup = StartupGrace()
-        self._links = VethPairs(self._journal, startup, self._router)
-        self._releases = ReleaseQueue(self._router, self._journal)
-        self._conflicts = ConflictDetector(self._journal, self._has_endpoint)
-        self._keeper = AddressKeeper(self._docker, self._journal, self._releases, drivers=drivers)
-        self._starts = StartDetector(settings, self._docker, self._journal, self._conflicts, drivers=drivers)
-        self._addresses = IpamDriver(
-            self._router, self._journal, self._releases, startup, self._conflicts, self._keeper, self._starts
-        )
-        self._monitor = RouterMonitor(self._router)
+        self._sockets = sockets
+        self._servers: list[DriverServer] = []
+        self._tasks: set[asyncio.Task[None]] = set()
         self._subscribed = asyncio.Event()
-        self._removals: set[asyncio.Task[None]] = set()
-        self._registrar = DnsRegistrar(self._docker, self._router, self._monitor, self._journal, drivers)
-        self._address_reaper = AddressReaper(self._docker, self._router)
-        self.mesh_wide_networks = MeshWideNetworks(self._docker, self._router)
-        self._default: DefaultNetwork | None = None
+        journal = self._journal = Journal(options.journal)
+        docker = self._docker = AsyncDockerClient(settings)
+        router = self._router = AsyncRouterClient(options.http_address)
+        startup = StartupGrace()
+        links = self._links = VethPairs(journal, startup, router)
+        releases = self._releases = ReleaseQueue(router, journal)
+        conflicts = self._conflicts = ConflictDetector(journal, lambda *ids: docker.call(has_endpoint, *ids))
+        keeper = self._keeper = AddressKeeper(docker, journal, releases, drivers=drivers)
+        self._starts = StartDetector(settings, docker, journal, conflicts, drivers=drivers)
+        self._addresses = IpamDriver(router, journal, releases, startup, conflicts, keeper, self._starts)
+        self._monitor = RouterMonitor(router)
+        self._registrar = DnsRegistrar(docker, router, self._monitor, journal, drivers)
+        self._address_reaper = AddressReaper(docker, router)
+        self._mesh_wide = MeshWideNetworks(docker, router)
+        self._default = DefaultNetwork(
+            docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
+        )
         self._restarter = ContainerRestarter(
-            self._docker,
-            self._monitor,
-            drivers=drivers,
-            wait_until_connected=self._wait_until_connected,
+            docker, self._monitor, drivers=drivers, wait_until_connected=self._wait_until_connected
         )
         self._leaks = LeakCounter()
+        interval_s = plugin_look_s() or RECONCILE_INTERVAL_S
         self._reconciler = Reconciler(
-            self._docker,
-            self._router,
-            self._journal,
-            self._releases,
-            self._keeper,
-            self._links,
+            docker,
+            router,
+            journal,
+            releases,
+            keeper,
+            links,
             self._leaks,
             drivers=drivers,
             interval_s=interval_s,
         )
+        self._monitor.add_listener(self._registrar.resync)
+        self._monitor.add_listener(releases.wake)
+        self._monitor.add_listener(self._resync)
 
-    async def load(self) -> None:
-        """Slow preparations that must follow the first listening socket and precede everything else."""
-        await self._docker.load()
+    async def serve(self, stop: asyncio.Event) -> None:
+        """Answer Docker until `stop` is set. Raises HostProblem if a socket cannot be opened."""
+        options = self._options
+        try:
+            if options.swarm_socket:
+                await self.open_driver(SWARM_DRIVER, options.swarm_socket)
+            if options.mesh_socket:
+                await self.open_driver(MESH_DRIVER, options.mesh_socket)
+            self._tasks.update(supervise(name, run) for name, run in self._list_tasks().items())
+            asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._default.check_again)
+            if options.global_socket:  # last, as it may wait for Docker
+                await self.open_driver(GLOBAL_DRIVER, options.global_socket)
+                self._tasks.add(supervise("networks of all hosts", self._mesh_wide.run))
+            await stop.wait()
+            log.info("stopping")
+            await drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings))
+        finally:
+            await self.close()
 
-    async def drain_endpoints(self) -> None:
-        """If Docker is shutting down, keep serving until it has disconnected its containers."""
-        await drain_endpoints(self._journal, self._is_docker_ending)
+    async def open_driver(self, name: str, path: str) -> None:
+        """Serve one of the drivers at a socket.
 
-    async def _is_docker_ending(self) -> bool:
-        """A killed Docker that is just restarting also stops containers, but makes no more calls for them.
-
-        systemd restarts it after a tenth of a second.
+        - `weavemesh`: each host creates the Docker network itself, and all are one layer-2 network.
+        - `weave`: networks that Docker shares between hosts. Without a cluster store the driver is local,
+          even in a swarm, which accepts global drivers only from managed plugins. Otherwise Docker would
+          assign the same addresses on each host.
+        - `weave:swarm`, of the managed plugin: a swarm shares networks and addresses. Only this one comes
+          without weave's allocator.
         """
-        away_s = self._docker.away_s()
-        return (
-            away_s < _SHUTDOWN_GAP_S
-            and not await has_docker_started(within_s=away_s + _SLACK_S)
-            and not await is_docker_reachable(self._settings)
-        )
-
-    async def close(self) -> None:
-        for clearing in self._removals:
-            clearing.cancel()
-        await self._links.close()
-        await self._addresses.close()
-        await self._releases.close()
-        await self._router.close()
-        self._journal.close()
-
-    def background(self) -> Mapping[str, Callable[[], Awaitable[None]]]:
-        for on_return in (
-            self._releases.wake,
-            self._registrar.resync,
-            self._address_reaper.resync,
-            self._reconciler.wake,
-            self._keeper.resync,
-            self.mesh_wide_networks.check_again,
-            self._restarter.wake,
-        ):
-            self._monitor.add_listener(on_return)
-        return {
-            "links": self._links.run,
-            "releases": self._releases.run,
-            "router": self._monitor.run,
-            "events": self._follow_events,
-            "names": self._registrar.run,
-            "deaths": self._address_reaper.run,
-            "comparison": self._reconciler.run,
-            "kept addresses": self._keeper.run,
-            "revival": self._restarter.run,
-            "engine": self._check_engine,
-        }
-
-    def make_mesh_server(self, path: str) -> DriverServer:
-        """Driver `weavemesh`: each host creates the Docker network itself, and all are one layer-2 network.
-
-        Addresses come from weave's allocator.
-        """
-        return self._make_server(path, MESH_DRIVER, is_global=False)
-
-    def can_start_without_docker(self, path: str) -> bool:
-        """Can `make_global_server` skip asking Docker, which may already be waiting for the socket?"""
-        return path in self._handed and self._journal.find_fact(_SHARING_KEY) is not None
-
-    async def make_global_server(self, path: str) -> DriverServer:
-        """Driver `weave`: networks that Docker shares between hosts, with addresses from Docker.
-
-        Without a cluster store the driver is local, even in a swarm, which accepts global drivers only from
-        managed plugins. Otherwise Docker would assign the same addresses on each host. Weave's allocator is
-        available in both cases.
-        """
-        if self.can_start_without_docker(path):
-            is_global = self._journal.find_fact(_SHARING_KEY) == "yes"
-        else:
-            is_global = await self._shares_networks()
-        if not is_global:
-            log.info("no cluster store: networks of driver %s are local to this host", GLOBAL_DRIVER)
-        return self._make_server(path, GLOBAL_DRIVER, is_global=is_global)
-
-    def make_swarm_server(self, path: str) -> DriverServer:
-        """Driver `weave:swarm` of the managed plugin: networks and addresses that a swarm shares."""
-        driver = self._make_driver(SWARM_DRIVER, is_global=True)
-        return self._serve(path, {"Plugin.Activate": activate_networks, **driver.calls()})
-
-    def make_default_network(self, name: str) -> DefaultNetwork:
-        self._default = DefaultNetwork(
-            self._docker, self._router, name, wants_multicast_route=self._wants_multicast_route
-        )
-        return self._default
-
-    async def _has_endpoint(self, network_id: str, endpoint_id: str) -> bool:
-        from weave_cli.containers.attachments import has_endpoint
-
-        return await self._docker.call(has_endpoint, network_id, endpoint_id)
-
-    async def _wait_until_connected(self, container_id: str) -> None:
-        known = [one for one in self._journal.list_container_addresses() if one.container == container_id]
-        with self._starts.expect(container_id):
-            await self._conflicts.wait_for_endpoints(max(1, len(known)))
-
-    def _restore_networks(self) -> None:
-        """Create networks again that Docker may have removed."""
-        self.mesh_wide_networks.check_again()
-        if self._default is not None:
-            self._default.check_again()
-
-    def _make_server(self, path: str, name: str, *, is_global: bool) -> DriverServer:
-        driver = self._make_driver(name, is_global=is_global)
-        calls = {"Plugin.Activate": activate, **driver.calls(), **self._addresses.calls()}
-        return self._serve(path, calls)
-
-    def _make_driver(self, name: str, *, is_global: bool) -> NetworkDriver:
-        return NetworkDriver(
+        is_global = name == SWARM_DRIVER or (name == GLOBAL_DRIVER and await self._shares_networks(path))
+        calls = NetworkDriver(
             name,
             self._links,
             self._journal,
@@ -230,23 +143,87 @@ class Plugin:
             is_global=is_global,
             on_unknown_network=self._reconciler.refresh_options,
             on_unused=self._clear_isolated_network,
-        )
+        ).calls()
+        if name != SWARM_DRIVER:
+            calls |= self._addresses.calls()
+        kinds = dict.fromkeys(method.partition(".")[0] for method in calls)
+        calls["Plugin.Activate"] = always({"Implements": list(kinds)})
+        calls = {method: _require_body(call) if has_body(method) else call for method, call in calls.items()}
+        calls[LEAKS_CALL] = self._leaks.handle_call
+        server = DriverServer(path, calls, handed=self._sockets.pop(path, None))
+        await server.start()
+        self._servers.append(server)
 
-    def _serve(self, path: str, calls: Mapping[str, CallHandler]) -> DriverServer:
-        checked = {name: _require_body(call) if has_body(name) else call for name, call in calls.items()}
-        return DriverServer(
-            path,
-            {**checked, LEAKS_CALL: self._leaks.handle_call},
-            handed=self._handed.get(path),
-        )
+    async def close(self) -> None:
+        for server in self._servers:
+            server.unlink()  # before anything that takes time
+        await cancel(*self._tasks)
+        for server in self._servers:
+            await server.stop()
+        await self._links.close()
+        await self._addresses.close()
+        await self._releases.close()
+        await self._router.close()
+        self._journal.close()
+
+    def _list_tasks(self) -> Mapping[str, Callable[[], Awaitable[None]]]:
+        options = self._options
+        tasks: dict[str, Callable[[], Awaitable[None]]] = {
+            "links": self._links.run,
+            "releases": self._releases.run,
+            "router": self._monitor.run,
+            "events": partial(self._docker.follow_events, self._on_subscribed, self._on_event),
+            "names": self._registrar.run,
+            "deaths": self._address_reaper.run,
+            "comparison": self._reconciler.run,
+            "kept addresses": self._keeper.run,
+            "restarts": self._restarter.run,
+            "engine": self._check_engine,
+        }
+        if not options.managed:
+            root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
+            tasks["presence"] = partial(tell_router, options.http_address, "plugin", _describe(options))
+            tasks["router's socket"] = partial(keep_router_linked, options.http_address, root)
+        if HOST_FILES.is_dir():  # in a container that sees the host's files, for the router's container
+            tasks |= {"resolv.conf": keep_copies, "lock of iptables": keep_lock_shared}
+        if options.mesh_socket and options.mesh_network_name:
+            tasks["default network"] = self._default.run
+        return tasks
+
+    def _resync(self) -> None:
+        """Docker or the router is back: events or the router's data may have been lost."""
+        self._address_reaper.resync()
+        self._reconciler.wake()
+        self._keeper.resync()
+        self._mesh_wide.check_again()
+        self._restarter.wake()
+
+    def _on_subscribed(self) -> None:
+        self._registrar.on_subscribed()
+        self._resync()
+        self._default.check_again()
+        self._subscribed.set()
+
+    def _on_event(self, event: Event) -> None:
+        self._registrar.on_event(event)
+        self._address_reaper.on_event(event)
+        self._keeper.on_event(event)
+        if event.action == "prune":
+            self._mesh_wide.check_again()
+            self._default.check_again()
+
+    async def _wait_until_connected(self, container_id: str) -> None:
+        known = [one for one in self._journal.list_container_addresses() if one.container == container_id]
+        with self._starts.expect(container_id):
+            await self._conflicts.wait_for_endpoints(max(1, len(known)))
 
     def _clear_isolated_network(self, key: str) -> None:
         """Remove the network's devices once its containers' interfaces are gone; otherwise the router does it
         later.
         """
         task = asyncio.get_running_loop().create_task(self._drop_isolated_network(key))
-        self._removals.add(task)
-        task.add_done_callback(self._removals.discard)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     async def _drop_isolated_network(self, key: str) -> None:
         await asyncio.sleep(_REMOVAL_DELAY_S)
@@ -255,29 +232,8 @@ class Plugin:
         except RouterProblem as problem:
             log.info("could not remove the devices of network %s yet: %s", key, problem)
 
-    async def _follow_events(self) -> None:
-        def on_subscribed() -> None:
-            self._registrar.on_subscribed()
-            self._address_reaper.resync()
-            self._reconciler.wake()
-            self._keeper.resync()
-            self._restore_networks()
-            self._restarter.wake()
-            self._subscribed.set()
-
-        def on_event(event: Event) -> None:
-            self._registrar.on_event(event)
-            self._address_reaper.on_event(event)
-            self._keeper.on_event(event)
-            if event.action == "prune":
-                self._restore_networks()
-
-        await self._docker.follow_events(on_subscribed, on_event)
-
     async def _check_engine(self) -> None:
         """Record the scope for the next start: Docker does not let a running driver change it."""
-        from weave_cli.containers.client import read_engine_facts
-
         while True:
             await self._subscribed.wait()
             self._subscribed.clear()
@@ -296,18 +252,19 @@ class Plugin:
                 )
             self._journal.save_fact(_SHARING_KEY, answer)
 
-    async def _shares_networks(self) -> bool:
-        """Ask Docker, or use the journal if Docker is not up yet: it may be waiting for our socket."""
-        from weave_cli.containers.client import read_engine_facts
-
-        try:
-            async with asyncio.timeout(_ENGINE_LIMIT_S):
-                facts = await self._docker.call(read_engine_facts)
-        except (DockerProblem, TimeoutError) as problem:
-            log.warning("cannot find out whether Docker shares networks: %s", problem or "no answer")
-            return self._journal.find_fact(_SHARING_KEY) == "yes"
-        self._journal.save_fact(_SHARING_KEY, "yes" if facts.has_cluster_store else "no")
-        return facts.has_cluster_store
+    async def _shares_networks(self, path: str) -> bool:
+        """Ask Docker, or use the journal if Docker is not up yet: it may be waiting at this socket."""
+        answer = self._journal.find_fact(_SHARING_KEY)
+        if answer is None or path not in self._sockets:
+            try:
+                async with asyncio.timeout(_ENGINE_LIMIT_S):
+                    answer = "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
+                self._journal.save_fact(_SHARING_KEY, answer)
+            except (DockerProblem, TimeoutError) as problem:
+                log.warning("cannot find out whether Docker shares networks: %s", problem or "no answer")
+        if answer != "yes":
+            log.info("no cluster store: networks of driver %s are local to this host", GLOBAL_DRIVER)
+        return answer == "yes"
 
 
 def _require_body(call: CallHandler) -> CallHandler:
@@ -326,3 +283,14 @@ def _require_body(call: CallHandler) -> CallHandler:
         return await call(body)
 
     return checked
+
+
+def _describe(options: PluginOptions) -> list[tuple[str, str]]:
+    """For the router's report. Docker calls a driver after its socket."""
+    return [
+        ("socket", options.global_socket),
+        ("driver", Path(options.global_socket).stem),
+        ("mesh-socket", options.mesh_socket),
+        ("mesh-driver", Path(options.mesh_socket).stem),
+        ("proc", HOST_PROCESSES if HOST_FILES.is_dir() else "/proc"),
+    ]

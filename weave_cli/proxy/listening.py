@@ -10,8 +10,9 @@ import logging
 import os
 import socket
 import stat
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -25,198 +26,140 @@ from weave_cli.host.listeners import find_listener
 from weave_cli.host.unix_sockets import bind_unix_socket
 from weave_cli.names import PROXY_BEACON, PROXY_DIRECTORY
 
+log = logging.getLogger(__name__)
+
 #: As many as the kernel allows by default.
 _BACKLOG: Final = 4096
+#: Pause after an error that may last, such as too many open files.
+_ACCEPT_PAUSE_S: Final = 0.2
 
 
 class Listener:
-    """A listening socket, and its file."""
+    """A listening socket. If somebody removes its file, it listens again."""
 
-    def __init__(self, place: Place, opened: socket.socket, inode: int | None = None) -> None:
+    def __init__(self, place: Place, bind: Callable[[], socket.socket], file: Path | None = None) -> None:
+        """bind: raises HostProblem; file: of a unix socket, as it is found from here."""
         self.place = place
-        self.socket = opened
-        self._inode = inode
+        self._bind = bind
+        self._file = file
+        self._open()
 
-    @property
-    def file(self) -> Path | None:
-        """Of a unix socket, as it is found from here."""
-        return None if self.place.path is None else on_host(real_host_path(self.place.path))
+    def _open(self) -> None:
+        self._socket = self._bind()
+        self._socket.setblocking(False)
+        self._socket.listen(_BACKLOG)
+        self._inode = None if self._file is None else self._file.lstat().st_ino
+
+    async def serve(self, on_client: Callable[[socket.socket], None]) -> None:
+        """Accept clients, forever."""
+        accepting = asyncio.create_task(self._accept(on_client))
+
+        async def listen_again() -> None:
+            nonlocal accepting
+            await cancel(accepting)
+            self.close()
+            self._open()
+            accepting = asyncio.create_task(self._accept(on_client))
+
+        try:
+            await (accepting if self._file is None else keep_socket(str(self._file), listen_again))
+        finally:
+            await cancel(accepting)
+
+    async def _accept(self, on_client: Callable[[socket.socket], None]) -> None:
+        while True:
+            try:
+                client, _ = await asyncio.get_running_loop().sock_accept(self._socket)
+            except OSError as problem:
+                log.error("cannot accept a client at %s: %s", self.place, problem.strerror)
+                await asyncio.sleep(_ACCEPT_PAUSE_S)
+            else:
+                on_client(client)
 
     def close(self) -> None:
         """Stop listening, and remove the file if it is still ours. May be repeated."""
-        self.socket.close()
-        if self.file is None or self._inode is None:
-            return
+        self._socket.close()
         with suppress(OSError):
-            if self.file.lstat().st_ino == self._inode:
-                self.file.unlink()
+            if self._file is not None and self._file.lstat().st_ino == self._inode:
+                self._file.unlink()
         self._inode = None
 
 
 def open_listener(place: Place, *, like: str) -> Listener:
     """Listen; a unix socket gets the owner and mode of the socket `like`. Raises HostProblem."""
-    return _open_port(place) if place.path is None else _open_path(place, place.path, like)
+    if place.path is None:
+        return Listener(place, partial(_bind_port, place))
+    file = on_host(real_host_path(place.path))
+    return Listener(place, partial(_bind_path, place, file, like), file)
 
 
-def _open_port(place: Place) -> Listener:
-    try:
-        found = socket.getaddrinfo(
-            place.address or ANYWHERE, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )
-    except socket.gaierror as problem:
-        raise HostProblem(
-            f"cannot listen on {place}: {problem.strerror}", hint="Give an address of this host with -H."
-        ) from None
-    family, _, _, _, address = found[0]
-    opened = socket.socket(family, socket.SOCK_STREAM)
-    try:
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        opened.setblocking(False)
-        opened.bind(address)
-        opened.listen(_BACKLOG)
-    except OSError as problem:
-        opened.close()
-        owner = find_listener("tcp", place.port, _dotted(family, address))
-        if owner is not None:
-            raise HostProblem(
-                f"cannot listen on {place}: in use by {owner}",
-                hint="Stop that program, or choose another port with -H.",
-                code=Code.PORT_IN_USE,
-            ) from None
-        raise HostProblem(
-            f"cannot listen on {place}: {problem.strerror}", hint="Give an address of this host with -H."
-        ) from None
-    return Listener(place, opened)
+def open_beacon() -> Listener:
+    """The socket at which commands ask where the proxy listens. Raises HostProblem if another proxy runs."""
 
-
-def _dotted(family: int, address: tuple[object, ...]) -> str | None:
-    return str(address[0]) if family == socket.AF_INET else None
-
-
-def _open_path(place: Place, path: str, like: str) -> Listener:
-    where = on_host(real_host_path(path))
-    if where.parent == on_host(real_host_path(PROXY_DIRECTORY)):
-        where.parent.mkdir(parents=True, exist_ok=True)
-    opened = socket.socket(socket.AF_UNIX)
-    opened.setblocking(False)
-    try:
-        # Through its directory, because a socket's path may only have 108 bytes.
-        directory = os.open(where.parent, os.O_PATH | os.O_DIRECTORY)
+    def bind() -> socket.socket:
         try:
-            short = Path(f"/proc/self/fd/{directory}", where.name)
-            _remove_dead_socket(short, place)
-            opened.bind(str(short))
-            _set_owner(short, like)
-            opened.listen(_BACKLOG)
-            return Listener(place, opened, short.lstat().st_ino)
-        finally:
-            os.close(directory)
-    except OSError as problem:
-        opened.close()
-        raise HostProblem(
-            f"cannot listen on {place}: {problem.strerror}",
-            hint=f"Is there a directory {Path(path).parent} on this host?",
-        ) from None
-    except HostProblem:
-        opened.close()
-        raise
-
-
-def _remove_dead_socket(path: Path, place: Place) -> None:
-    """Remove a socket without listener; raises HostProblem for anything else."""
-    try:
-        mode = path.lstat().st_mode
-    except FileNotFoundError:
-        return
-    if not stat.S_ISSOCK(mode):
-        raise HostProblem(
-            f"cannot listen on {place}: there is something that is no socket",
-            hint="Choose another path with -H.",
-        )
-    with socket.socket(socket.AF_UNIX) as tried:
-        tried.settimeout(1.0)
-        try:
-            tried.connect(str(path))
-        except ConnectionRefusedError:
-            path.unlink()
-            return
-        except OSError:
-            pass
-    raise HostProblem(
-        f"cannot listen on {place}: another program listens there",
-        hint="Stop that program, or choose another path with -H.",
-        code=Code.PORT_IN_USE,
-    )
-
-
-def _set_owner(path: Path, like: str) -> None:
-    try:
-        model = os.stat(like)
-    except OSError:
-        path.chmod(0o600)
-        return
-    os.chown(path, model.st_uid, model.st_gid)
-    path.chmod(stat.S_IMODE(model.st_mode))
-
-
-log = logging.getLogger(__name__)
-
-#: Pause after an error that may last, such as too many open files.
-_ACCEPT_PAUSE_S: Final = 0.2
-
-
-class Beacon:
-    """Tells commands on this host where the proxy listens: a unix socket sends one address per line."""
-
-    def __init__(self, addresses: Sequence[str]) -> None:
-        self._text = "".join(f"{address}\n" for address in addresses).encode()
-        self._socket: socket.socket | None = None
-
-    def open(self) -> None:
-        """Raises HostProblem if another proxy runs."""
-        try:
-            self._socket = bind_unix_socket(on_host(PROXY_BEACON), mode=0o666)
+            return bind_unix_socket(on_host(PROXY_BEACON), mode=0o666)
         except OSError as problem:
             raise HostProblem(
                 f"cannot listen on {PROXY_BEACON}: {problem.strerror}",
                 hint="Does another proxy run on this host? See 'docker ps' and 'ss -lxp'.",
             ) from None
-        self._socket.setblocking(False)
-        self._socket.listen()
 
-    async def serve(self) -> None:
-        """Answer callers, and make the socket again if somebody removes its file."""
-        answering = asyncio.create_task(self._answer())
+    return Listener(Place(path=PROXY_BEACON), bind, on_host(PROXY_BEACON))
 
-        async def listen_again() -> None:
-            nonlocal answering
-            await cancel(answering)
-            self.close()
-            self.open()
-            answering = asyncio.create_task(self._answer())
 
+def announce(addresses: Sequence[str], caller: socket.socket) -> None:
+    """Answer a caller of the beacon. The text fits into the buffer of a new socket, so this never blocks."""
+    with caller, suppress(OSError):  # it may have disconnected
+        caller.send("".join(f"{address}\n" for address in addresses).encode())
+
+
+def _bind_port(place: Place) -> socket.socket:
+    try:
+        family, _, _, _, address = socket.getaddrinfo(
+            place.address or ANYWHERE, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+    except socket.gaierror as problem:
+        raise _refusal(place, problem.strerror, "Give an address of this host with -H.") from None
+    opened = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        opened.bind(address)
+    except OSError as problem:
+        opened.close()
+        owner = find_listener("tcp", place.port, str(address[0]) if family == socket.AF_INET else None)
+        if owner is None:
+            raise _refusal(place, problem.strerror, "Give an address of this host with -H.") from None
+        hint = "Stop that program, or choose another port with -H."
+        raise _refusal(place, f"in use by {owner}", hint, Code.PORT_IN_USE) from None
+    return opened
+
+
+def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
+    if file.parent == on_host(real_host_path(PROXY_DIRECTORY)):
+        file.parent.mkdir(parents=True, exist_ok=True)
+    try:
+        if os.path.lexists(file) and not stat.S_ISSOCK(file.lstat().st_mode):
+            raise _refusal(place, "there is something that is no socket", "Choose another path with -H.")
+        # Through its directory, because a socket's path may only have 108 bytes.
+        directory = os.open(file.parent, os.O_PATH | os.O_DIRECTORY)
         try:
-            await keep_socket(str(on_host(PROXY_BEACON)), listen_again)
+            short = Path(f"/proc/self/fd/{directory}", file.name)
+            opened = bind_unix_socket(short, mode=0o600)
+            if os.path.exists(like):
+                model = os.stat(like)
+                os.chown(short, model.st_uid, model.st_gid)
+                short.chmod(stat.S_IMODE(model.st_mode))
         finally:
-            await cancel(answering)
+            os.close(directory)
+    except (FileExistsError, BlockingIOError, TimeoutError):  # the last two: its backlog is full
+        hint = "Stop that program, or choose another path with -H."
+        raise _refusal(place, "another program listens there", hint, Code.PORT_IN_USE) from None
+    except OSError as problem:
+        hint = f"Is there a directory {Path(place.path or '').parent} on this host?"
+        raise _refusal(place, problem.strerror, hint) from None
+    return opened
 
-    async def _answer(self) -> None:
-        assert self._socket is not None
-        loop = asyncio.get_running_loop()
-        while True:
-            try:
-                caller, _ = await loop.sock_accept(self._socket)
-            except OSError as problem:
-                log.error("cannot tell a client where the proxy listens: %s", problem.strerror)
-                await asyncio.sleep(_ACCEPT_PAUSE_S)
-                continue
-            with caller, suppress(OSError):  # it may have disconnected
-                caller.setblocking(False)
-                # Fits into the buffer of a new socket, so this never blocks.
-                caller.send(self._text)
 
-    def close(self) -> None:
-        if self._socket is not None:
-            self._socket.close()
-            self._socket = None
-            on_host(PROXY_BEACON).unlink(missing_ok=True)
+def _refusal(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostProblem:
+    return HostProblem(f"cannot listen on {place}: {reason}", hint=hint, code=code)

@@ -8,7 +8,7 @@ import logging
 import os
 import resource
 from collections.abc import Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from functools import partial
 
 from weave_cli import __version__
@@ -17,12 +17,15 @@ from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.proxy_listeners import parse_place
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import run_daemon, supervise
+from weave_cli.daemons.threads import in_thread
 from weave_cli.host.run_directory import keep_router_linked
 from weave_cli.logs import LEVELS
-from weave_cli.proxy.listening import Beacon, open_listener
+from weave_cli.proxy.entrypoint import install_wrapper
+from weave_cli.proxy.exchange import Rewriter
+from weave_cli.proxy.listening import announce, open_beacon, open_listener
 from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.proxy.options import Options, RewritingOptions, TlsOptions
-from weave_cli.proxy.rewriting.rewriter import make_rewriter
+from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.server import ProxyServer, make_context
 from weave_cli.settings import Settings
 
@@ -88,31 +91,39 @@ async def _serve(options: Options, settings: Settings, stop: asyncio.Event) -> N
     _allow_files()
     places = [parse_place(text) for text in options.listen]
     context = None if options.tls is None else make_context(options.tls)
-    rewriter = make_rewriter(options.rewriting, settings, http_address=options.http_address)
+    HostnameRule(options.rewriting.hostname_match, options.rewriting.hostname_replacement)  # fail early
+    install_wrapper()
     async with AsyncExitStack() as stack:
-        stack.push_async_callback(rewriter.close)
-        listeners = []
-        for place in places:
-            listeners.append(open_listener(place, like=settings.docker_socket))
-            stack.callback(listeners[-1].close)
+        listeners = [
+            stack.enter_context(closing(open_listener(place, like=settings.docker_socket)))
+            for place in places
+        ]
         # TCP first, as in Weave Net: `weave env` uses the first address.
         addresses = [str(place) for place in sorted(places, key=lambda place: place.path is not None)]
-        beacon = Beacon(addresses)
-        beacon.open()
-        stack.callback(beacon.close)
+        beacon = stack.enter_context(closing(open_beacon()))
+        log.info("listening on %s", ", ".join(map(str, places)))
+        told = [("address", address) for address in addresses]
+        tasks = [
+            asyncio.create_task(beacon.serve(partial(announce, addresses))),
+            supervise("MTU of containers", keep_mtus),
+            supervise("router's socket", partial(keep_router_linked, options.http_address, on_host("/"))),
+            supervise("presence", partial(tell_router, options.http_address, "proxy", told)),
+        ]
+        rewriter = await in_thread(partial(_load_rewriter, options, settings), "load")
+        stack.push_async_callback(rewriter.close)
         server = ProxyServer(listeners, settings.docker_socket, rewriter, tls=context)
         server.start()
         stack.push_async_callback(server.stop)
-        log.info("listening on %s", ", ".join(map(str, places)))
-        tasks = [asyncio.create_task(beacon.serve()), supervise("attaching", rewriter.run)]
-        tasks.append(supervise("MTU of containers", keep_mtus))
-        link = partial(keep_router_linked, options.http_address, on_host("/"))
-        tasks.append(supervise("router's socket", link))
-        told = [("address", address) for address in addresses]
-        tasks.append(supervise("presence", partial(tell_router, options.http_address, "proxy", told)))
-        stack.push_async_callback(cancel, *tasks)
+        stack.push_async_callback(cancel, supervise("attaching", rewriter.run), *tasks)
         await stop.wait()
         log.info("stopping")
+
+
+def _load_rewriter(options: Options, settings: Settings) -> Rewriter:
+    """Docker's SDK takes 0.2 s to import. Meanwhile `weave launch` goes on, and clients wait."""
+    from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
+
+    return ContainerRewriter(options.rewriting, settings, options.http_address)
 
 
 def _allow_files() -> None:

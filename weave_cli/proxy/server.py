@@ -12,11 +12,10 @@ from functools import partial
 from typing import Final
 
 from weave_cli.daemons.cancelling import cancel
-from weave_cli.daemons.socket_keeper import keep_socket
 from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.proxy.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.exchange import Rewriter
-from weave_cli.proxy.listening import Listener, open_listener
+from weave_cli.proxy.listening import Listener
 from weave_cli.proxy.options import TlsOptions
 from weave_cli.proxy.relay import Hangup
 from weave_cli.proxy.streams import SocketStream, Stream, TlsStream
@@ -25,8 +24,6 @@ log = logging.getLogger(__name__)
 
 _DIAL_LIMIT_S: Final = 10.0
 _DIAL_PAUSE_S: Final = 0.01
-#: Pause after an error that may last, such as too many open files.
-_ACCEPT_PAUSE_S: Final = 0.2
 _HANDSHAKE_S: Final = 30.0
 #: TLS handshakes at the same time. Further ones end the oldest, as a normal handshake takes milliseconds.
 _MOST_HANDSHAKES: Final = 100
@@ -56,22 +53,16 @@ class ProxyServer:
         self._served: dict[asyncio.Task[None], ClientConnection | None] = {}
         self._accepting: list[asyncio.Task[None]] = []
         """One for each listener."""
-        self._keepers: list[asyncio.Task[None]] = []
-        """They make files of sockets again."""
         self._handshakes: list[asyncio.Timeout] = []
         """Their timeouts, oldest first."""
 
     def start(self) -> None:
-        self._accepting = [asyncio.create_task(self._accept(listener)) for listener in self._listeners]
-        self._keepers = [
-            asyncio.create_task(keep_socket(str(listener.file), partial(self._listen_again, number)))
-            for number, listener in enumerate(self._listeners)
-            if listener.file is not None
-        ]
+        for listener in self._listeners:
+            self._accepting.append(asyncio.create_task(listener.serve(partial(self._on_client, listener))))
 
     async def stop(self) -> None:
         """Accept no more clients, give running calls a moment, then close their connections."""
-        await cancel(*self._keepers, *self._accepting)
+        await cancel(*self._accepting)
         for listener in self._listeners:
             listener.close()
         steps = int(_GRACE_S / _GRACE_STEP_S)
@@ -103,26 +94,10 @@ class ProxyServer:
                 hint="Is the Docker daemon running?",
             ) from None
 
-    async def _listen_again(self, number: int) -> None:
-        """Raises HostProblem."""
-        former = self._listeners[number]
-        await cancel(self._accepting[number])
-        former.close()
-        self._listeners[number] = listener = open_listener(former.place, like=self._docker_socket)
-        self._accepting[number] = asyncio.create_task(self._accept(listener))
-
-    async def _accept(self, listener: Listener) -> None:
-        loop = asyncio.get_running_loop()
-        while True:
-            try:
-                opened, _ = await loop.sock_accept(listener.socket)
-            except OSError as problem:
-                log.error("cannot accept a client at %s: %s", listener.place, _reason_of(problem))
-                await asyncio.sleep(_ACCEPT_PAUSE_S)
-                continue
-            task = asyncio.create_task(self._serve(opened, listener))
-            self._served[task] = None
-            task.add_done_callback(self._forget)
+    def _on_client(self, listener: Listener, opened: socket.socket) -> None:
+        task = asyncio.create_task(self._serve(opened, listener))
+        self._served[task] = None
+        task.add_done_callback(self._forget)
 
     def _forget(self, task: asyncio.Task[None]) -> None:
         del self._served[task]

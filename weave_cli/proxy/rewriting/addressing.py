@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from weave_cli.addresses import Fixed
+from weave_cli.api.aio import ABSENT, AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.daemons.threads import in_thread
 from weave_cli.error_codes import Code
 from weave_cli.errors import RouterProblem
+from weave_cli.operations.router_call import explain_unreachable
 from weave_cli.proxy.rewriting.workload import Member
 from weave_cli.settings import Settings
-
-if TYPE_CHECKING:
-    from weave_cli.addresses import Fixed
-    from weave_cli.api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
 
@@ -38,8 +37,6 @@ class AddressClaimer:
 
     async def obtain(self, container_id: str, member: Member) -> None:
         """Claim or allocate all addresses; raises RouterProblem with the reason if that fails."""
-        from weave_cli.addresses import Fixed
-
         try:
             for spec in member.specs:
                 async with asyncio.timeout(self._limit_s):
@@ -48,9 +45,6 @@ class AddressClaimer:
                     else:
                         await self._router.allocate(spec.subnet, ident=container_id)
         except RouterUnreachable as problem:
-            from weave_cli.api.aio import ABSENT
-            from weave_cli.operations.router_call import explain_unreachable
-
             given = problem
             explained = await in_thread(lambda: explain_unreachable(given, self._settings), "docker")
             if explained.code is Code.ROUTER_ABSENT:

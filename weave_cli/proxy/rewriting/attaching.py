@@ -19,15 +19,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote
 
+from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.engine_http import call
 from weave_cli.containers.facts import read_running
+from weave_cli.containers.own_containers import kill_container
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.error_codes import Code
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, WeaveError
 from weave_cli.proxy.exchange import describe
@@ -37,9 +40,6 @@ from weave_cli.proxy.rewriting.inside import attach_now, is_let_go, let_go, list
 from weave_cli.proxy.rewriting.mark import has_mark_in_row
 from weave_cli.proxy.rewriting.workload import LeftAlone, Workload, explain_exit, read_workload
 from weave_cli.settings import Settings
-
-if TYPE_CHECKING:
-    from weave_cli.api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
 
@@ -278,9 +278,7 @@ class Attacher:
                     raise NotAttached(reason) from None
                 log.warning("cannot attach %s yet: %s", container_id[:12], reason)
                 self._troubles[container_id] = reason
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._retry[container_id].wait()
+            await wait_for_event(self._retry[container_id], pause_s)
             self._retry[container_id].clear()
             pause_s = min(pause_s * _PAUSE_GROWTH, _LONGEST_PAUSE_S)
 
@@ -342,8 +340,6 @@ class Attacher:
     async def _give_up(self, container_id: str, found: Workload | None, reason: str) -> None:
         log.warning("cannot attach %s, which ends: %s", container_id[:12], reason)
         if self.is_awaited(container_id):
-            from weave_cli.containers.own_containers import kill_container
-
             try:
                 return await self._docker.call(kill_container, container_id)
             except DockerProblem as problem:

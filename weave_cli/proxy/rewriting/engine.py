@@ -11,6 +11,7 @@ from weave_cli.containers.engine_http import call
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem
 from weave_cli.names import DEFAULT_DOMAIN
+from weave_cli.operations.dns import get_dns_address
 from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.attaching import message_of
 from weave_cli.proxy.rewriting.creation import ImageFacts, Resolver, read_image
@@ -56,8 +57,6 @@ class Engine:
         return await in_thread(self._find_resolver, "router")
 
     def _find_resolver(self) -> Resolver | None:
-        from weave_cli.operations.dns import get_dns_address
-
         try:
             domain = RouterClient(self._settings.http_address).find_domain()
         except RouterUnreachable:

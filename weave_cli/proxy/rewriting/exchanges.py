@@ -9,8 +9,10 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import unquote
 
+from weave_cli.addresses import format_address
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import WeaveError
+from weave_cli.host.netns import is_in_our_namespace, read_interfaces
 from weave_cli.proxy.exchange import Answer, Exchange, Refusal, Request, describe
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting import documents
@@ -192,9 +194,6 @@ class List(Exchange):
 
 def _find_interface(pid: int) -> tuple[str, str, int] | None:
     """MAC address, address and prefix length of its first weave interface, if any."""
-    from weave_cli.addresses import format_address
-    from weave_cli.host.netns import is_in_our_namespace, read_interfaces
-
     try:
         if is_in_our_namespace(pid):
             return None

@@ -1,7 +1,4 @@
-"""Blocking calls for containers, by the pid of their first process. To be called in a thread.
-
-Imports are late, so that the proxy listens early.
-"""
+"""Blocking calls for containers, by the pid of their first process. To be called in a thread."""
 
 from __future__ import annotations
 
@@ -10,6 +7,10 @@ from contextlib import suppress
 from typing import Any
 
 from weave_cli.error_codes import NoticeCode
+from weave_cli.host import guest
+from weave_cli.host.guest import read_guest, was_let_go
+from weave_cli.host.interfaces import find_interface_address
+from weave_cli.operations.attach import AttachOptions, attach
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting.workload import Member, Workload, read_extra_hosts
 from weave_cli.settings import Settings
@@ -29,8 +30,6 @@ class _Logging:
 
 def is_let_go(pid: int) -> bool:
     """Whether its program was let go; False if the container has died."""
-    from weave_cli.host.guest import was_let_go
-
     try:
         return was_let_go(pid)
     except ProcessLookupError:
@@ -39,8 +38,6 @@ def is_let_go(pid: int) -> bool:
 
 def list_addresses(pid: int) -> tuple[int, ...]:
     """Its weave addresses; none if it has died."""
-    from weave_cli.host.guest import read_guest
-
     try:
         return tuple(cidr.address for cidr in read_guest(pid) or ())
     except ProcessLookupError:
@@ -49,8 +46,6 @@ def list_addresses(pid: int) -> tuple[int, ...]:
 
 def let_go(pid: int) -> None:
     """Let its program start. No error if the container has died."""
-    from weave_cli.host import guest
-
     with suppress(ProcessLookupError):
         guest.let_go(pid)
 
@@ -59,9 +54,6 @@ def attach_now(
     client: Any, settings: Settings, options: RewritingOptions, found: Workload, member: Member
 ) -> None:
     """Attach it and let its program start; raises WeaveError as `operations.attach` does."""
-    from weave_cli.host.interfaces import find_interface_address
-    from weave_cli.operations.attach import AttachOptions, attach
-
     attach(
         client,
         settings,

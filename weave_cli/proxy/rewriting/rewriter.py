@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.events import ContainerEvent, Event
 from weave_cli.daemons.address_reaper import AddressReaper
 from weave_cli.daemons.threads import in_thread
-from weave_cli.errors import WeaveError
-from weave_cli.proxy.entrypoint import install_wrapper
+from weave_cli.errors import DockerProblem, RouterProblem, WeaveError
+from weave_cli.host.netlink import open_netlink
 from weave_cli.proxy.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting.attaching import Attacher
@@ -21,14 +23,6 @@ from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Commit, Exec, Inspect, List, Start
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.settings import Settings
-
-if TYPE_CHECKING:
-    from weave_cli.api.aio import AsyncRouterClient
-    from weave_cli.containers.events import Event
-
-
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.errors import DockerProblem, RouterProblem
 
 log = logging.getLogger(__name__)
 
@@ -42,18 +36,12 @@ _LOOK_AGAIN_S: Final = 5.0
 class ContainerRewriter(Rewriter):
     """Attaches containers, and changes the API calls that create and start them."""
 
-    def __init__(
-        self,
-        options: RewritingOptions,
-        settings: Settings,
-        naming: Naming,
-        docker: AsyncDockerClient,
-        router: AsyncRouterClient,
-    ) -> None:
+    def __init__(self, options: RewritingOptions, settings: Settings, http_address: str) -> None:
         self._options = options
-        self._naming = naming
-        self._docker = docker
-        self._router = router
+        rule = HostnameRule(options.hostname_match, options.hostname_replacement)
+        self._naming = Naming(rule=rule, label=options.hostname_from_label)
+        docker = self._docker = AsyncDockerClient(settings)
+        router = self._router = AsyncRouterClient(http_address)
         self._engine = Engine(settings)
         self._attacher = Attacher(docker, router, settings, options)
         self._dead_owners = AddressReaper(docker, router)
@@ -79,8 +67,7 @@ class ContainerRewriter(Rewriter):
         return None
 
     async def run(self) -> None:
-        await self._docker.load()
-        await in_thread(_load_operations, "load")
+        await in_thread(_warm_up, "load")
         async with asyncio.TaskGroup() as group:
             group.create_task(self._dead_owners.run())
             group.create_task(self._names.run())
@@ -111,8 +98,6 @@ class ContainerRewriter(Rewriter):
             await asyncio.sleep(_LOOK_AGAIN_S)
 
     def on_event(self, event: Event) -> None:
-        from weave_cli.containers.events import ContainerEvent
-
         self._dead_owners.on_event(event)
         if not isinstance(event, ContainerEvent):
             return
@@ -126,31 +111,10 @@ class ContainerRewriter(Rewriter):
             self._attacher.on_removal(event.container_id)
 
 
-def _load_operations() -> None:
-    """Import slow modules early."""
-    import weave_cli.operations.attach  # noqa: F401
-    from weave_cli.host.netlink import open_netlink
-
+def _warm_up() -> None:
+    """The first netlink call takes 0.15 s for imports; do that before a container starts."""
     with open_netlink():
         pass
-
-
-def make_rewriter(options: RewritingOptions, settings: Settings, *, http_address: str) -> ContainerRewriter:
-    """Also writes the waiting program. Call it in the event loop.
-
-    Raises UsageProblem for an invalid regular expression, and HostProblem if the program cannot be written.
-    """
-    from weave_cli.api.aio import AsyncRouterClient
-
-    rule = HostnameRule(options.hostname_match, options.hostname_replacement)
-    install_wrapper()
-    return ContainerRewriter(
-        options,
-        settings,
-        Naming(rule=rule, label=options.hostname_from_label),
-        AsyncDockerClient(settings),
-        AsyncRouterClient(http_address),
-    )
 
 
 _BETWEEN_LOOKS_S: Final = 2.0
