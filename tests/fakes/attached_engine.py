@@ -28,11 +28,12 @@ class FakeAttached:
     name: str
     hostname: str = ""
     domainname: str = ""
+    entrypoint: tuple[str, ...] = ()
     is_running: bool = True
     is_being_started: bool = False
     is_new: bool = False
     """It has never run."""
-    pid: int = 0
+    pid: int = 7
     addresses: dict[str, str] = field(default_factory=dict)
     aliases: tuple[str, ...] = ()
     configured: dict[str, str] = field(default_factory=dict)
@@ -134,7 +135,12 @@ class _Api:
         return {
             "Id": found.id,
             "Name": f"/{found.name}",
-            "Config": {"Hostname": found.hostname, "Domainname": found.domainname},
+            "Config": {
+                "Hostname": found.hostname,
+                "Domainname": found.domainname,
+                "Entrypoint": found.entrypoint,
+            },
+            "HostConfig": {},
             "State": {
                 "Running": found.is_running,
                 "Restarting": False,

@@ -17,8 +17,8 @@ from weave_cli.errors import HostProblem
 from weave_cli.host.interfaces import dump_interfaces
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
-from weave_cli.plugin.router_monitor import StartupGrace
 from weave_cli.plugin.veth_pairs import VethPairs
+from weave_cli.registration.router_monitor import StartupGrace
 
 pytestmark = pytest.mark.kernel
 

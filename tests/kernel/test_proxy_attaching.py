@@ -18,13 +18,17 @@ from tests.fakes.until import until
 from tests.kernel.namespaces import Underlay
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.events import ContainerEvent
+from weave_cli.daemons.cancelling import cancel
 from weave_cli.host.guest import let_go, was_let_go
 from weave_cli.proxy.exchange import Headers, Refusal, Request, parse_target
 from weave_cli.proxy.options import RewritingOptions
+from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attaching import Attacher, NotAttached
+from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Exec
-from weave_cli.proxy.rewriting.rewriter import NameKeeper
 from weave_cli.proxy.rewriting.workload import read_workload
+from weave_cli.registration.router_monitor import RouterMonitor
 
 _ID = "d" * 64
 
@@ -72,7 +76,7 @@ def waiting(underlay: Underlay, tmp_path: Path) -> Iterator[Waiting]:
 
 def _with_attacher(
     waiting: Waiting,
-    use: Callable[[Attacher, FakeRouterApi, AsyncRouterClient], Awaitable[None]],
+    use: Callable[[Attacher, FakeRouterApi, ProxyRegistrar], Awaitable[None]],
     *,
     has_router: bool = True,
     options: RewritingOptions | None = None,
@@ -84,19 +88,19 @@ def _with_attacher(
                 await router.stop()
             settings = waiting.docker.settings(WEAVE_HTTP_ADDR=address)
             async with AsyncRouterClient(address) as client:
-                attacher = Attacher(
-                    AsyncDockerClient(settings),
-                    client,
-                    settings,
-                    options or RewritingOptions(),
-                    address_limit_s=0.3,
-                )
+                docker, monitor = AsyncDockerClient(settings), RouterMonitor(client, interval_s=0.05)
+                registrar = ProxyRegistrar(docker, client, monitor, wants_dns=True)
+                attacher = Attacher(docker, client, settings, options or RewritingOptions(), registrar)
+                tasks = [asyncio.create_task(one.run()) for one in (monitor, registrar)]
                 try:
-                    await use(attacher, router, client)
+                    await use(attacher, router, registrar)
                 finally:
                     await attacher.close()
+                    await cancel(*tasks)
 
-    asyncio.run(run())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("weave_cli.proxy.rewriting.attachment._ADDRESS_LIMIT_S", 0.3)
+        asyncio.run(run())
 
 
 async def _start(attacher: Attacher, waiting: Waiting) -> str:
@@ -109,7 +113,7 @@ async def _start(attacher: Attacher, waiting: Waiting) -> str:
 
 
 def test_an_address_that_does_not_come_is_explained_and_none_is_kept(waiting: Waiting) -> None:
-    async def use(attacher: Attacher, router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
         router.ring.clear()
         router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
         reason = await _start(attacher, waiting)
@@ -122,7 +126,7 @@ def test_an_address_that_does_not_come_is_explained_and_none_is_kept(waiting: Wa
 
 
 def test_695_without_a_router_a_clients_start_fails_at_once(waiting: Waiting) -> None:
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         reason = await _start(attacher, waiting)
         assert reason == "the weave router is not running; start it with 'weave launch'"
 
@@ -134,7 +138,7 @@ def test_695_without_a_router_a_clients_start_fails_at_once(waiting: Waiting) ->
 def test_what_docker_does_not_end_ends_all_the_same(waiting: Waiting) -> None:
     del waiting.docker.answers["/version"]
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await _start(attacher, waiting)
         await until(waiting.has_ended)
 
@@ -147,7 +151,7 @@ def test_a_missing_program_is_named_after_docker_removed_its_container(waiting: 
     assert container is not None
     del waiting.docker.answers[f"/containers/{_ID}/json"]
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with attacher.awaited(container) as before, pytest.raises(NotAttached) as problem:
             attacher.on_start(_ID)
             attacher.on_end(_ID, 127)
@@ -164,7 +168,7 @@ def test_a_start_succeeds_when_somebody_ends_the_container_at_once(waiting: Wait
     assert container is not None
     waiting.facts["State"] = {"Running": False, "Pid": 0}
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with attacher.awaited(container) as before:
             attacher.on_start(_ID)
             attacher.on_end(_ID, 137)
@@ -179,7 +183,7 @@ def test_a_start_succeeds_when_somebody_restarts_the_container_at_once(waiting: 
     running = waiting.facts["State"]
     waiting.facts["State"] = {"Running": False, "Pid": 0}
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with attacher.awaited(container) as before:
             attacher.on_start(_ID)
             await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.asked)
@@ -193,7 +197,7 @@ def test_a_start_succeeds_when_somebody_restarts_the_container_at_once(waiting: 
 
 
 def test_640_without_a_router_nobody_ends_what_docker_restarted(waiting: Waiting) -> None:
-    async def use(attacher: Attacher, router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
         await asyncio.sleep(0.3)
         assert not waiting.has_ended() and not was_let_go(waiting.process.pid)
@@ -207,9 +211,9 @@ def test_what_is_executed_beside_a_program_that_waits_is_refused_in_the_end(wait
         method="POST", target=parse_target("/containers/web/exec"), headers=Headers(()), body=b""
     )
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with pytest.raises(Refusal) as problem:
-            await Exec(attacher, "web", limit_s=1).prepare(request)
+            await Exec(Engine(waiting.docker.settings()), attacher, "web", limit_s=1).prepare(request)
         assert problem.value.status == 409
         assert str(problem.value).startswith(
             "container web still waits for the network: the weave router is not running"
@@ -231,7 +235,7 @@ def test_what_is_under_way_when_the_proxy_ends_keeps_its_address(
 
     monkeypatch.setattr("weave_cli.proxy.rewriting.attaching.attach_now", attach_slowly)
 
-    async def use(attacher: Attacher, router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
         await until(begun.is_set)
         await attacher.close()
@@ -244,7 +248,7 @@ def test_what_is_under_way_when_the_proxy_ends_keeps_its_address(
 def test_what_can_never_be_attached_ends_so_that_its_policy_goes_on(waiting: Waiting) -> None:
     waiting.facts["Config"]["Env"] = ["WEAVE_CIDR=nonsense"]
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
         await until(waiting.has_ended)
 
@@ -258,7 +262,7 @@ def test_640_a_container_found_running_is_never_ended(waiting: Waiting) -> None:
         {"Id": "e" * 64, "Command": "sleep"},
     ]
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.look_at_all()
         await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.asked)
         await asyncio.sleep(0.3)
@@ -272,7 +276,7 @@ def test_640_a_life_that_nobody_told_of_is_found(waiting: Waiting, underlay: Und
     waiting.docker.answers["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
     assert let_go(waiting.process.pid)
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.settle(_ID)
         again = Waiting(underlay, waiting.docker, name="again")
         try:
@@ -286,7 +290,7 @@ def test_640_a_life_that_nobody_told_of_is_found(waiting: Waiting, underlay: Und
 
 
 def test_195_what_is_not_to_be_attached_any_more_need_not_wait(waiting: Waiting) -> None:
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.settle(_ID)
         assert was_let_go(waiting.process.pid)
 
@@ -303,18 +307,18 @@ def test_640_names_are_given_again_to_a_router_that_was_started_again(
         underlay.run_in(waiting.namespace, command)
     assert let_go(waiting.process.pid)
 
-    async def use(attacher: Attacher, router: FakeRouterApi, client: AsyncRouterClient) -> None:
+    waiting.docker.answers["/v1.41/containers/json"] = [{"Id": _ID}]
+    waiting.docker.answers[f"/v1.41/containers/{_ID}/json"] = waiting.facts
+
+    async def use(attacher: Attacher, router: FakeRouterApi, registrar: ProxyRegistrar) -> None:
         await attacher.settle(_ID)  # by an earlier proxy
-        keeper = asyncio.create_task(NameKeeper(client, attacher, between_looks_s=0.02).run())
-        try:
-            for _ in range(2):
-                await until(lambda: {name[3] for name in router.names} == {"web.weave.local"})
-                await router.stop()
-                router.names.clear()
-                await router.start()
-        finally:
-            keeper.cancel()
-        attacher.on_end(_ID, 0)
+        for _ in range(2):
+            await until(lambda: router.fqdns(_ID) == ["web.weave.local.=10.32.0.9"])
+            await router.stop()
+            router.names.clear()
+            await router.start()
+        await until(lambda: router.names)
+        registrar.on_event(ContainerEvent(action="die", container_id=_ID))
         await until(lambda: not router.names)
 
     _with_attacher(waiting, use)
@@ -323,7 +327,7 @@ def test_640_names_are_given_again_to_a_router_that_was_started_again(
 def test_a_life_that_began_while_the_one_before_failed_does_not_wait_for_ever(
     waiting: Waiting, underlay: Underlay
 ) -> None:
-    async def use(attacher: Attacher, router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
         router.ring.clear()
         attacher.on_start(_ID)
         await until(lambda: router.waiting > 0)
@@ -344,7 +348,7 @@ def test_what_docker_cannot_tell_of_for_a_while_is_asked_for_again(waiting: Wait
     path = f"/containers/{_ID}/json"
     waiting.docker.statuses[path] = 500
 
-    async def use(attacher: Attacher, _router: FakeRouterApi, _: AsyncRouterClient) -> None:
+    async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
         await until(lambda: f"GET {path}" in waiting.docker.asked)
         del waiting.docker.statuses[path]

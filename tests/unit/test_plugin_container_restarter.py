@@ -16,7 +16,7 @@ from tests.fakes.until import until
 from weave_cli.api.answers import Contact
 from weave_cli.containers.client import Docker
 from weave_cli.plugin.container_restarter import ContainerRestarter
-from weave_cli.plugin.router_monitor import RouterMonitor
+from weave_cli.registration.router_monitor import RouterMonitor
 
 pytestmark = pytest.mark.unit
 

@@ -16,14 +16,13 @@ from tests.fakes.router_api import OTHER_ORIGIN, FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.addresses import format_address, parse_address, parse_cidr
 from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.attachments import AttachedContainer, NetworkEndpoint
 from weave_cli.containers.events import ContainerEvent, NetworkEvent, read_event
-from weave_cli.plugin.dns_names import wanted_names
-from weave_cli.plugin.dns_registrar import DnsRegistrar
+from weave_cli.containers.facts import NetworkEndpoint, RunningContainer
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_scope import LocalSubnets, list_scopes
 from weave_cli.plugin.protocol import host_link
-from weave_cli.plugin.router_monitor import RouterMonitor
+from weave_cli.plugin.registrar import LocalSubnets, PluginRegistrar, list_scopes, make_endpoint_names
+from weave_cli.registration.dns_names import DnsName
+from weave_cli.registration.router_monitor import RouterMonitor
 
 DRIVERS = ("weavemesh", "weave")
 
@@ -41,16 +40,7 @@ class Watched:
         self.client = client
         self.monitor = RouterMonitor(client, interval_s=0.01)
         self.absent_links: set[str] = set()
-        self.registrar = DnsRegistrar(
-            self.door,
-            client,
-            self.monitor,
-            journal,
-            DRIVERS,
-            retry_s=0.01,
-            is_link_present=lambda name: name not in self.absent_links,
-        )
-        self.monitor.add_listener(self.registrar.resync)
+        self.registrar = PluginRegistrar(self.door, client, self.monitor, journal, DRIVERS)
 
     def container(self, name: str, *, address: str = "10.32.0.1", network: str = "net") -> FakeAttached:
         return self.engine.add(name, hostname=f"{name}.weave.local", addresses={network: address})
@@ -82,10 +72,23 @@ class Watched:
         await until(lambda: self.router.fqdns(container.id) == sorted(names))
 
 
+def wanted_names(container: RunningContainer) -> set[DnsName]:
+    networks = {"net": None, "net2": None}
+    return {
+        name
+        for one in container.endpoints
+        for name in make_endpoint_names(container, one, networks, "weave.local.")
+    }
+
+
 def watching(scenario: Callable[[Watched], Awaitable[None]]) -> None:
     async def run(journal: Journal) -> None:
         async with running_router() as router, AsyncRouterClient(router.address) as client:
             watched = Watched(router, client, journal)
+            patch.setattr(
+                "weave_cli.plugin.registrar.is_link_present", lambda name: name not in watched.absent_links
+            )
+            patch.setattr("weave_cli.registration.registrar._RETRY_S", 0.01)
             tasks = [asyncio.create_task(watched.monitor.run()), asyncio.create_task(watched.registrar.run())]
             try:
                 async with asyncio.timeout(20):
@@ -95,7 +98,11 @@ def watching(scenario: Callable[[Watched], Awaitable[None]]) -> None:
                 for task in tasks:
                     task.cancel()
 
-    with tempfile.TemporaryDirectory() as directory, closing(Journal(f"{directory}/plugin.db")) as journal:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        closing(Journal(f"{directory}/plugin.db")) as journal,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         asyncio.run(run(journal))
 
 
@@ -113,14 +120,15 @@ def watching(scenario: Callable[[Watched], Awaitable[None]]) -> None:
 def test_container_gets_names_within_the_domain(
     hostname: str, domainname: str, aliases: tuple[str, ...], expected: set[str]
 ) -> None:
-    container = AttachedContainer(
+    container = RunningContainer(
         id="a" * 64,
         name="box",
         hostname=hostname,
         domainname=domainname,
-        is_running=True,
+        network_mode="net",
+        hosts_path="",
         pid=1,
-        attachments=(
+        endpoints=(
             NetworkEndpoint(id="one", network_id="net", address="10.32.0.1", aliases=aliases),
             NetworkEndpoint(id="two", network_id="net2", address="", aliases=("late.weave.local",)),
             NetworkEndpoint(
@@ -128,9 +136,9 @@ def test_container_gets_names_within_the_domain(
             ),
         ),
     )
-    names = wanted_names(container, {"net": None, "net2": None}, "weave.local.")
+    names = wanted_names(container)
     assert {name.fqdn for name in names} == expected
-    tasks = wanted_names(replace(container, service="web"), {"net": None, "net2": None}, "weave.local.")
+    tasks = wanted_names(replace(container, service="web"))
     assert {name.fqdn for name in tasks} == expected | {"web.weave.local."}
     own = {name.fqdn for name in tasks if name.is_hostname}
     assert own == expected & {"c.weave.local."}, "reverse look-ups are answered with it"
@@ -295,14 +303,7 @@ def test_stale_names_are_removed_at_startup() -> None:
         await watched.has(container, "a.weave.local.=10.32.0.1")
         watched.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
         container.addresses.clear()  # and nobody tells this watcher
-        later = DnsRegistrar(
-            watched.door,
-            watched.client,
-            watched.monitor,
-            watched.journal,
-            DRIVERS,
-            is_link_present=lambda name: True,
-        )
+        later = PluginRegistrar(watched.door, watched.client, watched.monitor, watched.journal, DRIVERS)
         task = asyncio.create_task(later.run())
         later.resync()
         await watched.has(container, "given.weave.local.=10.32.0.1")
@@ -508,7 +509,7 @@ def test_names_from_commands_follow_stop_and_start() -> None:
 def test_connection_that_is_undone_after_a_restart_of_the_plugin_loses_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("weave_cli.plugin.dns_registrar._UNDO_S", 0.5)
+    monkeypatch.setattr("weave_cli.plugin.registrar._UNDO_S", 0.5)
 
     async def scenario(watched: Watched) -> None:
         box = watched.container("box")

@@ -26,8 +26,8 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
 from weave_cli.plugin.network_driver import NetworkDriver
 from weave_cli.plugin.protocol import Pool, guest_link
-from weave_cli.plugin.router_monitor import StartupGrace
 from weave_cli.plugin.start_detection import StartDetector
+from weave_cli.registration.router_monitor import StartupGrace
 
 POOL = "weave-10.32.0.0/12-10.32.0.0/12"
 MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}

@@ -8,6 +8,7 @@ from typing import Any
 
 from weave_cli.containers.attachments import DockerNetwork, list_driver_networks
 from weave_cli.containers.client import Docker, list_container_rows
+from weave_cli.containers.facts import read_networks
 from weave_cli.containers.networks import inspect_network
 
 
@@ -45,7 +46,7 @@ def list_assigned(
     return {
         row["Id"]: tuple(
             _read_entry(row["Id"], entry, network, is_running=row.get("State") in ("running", "paused"))
-            for name, entry in _networks(row).items()
+            for name, entry in read_networks(row).items()
             # Before the first start there is no id, only what the user gave.
             if (network := networks.get(entry.get("NetworkID") or name)) is not None
         )
@@ -82,7 +83,7 @@ def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
 
     A running one may be joining any. Without networks, Docker chooses one at the start.
     """
-    entries = _networks(row)
+    entries = read_networks(row)
     return (
         row.get("State") in ("created", "exited")
         and bool(entries)
@@ -91,10 +92,6 @@ def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
             for name, entry in entries.items()
         )
     )
-
-
-def _networks(row: Mapping[str, Any]) -> Mapping[str, Any]:
-    return (row.get("NetworkSettings") or {}).get("Networks") or {}
 
 
 def _read_entry(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.error_codes import Code, ExitStatus
 from weave_cli.errors import DockerProblem
@@ -57,6 +57,15 @@ class OurContainer:
         return self.id.endswith(".service")
 
 
+class NetworkEndpoint(NamedTuple):
+    """A container's endpoint on a Docker network; `address` is empty while the container is stopped."""
+
+    id: str
+    network_id: str
+    address: str
+    aliases: tuple[str, ...]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningContainer:
     """`pid`: of its first process."""
@@ -75,6 +84,9 @@ class RunningContainer:
     """It was stopped or crashed, and started again."""
     links: tuple[str, ...] = ()
     """Its names for other containers, from `docker run --link CONTAINER:NAME`."""
+    endpoints: tuple[NetworkEndpoint, ...] = ()
+    service: str = ""
+    """The swarm service it belongs to; empty for none."""
 
     @property
     def fqdn(self) -> str | None:
@@ -155,6 +167,25 @@ def read_running(facts: Facts | None) -> RunningContainer | None:
         is_proxied=has_wait_program(config.get("Entrypoint")),
         has_ended_before=not facts["State"].get("FinishedAt", "").startswith(_NEVER),
         links=tuple(link.rpartition("/")[2] for link in facts["HostConfig"].get("Links") or ()),
+        endpoints=read_endpoints(facts),
+        service=(config.get("Labels") or {}).get("com.docker.swarm.service.name") or "",
+    )
+
+
+def read_networks(facts: Facts) -> Mapping[str, Facts]:
+    """Docker's entries for a container's networks, by name; also takes a row of `docker ps`."""
+    return (facts.get("NetworkSettings") or {}).get("Networks") or {}
+
+
+def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
+    return tuple(
+        NetworkEndpoint(
+            id=entry.get("EndpointID") or "",
+            network_id=entry.get("NetworkID") or "",
+            address=entry.get("IPAddress") or "",
+            aliases=tuple(entry.get("Aliases") or ()),
+        )
+        for entry in read_networks(facts).values()
     )
 
 

@@ -16,6 +16,7 @@ from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
 from weave_cli.containers.client import Docker, docker_errors, list_container_rows
+from weave_cli.containers.facts import read_endpoints
 from weave_cli.names import GLOBAL_DRIVER, LABEL, MESH_DRIVER, SWARM_DRIVER
 
 _CONFLICT: Final = 409
@@ -116,13 +117,9 @@ def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> 
 
 def _list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
     rows = list_container_rows(client, all=True)
-    found = []
-    for row in rows:
-        entries: dict[str, dict[str, Any]] = (row.get("NetworkSettings") or {}).get("Networks") or {}
-        is_member = any(entry.get("NetworkID") == network_id for entry in entries.values())
-        if is_member and row.get("State") in ("created", "exited", "dead"):
-            found.append(row["Names"][0].removeprefix("/"))
-    return tuple(sorted(found))
+    stopped = [row for row in rows if row.get("State") in ("created", "exited", "dead")]
+    members = [row for row in stopped if any(one.network_id == network_id for one in read_endpoints(row))]
+    return tuple(sorted(row["Names"][0].removeprefix("/") for row in members))
 
 
 def create_network(

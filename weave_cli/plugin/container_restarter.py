@@ -18,7 +18,7 @@ from weave_cli.containers.client import Docker
 from weave_cli.containers.recovery import FailedContainer, list_failed, list_sharing, restart_failed
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem
-from weave_cli.plugin.router_monitor import RouterMonitor
+from weave_cli.registration.router_monitor import RouterMonitor
 
 log = logging.getLogger(__name__)
 
@@ -99,9 +99,5 @@ def _log_started(failed: FailedContainer) -> None:
 
 
 def _list_failed(client: Docker, drivers: frozenset[str]) -> list[FailedContainer]:
-    ours = [
-        network.id
-        for network in list_driver_networks(client)
-        if network.driver in drivers or network.address_driver in drivers
-    ]
+    ours = [network.id for network in list_driver_networks(client) if network.uses(drivers)]
     return list(list_failed(client, ours))

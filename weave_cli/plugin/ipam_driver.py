@@ -27,9 +27,9 @@ from weave_cli.plugin.allocations import PendingAllocations, ReleaseQueue
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
-from weave_cli.plugin.router_monitor import StartupGrace
 from weave_cli.plugin.server import CallHandler, always
 from weave_cli.plugin.start_detection import StartDetector
+from weave_cli.registration.router_monitor import StartupGrace
 
 log = logging.getLogger(__name__)
 

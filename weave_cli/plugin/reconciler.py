@@ -29,11 +29,11 @@ from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, StoreProblem, UsageProblem
 from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import ReleaseQueue
-from weave_cli.plugin.dns_names import CONTAINER_ID, read_registered
 from weave_cli.plugin.journal import HeldAddress, Journal
 from weave_cli.plugin.network_config import default_config, parse_config
 from weave_cli.plugin.orphans import LeakCounter, Orphans, OrphanTracker
 from weave_cli.plugin.veth_pairs import VethPairs
+from weave_cli.registration.dns_names import CONTAINER_ID, read_registered
 
 log = logging.getLogger(__name__)
 
@@ -103,11 +103,7 @@ class Reconciler:
                 self._tracker.reset()
 
     async def _find_orphans(self) -> Orphans:
-        networks = [
-            network
-            for network in await self._docker.call(list_driver_networks)
-            if network.driver in self._drivers or network.address_driver in self._drivers
-        ]
+        networks = [one for one in await self._docker.call(list_driver_networks) if one.uses(self._drivers)]
         self._record_options(networks)
         owned = await self._router.list_owned()
         addresses = {cidr.address for cidrs in owned.values() for cidr in cidrs}

@@ -25,7 +25,7 @@ from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, TAP_DE
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
 from weave_cli.plugin.protocol import guest_link, host_link
-from weave_cli.plugin.router_monitor import StartupGrace
+from weave_cli.registration.router_monitor import StartupGrace
 
 log = logging.getLogger(__name__)
 

@@ -18,7 +18,6 @@ from weave_cli.containers.client import read_engine_facts
 from weave_cli.containers.events import Event
 from weave_cli.contracts.firewall_lock import keep_lock_shared
 from weave_cli.contracts.host_names import HOST_FILES, keep_copies
-from weave_cli.daemons.address_reaper import AddressReaper
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import supervise
 from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
@@ -28,7 +27,6 @@ from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import ReleaseQueue
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.container_restarter import ContainerRestarter
-from weave_cli.plugin.dns_registrar import DnsRegistrar
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
 from weave_cli.plugin.ipam_driver import IpamDriver
 from weave_cli.plugin.journal import Journal
@@ -38,7 +36,7 @@ from weave_cli.plugin.options import PluginOptions
 from weave_cli.plugin.orphans import LeakCounter
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.reconciler import RECONCILE_INTERVAL_S, Reconciler
-from weave_cli.plugin.router_monitor import RouterMonitor, StartupGrace
+from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import (
     drain_endpoints,
@@ -46,6 +44,7 @@ from weave_cli.plugin.shutdown import (
 )
 from weave_cli.plugin.start_detection import StartDetector
 from weave_cli.plugin.veth_pairs import VethPairs
+from weave_cli.registration.router_monitor import RouterMonitor, StartupGrace
 from weave_cli.settings import Settings, plugin_look_s
 
 log = logging.getLogger(__name__)
@@ -79,8 +78,7 @@ class Plugin:
         self._starts = StartDetector(settings, docker, journal, conflicts, drivers=drivers)
         self._addresses = IpamDriver(router, journal, releases, startup, conflicts, keeper, self._starts)
         self._monitor = RouterMonitor(router)
-        self._registrar = DnsRegistrar(docker, router, self._monitor, journal, drivers)
-        self._address_reaper = AddressReaper(docker, router)
+        self._registrar = PluginRegistrar(docker, router, self._monitor, journal, drivers)
         self._mesh_wide = MeshWideNetworks(docker, router)
         self._default = DefaultNetwork(
             docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
@@ -101,7 +99,6 @@ class Plugin:
             drivers=drivers,
             interval_s=interval_s,
         )
-        self._monitor.add_listener(self._registrar.resync)
         self._monitor.add_listener(releases.wake)
         self._monitor.add_listener(self._resync)
 
@@ -174,7 +171,6 @@ class Plugin:
             "router": self._monitor.run,
             "events": partial(self._docker.follow_events, self._on_subscribed, self._on_event),
             "names": self._registrar.run,
-            "deaths": self._address_reaper.run,
             "comparison": self._reconciler.run,
             "kept addresses": self._keeper.run,
             "restarts": self._restarter.run,
@@ -192,7 +188,6 @@ class Plugin:
 
     def _resync(self) -> None:
         """Docker or the router is back: events or the router's data may have been lost."""
-        self._address_reaper.resync()
         self._reconciler.wake()
         self._keeper.resync()
         self._mesh_wide.check_again()
@@ -206,7 +201,6 @@ class Plugin:
 
     def _on_event(self, event: Event) -> None:
         self._registrar.on_event(event)
-        self._address_reaper.on_event(event)
         self._keeper.on_event(event)
         if event.action == "prune":
             self._mesh_wide.check_again()

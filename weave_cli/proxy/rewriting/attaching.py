@@ -18,27 +18,24 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Final
 
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.engine_http import call
-from weave_cli.containers.facts import read_running
 from weave_cli.containers.own_containers import kill_container
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.threads import in_thread
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.error_codes import Code
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, WeaveError
+from weave_cli.host.guest import let_go, was_let_go
 from weave_cli.proxy.exchange import describe
 from weave_cli.proxy.options import RewritingOptions
-from weave_cli.proxy.rewriting.addressing import ADDRESS_LIMIT_S, AddressClaimer, RouterAway
-from weave_cli.proxy.rewriting.inside import attach_now, is_let_go, let_go, list_addresses
-from weave_cli.proxy.rewriting.mark import has_mark_in_row
-from weave_cli.proxy.rewriting.workload import LeftAlone, Workload, explain_exit, read_workload
+from weave_cli.proxy.registrar import ProxyRegistrar
+from weave_cli.proxy.rewriting.attachment import attach_now, obtain_addresses
+from weave_cli.proxy.rewriting.engine import Engine
+from weave_cli.proxy.rewriting.workload import LeftAlone, Workload, explain_exit
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -53,8 +50,6 @@ _MOST_ENDS: Final = 1000
 
 #: Jobs that attach at the same time. Most of the work holds a lock anyway.
 _MOST_AT_ONCE: Final = 8
-
-_SEE_DOCKER: Final = "See the log of Docker's daemon."
 
 _DIED: Final = frozenset({Code.CONTAINER_DIED, Code.CONTAINER_NOT_RUNNING, Code.CONTAINER_UNKNOWN})
 
@@ -76,37 +71,38 @@ class _Start:
     """Set when the container has started or ended."""
 
 
-class Attacher:
-    """Attaches containers and registers their names."""
+@dataclass(slots=True)
+class _Job:
+    task: asyncio.Task[None]
+    retry: asyncio.Event = field(default_factory=asyncio.Event)
+    trouble: str | None = None
+    """The last error, while it is repeated."""
+    is_restarted: bool = False
+    """The container was started again meanwhile."""
 
+
+class Attacher:
     def __init__(
         self,
         docker: AsyncDockerClient,
         router: AsyncRouterClient,
         settings: Settings,
         options: RewritingOptions,
-        *,
-        address_limit_s: float = ADDRESS_LIMIT_S,
+        registrar: ProxyRegistrar,
     ) -> None:
         self._docker = docker
         self._router = router
         self._settings = settings
         self._options = options
-        self._addresses = AddressClaimer(router, settings, limit_s=address_limit_s)
-        self._jobs: dict[str, asyncio.Task[None]] = {}
+        self._registrar = registrar
+        self._engine = Engine(settings)
+        self._jobs: dict[str, _Job] = {}
         self._slots = asyncio.Semaphore(_MOST_AT_ONCE)
-        self._retry: dict[str, asyncio.Event] = {}
-        #: Last error of jobs that are repeated.
-        self._troubles: dict[str, str] = {}
         self._awaited: dict[str, list[_Start]] = {}
         #: Containers that need nothing more until they end, with the pid of their first process.
         self._settled: dict[str, int] = {}
         #: Exit statuses. They outlive a removal, because `docker run --rm` removes before we can explain.
         self._ends: dict[str, int | None] = {}
-        #: Tasks that remove the names of ended containers.
-        self._removals: dict[str, asyncio.Task[None]] = {}
-        #: Containers that were started again during a job.
-        self._restarted: set[str] = set()
         #: Successful jobs per container, so that `settle` also knows of one that has ended since.
         self._successes: dict[str, int] = {}
 
@@ -127,7 +123,7 @@ class Attacher:
 
     def find_trouble(self, container_id: str) -> str | None:
         """The last error, if it is not attached yet."""
-        return self._troubles.get(container_id)
+        return self._jobs[container_id].trouble if container_id in self._jobs else None
 
     async def settle(self, container_id: str, before: int | None = None) -> None:
         """Wait until the container is attached, if it is to be; raises NotAttached.
@@ -141,16 +137,12 @@ class Attacher:
     def on_start(self, container_id: str) -> None:
         self._ends.pop(container_id, None)
         if container_id in self._jobs:
-            self._restarted.add(container_id)
+            self._jobs[container_id].is_restarted = True
             self._wake_clients(container_id)
         self._begin(container_id, is_new=True)
 
     def on_end(self, container_id: str, status: int | None) -> None:
-        """Handle the event for an end, and remove the names; the addresses stay for a restart."""
-        if self._settled.pop(container_id, None) is not None:
-            removal = asyncio.create_task(self._remove_names(container_id))
-            self._removals[container_id] = removal
-            removal.add_done_callback(lambda _: self._removals.pop(container_id, None))
+        self._settled.pop(container_id, None)
         self._ends[container_id] = status
         self._wake_clients(container_id)
         while len(self._ends) > _MOST_ENDS:
@@ -166,93 +158,43 @@ class Attacher:
 
     async def look_at_all(self) -> None:
         """Attach running containers that still need it."""
-        status, rows = await self._ask("/containers/json")
-        if status != 200:
-            raise DockerProblem(f"Docker cannot list containers: {message_of(rows)}", hint=_SEE_DOCKER)
-        for row in rows:
-            if has_mark_in_row(row):
-                self._begin(row["Id"], is_new=False)
+        for container_id in await self._engine.list_workloads():
+            self._begin(container_id, is_new=False)
 
-    async def name_again(self) -> None:
-        """After a restart of the router, register all names again, and retry waiting jobs at once."""
-        for retry in self._retry.values():
-            retry.set()
-        domain = (await self._router.contact()).domain
-        for container_id in list(self._settled):
-            await self.name_one(container_id, domain)
-
-    async def name_one(self, container_id: str, domain: str | None, *, former: str = "") -> None:
-        """Register the names of an attached container, and remove a former one.
-
-        domain: of weaveDNS, or None if that is off.
-        """
-        pid = self._settled.get(container_id)
-        if pid is None or domain is None or not self._options.wants_dns:
-            return
-        status, facts = await self._ask(f"/containers/{container_id}/json")
-        running = read_running(facts) if status == 200 else None
-        if running is None or running.pid != pid:
-            return
-        names = running.list_names(domain)
-        for address in await in_thread(partial(list_addresses, pid), "namespace"):
-            for fqdn in names:
-                await self._router.add_name(container_id, address, fqdn, is_hostname=fqdn == running.fqdn)
-            if former and former not in names:
-                await self._router.remove_names(container_id, address, fqdn=former)
+    def retry_now(self) -> None:
+        """The router is back."""
+        for job in self._jobs.values():
+            job.retry.set()
 
     async def close(self) -> None:
-        await cancel(*self._jobs.values(), *self._removals.values())
-
-    async def find_workload(self, name: str) -> Workload | None:
-        """The container of that name or id, if it was created through the proxy.
-
-        Raises DockerProblem if Docker fails.
-        """
-        status, facts = await self._ask(f"/containers/{quote(name, safe='')}/json")
-        if status >= 500:
-            raise DockerProblem(
-                f"Docker cannot tell of container {name[:12]}: {message_of(facts)}", hint=_SEE_DOCKER
-            )
-        return read_workload(facts) if status == 200 else None
-
-    async def _ask(self, path: str) -> tuple[int, Any]:
-        return await in_thread(lambda: call(self._settings, "GET", path), "docker")
+        await cancel(*(job.task for job in self._jobs.values()))
 
     def _begin(self, container_id: str, *, is_new: bool) -> asyncio.Task[None]:
         """Return the job for this container, or start one."""
-        job = self._jobs.get(container_id)
-        if job is None:
-            self._retry[container_id] = asyncio.Event()
-            job = asyncio.create_task(self._work(container_id, is_new=is_new))
-            self._jobs[container_id] = job
-            job.add_done_callback(lambda done: self._finish(container_id, done))
+        if container_id in self._jobs:
+            self._jobs[container_id].retry.set()
         else:
-            self._retry[container_id].set()
-        return job
+            task = asyncio.create_task(self._work(container_id, is_new=is_new))
+            task.add_done_callback(lambda _: self._finish(container_id))
+            self._jobs[container_id] = _Job(task)
+        return self._jobs[container_id].task
 
-    def _finish(self, container_id: str, job: asyncio.Task[None]) -> None:
-        self._jobs.pop(container_id, None)
-        self._retry.pop(container_id, None)
-        self._troubles.pop(container_id, None)
-        is_restarted = container_id in self._restarted
-        self._restarted.discard(container_id)
-        if job.cancelled():
-            return
-        problem = job.exception()
-        if problem is None:
+    def _finish(self, container_id: str) -> None:
+        job = self._jobs.pop(container_id)
+        if job.task.cancelled() or (problem := job.task.exception()) is None:
             return
         if not isinstance(problem, NotAttached):
             log.error("attaching %s failed: unexpected error", container_id[:12], exc_info=problem)
-        if is_restarted:
+        if job.is_restarted:
             # The job may have failed for the earlier start, so the new one needs its own.
             self._begin(container_id, is_new=True)
 
     async def _work(self, container_id: str, *, is_new: bool) -> None:
-        pause_s = _FIRST_PAUSE_S
+        job, pause_s = self._jobs[container_id], _FIRST_PAUSE_S
         while True:
             found = None
             try:
-                found = await self.find_workload(container_id)
+                found = await self._engine.find_workload(container_id)
                 if found is None and not self.is_awaited(container_id):
                     return  # not ours
                 if found is None or not found.pid:
@@ -266,41 +208,41 @@ class Attacher:
                 problem = _understood(failure, container_id)
                 if problem.code in _DIED:
                     await self._check_end(container_id, problem)
-                    if container_id not in self._restarted:
+                    if not job.is_restarted:
                         return
-                    self._restarted.discard(container_id)
+                    job.is_restarted = False
                     continue
                 reason = describe(problem)
                 # If Docker did not answer, there is no pid to kill.
-                may_pass = _may_pass(problem) or (found is None and isinstance(problem, DockerProblem))
+                may_pass = isinstance(problem, RouterUnreachable) or (
+                    found is None and isinstance(problem, DockerProblem)
+                )
                 if self.is_awaited(container_id) or (is_new and not may_pass):
                     await self._give_up(container_id, found, reason)
                     raise NotAttached(reason) from None
                 log.warning("cannot attach %s yet: %s", container_id[:12], reason)
-                self._troubles[container_id] = reason
-            await wait_for_event(self._retry[container_id], pause_s)
-            self._retry[container_id].clear()
+                job.trouble = reason
+            await wait_for_event(job.retry, pause_s)
+            job.retry.clear()
             pause_s = min(pause_s * _PAUSE_GROWTH, _LONGEST_PAUSE_S)
-
-    async def _remove_names(self, container_id: str) -> None:
-        with suppress(RouterProblem):
-            await self._router.remove_names(container_id)
 
     async def _attach(self, found: Workload) -> None:
         """Raises WeaveError."""
-        removal = self._removals.get(found.id)
-        if removal is not None:
-            await removal  # otherwise it could remove the new names
         member = found.decide(wants_default_ipalloc=self._options.wants_default_ipalloc)
-        if await in_thread(lambda: is_let_go(found.pid), "namespace"):
+        is_attached = False
+        with suppress(ProcessLookupError):  # attaching says that it has died
+            is_attached = await in_thread(lambda: was_let_go(found.pid), "namespace")
+        await self._registrar.track(found.id, is_attached=is_attached)
+        if is_attached:
             return
         if isinstance(member, LeftAlone):
             # The proxy had other options when it was created.
             log.info("leaving %s alone because %s", found.id[:12], member.reason)
-            await in_thread(lambda: let_go(found.pid), "namespace")
+            with suppress(ProcessLookupError):
+                await in_thread(lambda: let_go(found.pid), "namespace")
             return
         try:
-            await self._addresses.obtain(found.id, member)
+            await obtain_addresses(self._router, self._settings, found.id, member)
             async with self._slots:
                 await self._docker.call(attach_now, self._settings, self._options, found, member)
         except Exception:
@@ -319,22 +261,20 @@ class Attacher:
         starts = self._awaited.get(container_id)
         if not starts:
             raise NotAttached(problem.message)
-        start = starts[-1]
+        start, job = starts[-1], self._jobs[container_id]
         with suppress(TimeoutError):
             async with asyncio.timeout(_NEWS_LIMIT_S):
-                while container_id not in self._ends and container_id not in self._restarted:
+                while container_id not in self._ends and not job.is_restarted:
                     start.has_news.clear()
                     await start.has_news.wait()
         reason = explain_exit(self._ends.get(container_id), start.program)
         if reason is None:
-            if container_id in self._ends or container_id in self._restarted:
+            if container_id in self._ends or job.is_restarted:
                 return
             raise NotAttached(problem.message)
         # Stop restarts: Docker itself would not have started the container.
         with suppress(DockerProblem):
-            await in_thread(
-                lambda: call(self._settings, "POST", f"/containers/{container_id}/stop?t=0"), "docker"
-            )
+            await self._engine.stop(container_id)
         raise NotAttached(reason, is_its_own=True)
 
     async def _give_up(self, container_id: str, found: Workload | None, reason: str) -> None:
@@ -355,12 +295,3 @@ def _understood(failure: Exception, container_id: str) -> WeaveError:
         return failure
     log.error("attaching %s failed", container_id[:12], exc_info=failure)
     return HostProblem(f"attaching failed: {failure!r}", hint="See 'docker logs weaveproxy'.")
-
-
-def _may_pass(problem: WeaveError) -> bool:
-    """Whether to try again if no client waits."""
-    return isinstance(problem, RouterAway | RouterUnreachable)
-
-
-def message_of(answer: Any) -> str:
-    return str(answer.get("message") if isinstance(answer, dict) else answer)

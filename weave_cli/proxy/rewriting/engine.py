@@ -1,4 +1,4 @@
-"""What the proxy asks Docker and the router about a new container."""
+"""What the proxy asks Docker and the router about containers."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ from weave_cli.errors import DockerProblem, HostProblem, RouterProblem
 from weave_cli.names import DEFAULT_DOMAIN
 from weave_cli.operations.dns import get_dns_address
 from weave_cli.proxy.rewriting import documents
-from weave_cli.proxy.rewriting.attaching import message_of
 from weave_cli.proxy.rewriting.creation import ImageFacts, Resolver, read_image
+from weave_cli.proxy.rewriting.mark import has_mark_in_row
 from weave_cli.proxy.rewriting.platforms import Platform
+from weave_cli.proxy.rewriting.workload import Workload, read_workload
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -38,18 +39,33 @@ class Engine:
         path = f"/images/{quote(name, safe=':@/')}/json"
         facts = None
         if platform is not None:
-            facts = await self._find(f"{path}?platform={quote(platform.to_json())}")
+            facts = await self._ask(f"{path}?platform={quote(platform.to_json())}")
         if facts is None:  # creating a container may be less strict about variants
-            facts = await self._find(path)
+            facts = await self._ask(path)
         return None if facts is None else read_image(facts)
 
     async def find_container(self, name: str) -> dict[str, Any] | None:
         """What `docker inspect` tells; None if there is no such container. Raises DockerProblem."""
-        return await self._find(f"/containers/{quote(name, safe='')}/json")
+        facts: dict[str, Any] | None = await self._ask(f"/containers/{quote(name, safe='')}/json")
+        return facts
+
+    async def find_workload(self, name: str) -> Workload | None:
+        """The container of that name or id, if it was created through the proxy. Raises DockerProblem."""
+        facts = await self.find_container(name)
+        return None if facts is None else read_workload(facts)
+
+    async def list_workloads(self) -> list[str]:
+        """Ids of all such containers that run. Raises DockerProblem."""
+        rows = await self._ask("/containers/json", fails_from=_OK + 1)
+        return [row["Id"] for row in rows if has_mark_in_row(row)]
+
+    async def stop(self, container_id: str) -> None:
+        """End it for good, whatever its restart policy. Raises DockerProblem."""
+        await self._ask(f"/containers/{container_id}/stop?t=0", "POST")
 
     async def find_driver(self, network: str) -> str | None:
         """None if there is no such network. Raises DockerProblem."""
-        facts = await self._find(f"/networks/{quote(network, safe='')}")
+        facts = await self._ask(f"/networks/{quote(network, safe='')}")
         return None if facts is None else documents.get_text(facts, "Driver")
 
     async def find_resolver(self) -> Resolver | None:
@@ -72,11 +88,12 @@ class Engine:
             log.warning("no weaveDNS for a container: %s", problem)
             return None
 
-    async def _find(self, path: str) -> dict[str, Any] | None:
-        """None if it does not exist; raises DockerProblem if Docker fails."""
-        status, answer = await in_thread(lambda: call(self._settings, "GET", path), "docker")
-        if status >= _SERVER_ERROR:
+    async def _ask(self, path: str, method: str = "GET", *, fails_from: int = _SERVER_ERROR) -> Any:
+        """None if it does not exist; raises DockerProblem for a status of `fails_from` or more."""
+        status, answer = await in_thread(lambda: call(self._settings, method, path), "docker")
+        if status >= fails_from:
+            reason = answer.get("message") if isinstance(answer, dict) else answer
             raise DockerProblem(
-                f"Docker cannot tell of {path}: {message_of(answer)}", hint="See the log of Docker's daemon."
+                f"Docker cannot tell of {path}: {reason}", hint="See the log of Docker's daemon."
             )
         return answer if status == _OK else None

@@ -79,7 +79,7 @@ class Start(Exchange):
 
     async def prepare(self, request: Request) -> Request:
         with suppress(WeaveError):  # Docker answers with its own error
-            self._container = await self._attacher.find_workload(self._name)
+            self._container = await self._engine.find_workload(self._name)
         if self._container is None:
             return request
         self._before = self._stack.enter_context(self._attacher.awaited(self._container))
@@ -115,7 +115,10 @@ class Start(Exchange):
 class Exec(Exchange):
     """POST /containers/X/exec: the command waits for the network, like the container's program."""
 
-    def __init__(self, attacher: Attacher, name: str, *, limit_s: float = _EXEC_LIMIT_S) -> None:
+    def __init__(
+        self, engine: Engine, attacher: Attacher, name: str, *, limit_s: float = _EXEC_LIMIT_S
+    ) -> None:
+        self._engine = engine
         self._attacher = attacher
         self._name = unquote(name)
         self._limit_s = limit_s
@@ -124,7 +127,7 @@ class Exec(Exchange):
         container = None
         try:
             async with asyncio.timeout(self._limit_s):
-                container = await self._attacher.find_workload(self._name)
+                container = await self._engine.find_workload(self._name)
                 if container is not None and container.pid:
                     await self._attacher.settle(container.id)
         except (WeaveError, NotAttached):

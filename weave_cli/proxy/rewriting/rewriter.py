@@ -10,18 +10,19 @@ from typing import Final
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import ContainerEvent, Event
-from weave_cli.daemons.address_reaper import AddressReaper
 from weave_cli.daemons.threads import in_thread
-from weave_cli.errors import DockerProblem, RouterProblem, WeaveError
+from weave_cli.errors import WeaveError
 from weave_cli.host.netlink import open_netlink
 from weave_cli.proxy.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.options import RewritingOptions
+from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attaching import Attacher
 from weave_cli.proxy.rewriting.create import Create
 from weave_cli.proxy.rewriting.creation import Naming
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Commit, Exec, Inspect, List, Start
 from weave_cli.proxy.rewriting.hostname import HostnameRule
+from weave_cli.registration.router_monitor import RouterMonitor
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -43,9 +44,10 @@ class ContainerRewriter(Rewriter):
         docker = self._docker = AsyncDockerClient(settings)
         router = self._router = AsyncRouterClient(http_address)
         self._engine = Engine(settings)
-        self._attacher = Attacher(docker, router, settings, options)
-        self._dead_owners = AddressReaper(docker, router)
-        self._names = NameKeeper(router, self._attacher)
+        self._monitor = RouterMonitor(router)
+        self._registrar = ProxyRegistrar(docker, router, self._monitor, wants_dns=options.wants_dns)
+        self._attacher = Attacher(docker, router, settings, options, self._registrar)
+        self._monitor.add_listener(self._attacher.retry_now)
         self._looking: asyncio.Task[None] | None = None
 
     def wants(self, method: str, target: Target) -> Exchange | None:
@@ -58,7 +60,7 @@ class ContainerRewriter(Rewriter):
             if match := _START.fullmatch(path):
                 return Start(self._engine, self._options, self._attacher, match[1])
             if match := _EXEC.fullmatch(path):
-                return Exec(self._attacher, match[1])
+                return Exec(self._engine, self._attacher, match[1])
         elif method == "GET" and self._options.rewrites_inspect:
             if path == "/containers/json":
                 return List()
@@ -69,8 +71,8 @@ class ContainerRewriter(Rewriter):
     async def run(self) -> None:
         await in_thread(_warm_up, "load")
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._dead_owners.run())
-            group.create_task(self._names.run())
+            group.create_task(self._registrar.run())
+            group.create_task(self._monitor.run())
             group.create_task(self._docker.follow_events(self.on_subscribed, self.on_event))
 
     async def close(self) -> None:
@@ -81,7 +83,7 @@ class ContainerRewriter(Rewriter):
 
     def on_subscribed(self) -> None:
         """Look for containers that started before; there are no events for them."""
-        self._dead_owners.resync()
+        self._registrar.resync()
         if self._looking is not None:
             self._looking.cancel()
         self._looking = asyncio.get_running_loop().create_task(self._look_at_all())
@@ -98,15 +100,13 @@ class ContainerRewriter(Rewriter):
             await asyncio.sleep(_LOOK_AGAIN_S)
 
     def on_event(self, event: Event) -> None:
-        self._dead_owners.on_event(event)
+        self._registrar.on_event(event)
         if not isinstance(event, ContainerEvent):
             return
         if event.action == "start":
             self._attacher.on_start(event.container_id)
         elif event.action == "die":
             self._attacher.on_end(event.container_id, event.exit_status)
-        elif event.action == "rename":
-            self._names.on_rename(event.container_id, event.old_name)
         elif event.action == "destroy":
             self._attacher.on_removal(event.container_id)
 
@@ -115,37 +115,3 @@ def _warm_up() -> None:
     """The first netlink call takes 0.15 s for imports; do that before a container starts."""
     with open_netlink():
         pass
-
-
-_BETWEEN_LOOKS_S: Final = 2.0
-
-
-class NameKeeper:
-    """Registers names of running containers again after a router's restart and after `docker rename`."""
-
-    def __init__(
-        self, router: AsyncRouterClient, attacher: Attacher, *, between_looks_s: float = _BETWEEN_LOOKS_S
-    ) -> None:
-        self._router = router
-        self._attacher = attacher
-        self._between_looks_s = between_looks_s
-        self._known = ""
-        self._renames: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
-
-    def on_rename(self, container_id: str, old_name: str) -> None:
-        self._renames.put_nowait((container_id, old_name))
-
-    async def run(self) -> None:
-        while True:
-            try:
-                contact = await self._router.contact()
-                if contact.instance != self._known:
-                    await self._attacher.name_again()
-                    self._known = contact.instance
-                while not self._renames.empty():
-                    container_id, old_name = self._renames.get_nowait()
-                    former = f"{old_name}.{(contact.domain or '').rstrip('.')}"
-                    await self._attacher.name_one(container_id, contact.domain, former=former)
-            except (RouterProblem, DockerProblem) as problem:
-                log.debug("did not look after names: %s", problem)
-            await asyncio.sleep(self._between_looks_s)

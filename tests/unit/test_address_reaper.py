@@ -12,7 +12,7 @@ from tests.fakes.until import until
 from weave_cli.addresses import parse_cidr
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.events import ContainerEvent, NetworkEvent
-from weave_cli.daemons.address_reaper import AddressReaper
+from weave_cli.registration.address_reaper import AddressReaper
 
 
 class Watched:
@@ -82,7 +82,7 @@ async def test_deaths_that_nobody_told_are_found_and_other_owners_left_alone() -
 
 
 async def test_what_failed_is_tried_again_and_told_once(caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level("INFO", "weave_cli.daemons.address_reaper")
+    caplog.set_level("INFO", "weave_cli.registration.address_reaper")
     async with watching() as watched:
         dead = watched.container("dead", is_running=False)
         watched.door.is_away = True

@@ -1,31 +1,30 @@
-"""Addresses that containers were given, not by Docker, go back when these die. Knows no network.
+"""Releases the addresses that `weave attach` or the proxy gave, when their containers have stopped.
 
-A container that is started again within the grace keeps its addresses; one that is removed gives them back at
-once. The router itself knows no containers.
+A container that is started again within the grace period keeps its addresses; one that is removed loses them
+at once. A second release changes nothing, so plugin and proxy need not agree on who does it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from typing import Final
 
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.attachments import find_attached, list_running_ids
+from weave_cli.containers.attachments import list_running_networks
 from weave_cli.containers.events import ContainerEvent, Event
+from weave_cli.containers.lookup import find_running
 from weave_cli.errors import DockerProblem, RouterProblem
+from weave_cli.registration.dns_names import CONTAINER_ID
 
 log = logging.getLogger(__name__)
 
 _GRACE_S: Final = 30.0
 
-_CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
-
 
 class AddressReaper:
-    """Follows deaths by Docker's events; `resync` finds those that nobody told."""
+    """Part of the Registrar, with a queue of its own: a slow answer about names must not delay a release."""
 
     def __init__(
         self, docker: AsyncDockerClient, router: AsyncRouterClient, *, grace_s: float = _GRACE_S
@@ -80,17 +79,14 @@ class AddressReaper:
             asyncio.get_running_loop().call_later(self._grace_s, now)
 
     async def _look_at_all(self) -> None:
-        owners = {ident for ident in await self._router.list_owned() if _CONTAINER_ID.fullmatch(ident)}
+        owners = {ident for ident in await self._router.list_owned() if CONTAINER_ID.fullmatch(ident)}
         if owners:
-            running, _ = await self._docker.call(list_running_ids, frozenset[str]())
-            for container_id in sorted(owners - running):
+            for container_id in sorted(owners.difference(await self._docker.call(list_running_networks))):
                 self._look_later(container_id)
 
     async def _look(self, container_id: str, *, is_gone: bool) -> None:
-        if not is_gone:
-            found = await self._docker.call(find_attached, container_id)
-            if found is not None and found.pid:
-                return
+        if not is_gone and await self._docker.call(find_running, container_id) is not None:
+            return
         if await self._router.release_all(container_id):
             log.info("gave back the addresses of %s", container_id[:12])
             await self._router.remove_names(container_id)  # if nobody did when it died

@@ -1,0 +1,164 @@
+"""Which names the plugin registers: those on its Docker networks, and those of `weave attach`.
+
+On networks that exist on this host only, Docker gives out addresses without regard to other hosts. So the
+names of their containers must stay here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Mapping, Sequence, Set
+from typing import Any, Final
+
+from weave_cli.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.api.aio import AsyncRouterClient
+from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.client import Docker
+from weave_cli.containers.events import Event, NetworkEvent
+from weave_cli.containers.facts import NetworkEndpoint, RunningContainer
+from weave_cli.containers.networks import list_rows
+from weave_cli.errors import StoreProblem, UsageProblem
+from weave_cli.host.veth import is_link_present
+from weave_cli.names import GLOBAL_DRIVER, HOST_LINK_PREFIX
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.network_config import parse_config
+from weave_cli.plugin.protocol import host_link
+from weave_cli.registration.dns_names import DnsName, make_names
+from weave_cli.registration.registrar import Registrar
+from weave_cli.registration.router_monitor import RouterMonitor
+
+log = logging.getLogger(__name__)
+
+#: A container that is connected at its start reports the start within this time.
+_START_DELAY_S: Final = 0.5
+
+#: A container that was connected before we subscribed reports its start within this time.
+_SUBSCRIPTION_GAP_S: Final = 60.0
+
+#: A connection that a restart of the plugin interrupted still looks like one. It is undone within this time.
+_UNDO_S: Final = 10.0
+
+#: IPv4 subnets of a network that exists on this host only; None for a network of all hosts.
+LocalSubnets = tuple[Cidr, ...] | None
+
+
+class PluginRegistrar(Registrar):
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        router: AsyncRouterClient,
+        monitor: RouterMonitor,
+        journal: Journal,
+        drivers: Collection[str],
+    ) -> None:
+        """drivers: containers on networks of these drivers get names."""
+        super().__init__(docker, router, monitor)
+        self._journal = journal
+        self._drivers = drivers
+        self._networks: dict[str, LocalSubnets] = {}
+        self._owned: Mapping[str, Sequence[Cidr]] | None = None
+        """Addresses by container; kept for one comparison of all."""
+        self._gap_ends = float("-inf")
+        for container, address, fqdn in journal.list_names():
+            self._names[container] = {*self._names.get(container, ()), DnsName(container, address, fqdn)}
+
+    def on_subscribed(self) -> None:
+        """Compare everything. A container that is starting now has already reported its connection."""
+        self._gap_ends = asyncio.get_running_loop().time() + _SUBSCRIPTION_GAP_S
+        self.resync()
+        self._schedule(_UNDO_S, self._compare_all)
+
+    async def _handle(self, event: Event) -> None:
+        if not isinstance(event, NetworkEvent):
+            if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends:
+                self._starting.add(event.container_id)
+            await super()._handle(event)
+        elif event.driver not in self._drivers:
+            return
+        elif event.action == "connect":
+            self._update_later(event.container_id, _START_DELAY_S)
+            if event.driver != GLOBAL_DRIVER:  # never of one host only, so Docker need not be asked
+                self._networks[event.network_id] = None
+            elif event.network_id not in self._networks:
+                self._networks = await self._docker.call(list_scopes, self._drivers)
+        elif event.action == "disconnect" and event.container_id in self._names:
+            await self._update(event.container_id)
+        elif event.action == "destroy":
+            self._networks.pop(event.network_id, None)
+
+    async def _update(self, container_id: str, *, old_name: str = "") -> None:
+        self._owned = None
+        await super()._update(container_id, old_name=old_name)
+
+    async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
+        self._networks = await self._docker.call(list_scopes, self._drivers)
+        self._owned = None
+        owned = await self._read_owned()
+        return [one for one, networks in running.items() if one in owned or networks & self._networks.keys()]
+
+    async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
+        names: set[DnsName] = set()
+        for one in container.endpoints:
+            # Docker still lists a network that it failed to connect the container to. Its address may be
+            # another container's by now, but there is no interface.
+            if is_link_present(host_link(one.id)):
+                names |= make_endpoint_names(container, one, self._networks, domain)
+        if is_link_present(f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
+            for cidr in (await self._read_owned()).get(container.id, ()):
+                names |= make_names(container, cidr.address, domain)
+        return names
+
+    async def _read_owned(self) -> Mapping[str, Sequence[Cidr]]:
+        if self._owned is None:
+            self._owned = {}
+            with self._logging_failure("ask for the addresses of containers"):
+                self._owned = await self._router.list_owned()
+        return self._owned
+
+    def _remember(self, container_id: str, names: Set[DnsName]) -> None:
+        """In the journal, too: the router cannot tell our names from those of `weave dns-add`."""
+        if names != self._names.get(container_id, frozenset()):
+            try:
+                self._journal.save_names(container_id, ((name.address, name.fqdn) for name in names))
+            except StoreProblem as problem:
+                log.warning("%s", problem)
+        super()._remember(container_id, names)
+
+
+def make_endpoint_names(
+    container: RunningContainer, endpoint: NetworkEndpoint, networks: Mapping[str, LocalSubnets], domain: str
+) -> set[DnsName]:
+    """Host name, container name, swarm service and aliases; networks: those that register names, by id."""
+    if endpoint.network_id not in networks or not endpoint.address:
+        return set()
+    address, local_subnet = parse_address(endpoint.address), ""
+    if (subnets := networks[endpoint.network_id]) is not None:
+        local_subnet = str(next((one for one in subnets if address in one.network), Cidr(address, 32)))
+    more = (f"{container.name}.{domain}", f"{container.service}.{domain}", *endpoint.aliases)
+    return make_names(container, address, domain, more, local_subnet)
+
+
+def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubnets]:
+    """The networks of these drivers by id. Docker does not call the plugin for this."""
+    return {row["Id"]: _find_scope(row) for row in list_rows(client) if row["Driver"] in drivers}
+
+
+def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
+    """A network of driver `weave` is on other hosts, too, if Docker shares it by a cluster store, if an
+    option joins it with networks there, or if it is part of the automatic network.
+    """
+    if row["Driver"] != GLOBAL_DRIVER or row.get("Scope") != "local":
+        return None
+    try:
+        config = parse_config(GLOBAL_DRIVER, row["Id"], row.get("Options") or {})
+        alone = parse_config(GLOBAL_DRIVER, row["Id"], {})
+    except UsageProblem:  # Docker would not have made it
+        return None
+    return tuple(_list_subnets(row)) if config.isolation_key == alone.isolation_key else None
+
+
+def _list_subnets(row: Mapping[str, Any]) -> Sequence[Cidr]:
+    texts = [one.get("Subnet") or "" for one in (row.get("IPAM") or {}).get("Config") or ()]
+    cidrs = [parse_cidr(text) for text in texts if "." in text]
+    return [Cidr(cidr.network.start, cidr.prefix_len) for cidr in cidrs]

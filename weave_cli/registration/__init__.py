@@ -1,0 +1,1 @@
+"""Keeps the router's names and addresses in step with this host's containers, for plugin and proxy."""
