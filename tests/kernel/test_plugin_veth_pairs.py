@@ -217,7 +217,7 @@ def test_isolated_network_uses_its_own_bridge(underlay: Underlay, tmp_path: Path
     isolated_networks = FakeIsolatedNetworks(host)
 
     async def scenario(links: VethPairs, journal: Journal) -> None:
-        journal.save_network("n1", NetworkConfig(driver="weave", isolation_key="shop", mtu=1300))
+        journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="shop", mtu=1300))
         journal.save_endpoint(ENDPOINT, "n1", "10.40.0.1/16")
         isolated_networks.is_there = False
         with pytest.raises(HostProblem, match="no router"):

@@ -646,7 +646,7 @@ def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
 
 def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
-        host.journal.save_network("n1", NetworkConfig(driver="weave", isolation_key="key"))
+        host.journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="key"))
         host.journal.save_network("n2", NetworkConfig(driver="weavemesh"))
         for network, endpoint in (("n1", "e1"), ("n2", "e2")):
             await host.connect(network, endpoint, "s1")

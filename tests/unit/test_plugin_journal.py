@@ -15,7 +15,7 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
 
 ADDRESS = parse_address("10.32.0.1")
-FACTS = NetworkConfig(driver="weave", has_multicast=True, isolation_key="shop", mtu=1300)
+FACTS = NetworkConfig(driver="weave", has_multicast=True, isolated_network="shop", mtu=1300)
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def test_records_survive_a_crash(path: str) -> None:
     assert again.find_network("n1") == FACTS
     assert again.find_network("n2") is None
     assert again.list_endpoints(is_gone=False) == ["e1"]
-    assert (again.find_interface_name("e1"), again.find_interface_name("e2")) == ("eth0", "")
+    assert (again.read_endpoint("e1").interface, again.read_endpoint("e2").interface) == ("eth0", "")
     assert again.has_route("/var/run/docker/netns/s1", besides="e2")
     assert [(held.address, held.prefix_len) for held in again.list_held()] == [(ADDRESS, 12)]
     assert again.find_fact("engine shares networks") == "no"
@@ -156,5 +156,5 @@ def test_database_of_an_earlier_release_moves_with_its_log(tmp_path: Path, log_d
         shutil.copy(tmp_path / "plugin.db-wal", volume / log_directory)
     for start in range(2):
         with closing(Journal(str(volume / "plugin/plugin.db"))) as moved:
-            assert moved.find_network_id("e1") == "n1"
+            assert moved.read_endpoint("e1").network == "n1"
         (volume / "plugin.db").touch(exist_ok=start > 0)  # it is gone, and a later one counts for nothing

@@ -25,7 +25,7 @@ def test_mac_address_is_local_unicast_and_ends_with_the_ipv4_address() -> None:
 
 
 def test_mac_addresses_differ_between_isolated_networks() -> None:
-    red, blue = (NetworkConfig(driver="weave", isolation_key=key) for key in ("red", "blue"))
+    red, blue = (NetworkConfig(driver="weave", isolated_network=key) for key in ("red", "blue"))
     assert endpoint_mac(ADDRESS, "n1", red, is_ours=True) != endpoint_mac(ADDRESS, "n2", blue, is_ours=True)
 
 

@@ -18,19 +18,21 @@ def test_multicast_option_accepts_go_booleans_and_empty(word: str | None, is_on:
 
 
 def test_weave_networks_are_isolated_by_default() -> None:
-    assert parse_config("weave", "n1", {}).isolation_key == "n1"
-    assert parse_config("weave", "n1", {"works.weave.isolated": ""}).isolation_key == "n1"
-    assert parse_config("weave", "n1", {"works.weave.isolated": "false"}).isolation_key == ""
-    assert default_config("weave", "n1") == NetworkConfig(driver="weave", isolation_key="n1", is_guess=True)
+    assert parse_config("weave", "n1", {}).isolated_network == "n1"
+    assert parse_config("weave", "n1", {"works.weave.isolated": ""}).isolated_network == "n1"
+    assert parse_config("weave", "n1", {"works.weave.isolated": "false"}).isolated_network == ""
+    assert default_config("weave", "n1") == NetworkConfig(
+        driver="weave", isolated_network="n1", is_guess=True
+    )
 
 
 def test_networks_with_the_same_name_option_are_one() -> None:
-    assert parse_config("weave", "n1", {"works.weave.network": "shop"}).isolation_key == "shop"
+    assert parse_config("weave", "n1", {"works.weave.network": "shop"}).isolated_network == "shop"
 
 
 def test_weavemesh_networks_are_never_isolated() -> None:
-    assert parse_config("weavemesh", "n1", {"works.weave.isolated": "false"}).isolation_key == ""
-    assert default_config("weavemesh", "n1").isolation_key == ""
+    assert parse_config("weavemesh", "n1", {"works.weave.isolated": "false"}).isolated_network == ""
+    assert default_config("weavemesh", "n1").isolated_network == ""
 
 
 def test_mtu_option_is_parsed() -> None:
@@ -59,4 +61,4 @@ def test_invalid_option_values_are_refused(driver: str, option: str, word: str) 
 
 def test_unknown_options_are_listed() -> None:
     assert unknown_options({"my.opt": "1", "works.weave.multicast": "", "a": "b"}) == ("a", "my.opt")
-    assert parse_config("weave", "n1", {"my.opt": 3}) == NetworkConfig(driver="weave", isolation_key="n1")
+    assert parse_config("weave", "n1", {"my.opt": 3}) == NetworkConfig(driver="weave", isolated_network="n1")

@@ -245,9 +245,9 @@ def test_options_of_networks_created_elsewhere_are_recorded(tmp_path: Path) -> N
         task = await started(kept.reconciler())
         await until(lambda: kept.journal.find_network("odd") is not None)
         assert kept.journal.find_network("far") == NetworkConfig(
-            driver="weave", has_multicast=True, isolation_key="far"
+            driver="weave", has_multicast=True, isolated_network="far"
         )
-        assert kept.journal.find_network("odd") == NetworkConfig(driver="weave", isolation_key="odd")
+        assert kept.journal.find_network("odd") == NetworkConfig(driver="weave", isolated_network="odd")
         task.cancel()
 
     keeping(tmp_path, scenario)

@@ -12,7 +12,6 @@ import asyncio
 import logging
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
 from itertools import chain
 from typing import Final
 
@@ -174,7 +173,7 @@ class AddressKeeper:
         address, prefix_len = parse_address(assigned.address), parse_cidr(assigned.subnet).prefix_len
         if self._journal.find_serial(address) is not None:
             return
-        if not self._journal.find_network_id(assigned.endpoint):
+        if not self._journal.read_endpoint(assigned.endpoint).network:
             cidr = f"{assigned.address}/{prefix_len}"
             self._journal.save_endpoint(assigned.endpoint, assigned.network, cidr)
         self._journal.save_address(address, prefix_len)
@@ -235,7 +234,7 @@ class AddressKeeper:
 def _merge(assigned: AssignedAddress, former: ContainerAddress | None) -> ContainerAddress | None:
     """What to remember of a container; a stopped one had its former address last."""
     if not assigned.address:
-        return None if former is None else replace(former, is_configured=False)
+        return None if former is None else former._replace(is_configured=False)
     if not assigned.subnet:
         return None
     return ContainerAddress(

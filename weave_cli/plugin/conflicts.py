@@ -127,9 +127,10 @@ class ConflictDetector:
             return False
         if not self._is_link_present(guest_link(endpoint_id)):
             return True
+        endpoint = self._journal.read_endpoint(endpoint_id)
         try:
             async with asyncio.timeout(_DOCKER_LIMIT_S):
-                return await self._has_endpoint(self._journal.find_network_id(endpoint_id), endpoint_id)
+                return await self._has_endpoint(endpoint.network, endpoint_id)
         except (DockerProblem, TimeoutError) as problem:
             log.info("cannot ask Docker about endpoint %s: %s", endpoint_id, problem or "no answer")
-            return not self._journal.has_joined(endpoint_id)
+            return not endpoint.sandbox

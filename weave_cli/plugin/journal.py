@@ -12,9 +12,8 @@ import os
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.addresses import format_address
 from weave_cli.daemons.sqlite_wal import reserve_log
@@ -44,11 +43,11 @@ CREATE TABLE IF NOT EXISTS names (
 CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 """
 
+#: `realm` has the key of an isolated network; stored names stay, so that earlier releases can read them.
 _COLUMNS: Final = "driver, multicast, realm, mtu, is_guess"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HeldAddress:
+class HeldAddress(NamedTuple):
     """An address that Docker holds. `serial` is new for each allocation."""
 
     serial: int
@@ -56,8 +55,7 @@ class HeldAddress:
     prefix_len: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ContainerAddress:
+class ContainerAddress(NamedTuple):
     """The address that a container has or last had on a network.
 
     is_configured: Docker asks for it at each start, as after `docker run --ip`.
@@ -68,6 +66,18 @@ class ContainerAddress:
     address: int
     prefix_len: int
     is_configured: bool
+
+
+class Endpoint(NamedTuple):
+    """All is empty for an endpoint that is not recorded."""
+
+    network: str = ""
+    cidr: str = ""
+    """Empty once Docker has deleted it."""
+    sandbox: str = ""
+    """Set once Docker has been told to move the interface into a container."""
+    interface: str = ""
+    """Its name in the container, if the user chose one."""
 
 
 class Journal:
@@ -94,37 +104,30 @@ class Journal:
         self._database.close()
 
     def save_network(self, network_id: str, facts: NetworkConfig) -> None:
-        self._write(
-            "INSERT OR REPLACE INTO networks (id, driver, multicast, realm, mtu, is_guess)"
-            " VALUES (?, ?, ?, ?, ?, ?)",
-            (network_id, facts.driver, facts.has_multicast, facts.isolation_key, facts.mtu, facts.is_guess),
-            is_durable=True,
-        )
+        query = f"INSERT OR REPLACE INTO networks (id, {_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?)"
+        self._write(query, (network_id, *facts), is_durable=True)
 
     def remove_network(self, network_id: str) -> None:
         self._write("DELETE FROM networks WHERE id = ?", (network_id,))
 
     def find_network(self, network_id: str) -> NetworkConfig | None:
         """None for an unknown network."""
-        row = self._row(f"SELECT {_COLUMNS} FROM networks WHERE id = ?", (network_id,))
-        return None if row is None else _to_config(row)
+        return dict(self.list_networks()).get(network_id)
 
     def find_network_of(self, endpoint_id: str) -> NetworkConfig | None:
         """The network of an endpoint, if both are recorded."""
-        query = (
-            f"SELECT {_COLUMNS} FROM networks JOIN endpoints ON networks.id = network WHERE endpoints.id = ?"
-        )
-        row = self._row(query, (endpoint_id,))
-        return None if row is None else _to_config(row)
-
-    def find_network_id(self, endpoint_id: str) -> str:
-        """The id of an endpoint's network; empty for an unknown endpoint."""
-        row = self._row("SELECT network FROM endpoints WHERE id = ?", (endpoint_id,))
-        return "" if row is None else str(row[0])
+        return self.find_network(self.read_endpoint(endpoint_id).network)
 
     def list_networks(self) -> list[tuple[str, NetworkConfig]]:
-        rows = self._rows(f"SELECT networks.id, {_COLUMNS} FROM networks ORDER BY id", ())
-        return [(network_id, _to_config(tuple(rest))) for network_id, *rest in rows]
+        rows = self._rows(f"SELECT id, {_COLUMNS} FROM networks ORDER BY id", ())
+        return [
+            (network_id, NetworkConfig(driver, bool(multicast), key, mtu, bool(is_guess)))
+            for network_id, driver, multicast, key, mtu, is_guess in rows
+        ]
+
+    def read_endpoint(self, endpoint_id: str) -> Endpoint:
+        columns = "network, CASE WHEN is_gone THEN '' ELSE address END, sandbox, interface"
+        return Endpoint(*self._row(f"SELECT {columns} FROM endpoints WHERE id = ?", (endpoint_id,)) or ())
 
     def has_endpoints(self, network_id: str) -> bool:
         """Does the network have endpoints that Docker has not deleted?"""
@@ -134,24 +137,13 @@ class Journal:
 
     def save_endpoint(self, endpoint_id: str, network_id: str, address: str, interface: str = "") -> None:
         """interface: its name in the container, if the user chose one."""
-        self._write(
-            "INSERT OR REPLACE INTO endpoints (id, network, address, interface) VALUES (?, ?, ?, ?)",
-            (endpoint_id, network_id, address, interface),
-        )
-
-    def find_interface_name(self, endpoint_id: str) -> str:
-        """The name that the user chose; empty if there is none."""
-        row = self._row("SELECT interface FROM endpoints WHERE id = ?", (endpoint_id,))
-        return "" if row is None else str(row[0])
+        query = "INSERT OR REPLACE INTO endpoints (id, network, address, interface) VALUES (?, ?, ?, ?)"
+        self._write(query, (endpoint_id, network_id, address, interface))
 
     def save_join(self, endpoint_id: str, sandbox: str, *, has_route: bool) -> None:
         self._write(
             "UPDATE endpoints SET sandbox = ?, has_route = ? WHERE id = ?", (sandbox, has_route, endpoint_id)
         )
-
-    def has_joined(self, endpoint_id: str) -> bool:
-        """Has Docker been told to move its interface into a container?"""
-        return self._row("SELECT 1 FROM endpoints WHERE sandbox <> '' AND id = ?", (endpoint_id,)) is not None
 
     def has_route(self, sandbox: str, *, besides: str) -> bool:
         """Does another endpoint in that sandbox have the multicast route?"""
@@ -179,11 +171,6 @@ class Journal:
         query = "SELECT id FROM endpoints WHERE NOT is_gone AND address LIKE ? || '/%' ORDER BY id"
         return [row[0] for row in self._rows(query, (format_address(address),))]
 
-    def find_address_of(self, endpoint_id: str) -> str:
-        """With prefix length; empty for an unknown endpoint, and for one that Docker has deleted."""
-        row = self._row("SELECT address FROM endpoints WHERE NOT is_gone AND id = ?", (endpoint_id,))
-        return "" if row is None else str(row[0])
-
     def list_endpoint_addresses(self) -> list[tuple[str, str]]:
         """Id and address, without prefix length, of all endpoints that Docker has not deleted."""
         rows = self._rows("SELECT id, address FROM endpoints WHERE NOT is_gone", ())
@@ -191,11 +178,8 @@ class Journal:
 
     def save_address(self, address: int, prefix_len: int) -> None:
         """Record that Docker holds the address; cancels a pending release."""
-        self._write(
-            "INSERT OR REPLACE INTO addresses (address, prefix_len) VALUES (?, ?)",
-            (address, prefix_len),
-            is_durable=True,
-        )
+        query = "INSERT OR REPLACE INTO addresses (address, prefix_len) VALUES (?, ?)"
+        self._write(query, (address, prefix_len), is_durable=True)
 
     def mark_address_releasing(self, address: int) -> None:
         """Record that the address must be released once the router answers."""
@@ -208,11 +192,8 @@ class Journal:
 
     def keep_address(self, address: int, prefix_len: int) -> None:
         """Record that the router holds the address for a stopped container."""
-        self._write(
-            "INSERT OR REPLACE INTO addresses (address, prefix_len, is_kept) VALUES (?, ?, 1)",
-            (address, prefix_len),
-            is_durable=True,
-        )
+        query = "INSERT OR REPLACE INTO addresses (address, prefix_len, is_kept) VALUES (?, ?, 1)"
+        self._write(query, (address, prefix_len), is_durable=True)
 
     def list_kept(self) -> list[HeldAddress]:
         """Addresses that the router holds for stopped containers, in the order in which these stopped."""
@@ -220,25 +201,13 @@ class Journal:
 
     def save_container(self, container: str, entries: Iterable[ContainerAddress]) -> None:
         """Replace the addresses of a container; without any, it is forgotten."""
-        rows = [
-            (one.container, one.network, one.address, one.prefix_len, one.is_configured) for one in entries
-        ]
         with self._transaction():
             self._database.execute("DELETE FROM container_addresses WHERE container = ?", (container,))
-            self._database.executemany("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", rows)
+            self._database.executemany("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entries)
 
     def list_container_addresses(self) -> list[ContainerAddress]:
         query = "SELECT container, network, address, prefix_len, is_configured FROM container_addresses"
-        return [
-            ContainerAddress(
-                container=container,
-                network=network,
-                address=address,
-                prefix_len=prefix_len,
-                is_configured=bool(is_configured),
-            )
-            for container, network, address, prefix_len, is_configured in self._rows(query, ())
-        ]
+        return [ContainerAddress._make((*row, bool(flag))) for *row, flag in self._rows(query, ())]
 
     def remove_address(self, address: int) -> None:
         self._write("DELETE FROM addresses WHERE address = ?", (address,))
@@ -261,10 +230,7 @@ class Journal:
 
     def _list_addresses(self, condition: str) -> list[HeldAddress]:
         query = f"SELECT serial, address, prefix_len FROM addresses WHERE NOT is_releasing AND {condition}"
-        return [
-            HeldAddress(serial=serial, address=address, prefix_len=length)
-            for serial, address, length in self._rows(f"{query} ORDER BY serial", ())
-        ]
+        return [HeldAddress(*row) for row in self._rows(f"{query} ORDER BY serial", ())]
 
     def save_names(self, container: str, names: Iterable[tuple[int, str]]) -> None:
         """Replace the registered names of a container; names: pairs of address and FQDN."""
@@ -274,10 +240,7 @@ class Journal:
             self._database.executemany("INSERT INTO names VALUES (?, ?, ?)", rows)
 
     def list_names(self) -> list[tuple[str, int, str]]:
-        return [
-            (container, address, fqdn)
-            for container, address, fqdn in self._rows("SELECT container, address, fqdn FROM names", ())
-        ]
+        return self._rows("SELECT container, address, fqdn FROM names", ())
 
     def save_fact(self, name: str, value: str) -> None:
         self._write("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value), is_durable=True)
@@ -347,17 +310,6 @@ def _migrate(database: sqlite3.Connection) -> None:
         present = {row[1] for row in database.execute(f"PRAGMA table_info({table})")}
         if column.split()[0] not in present:
             database.execute(f"ALTER TABLE {table} ADD COLUMN {column}")
-
-
-def _to_config(row: tuple[Any, ...]) -> NetworkConfig:
-    driver, multicast, isolation_key, mtu, is_guess = row
-    return NetworkConfig(
-        driver=driver,
-        has_multicast=bool(multicast),
-        isolation_key=isolation_key,
-        mtu=mtu,
-        is_guess=bool(is_guess),
-    )
 
 
 def _rename_corrupt(path: str) -> None:

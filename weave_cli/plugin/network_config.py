@@ -11,8 +11,7 @@ Networks of drivers `weave` and `weave:swarm` are isolated by default; those of 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.contracts.isolated_networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
@@ -35,17 +34,16 @@ _SMALLEST_MTU: Final = 68  # minimum for IPv4, RFC 791
 _LARGEST_MTU: Final = 65_535
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NetworkConfig:
+class NetworkConfig(NamedTuple):
     """What the driver needs to know about a network to connect a container.
 
-    `isolation_key`: key of the isolated network; empty for the automatic network. `mtu`: 0 for that of the
+    `isolated_network`: its key; empty for the automatic network. `mtu`: 0 for that of the
     bridge. `is_guess`: the options are not known yet, these are the defaults.
     """
 
     driver: str
     has_multicast: bool = False
-    isolation_key: str = ""
+    isolated_network: str = ""
     mtu: int = 0
     is_guess: bool = False
 
@@ -65,15 +63,15 @@ def parse_config(driver: str, network_id: str, options: Mapping[str, object]) ->
     return NetworkConfig(
         driver=driver,
         has_multicast=_parse_flag(texts, MULTICAST_OPTION, default=False),
-        isolation_key=derive_isolated_network(text or network_id).key if is_isolated else "",
+        isolated_network=derive_isolated_network(text or network_id).key if is_isolated else "",
         mtu=_parse_mtu(texts.get(MTU_OPTION, "")),
     )
 
 
 def default_config(driver: str, network_id: str) -> NetworkConfig:
     """For a network created on another host, until its options are known."""
-    isolation_key = network_id if driver in _ISOLATED_DRIVERS else ""
-    return NetworkConfig(driver=driver, isolation_key=isolation_key, is_guess=True)
+    isolated_network = network_id if driver in _ISOLATED_DRIVERS else ""
+    return NetworkConfig(driver=driver, isolated_network=isolated_network, is_guess=True)
 
 
 def unknown_options(options: Mapping[str, object]) -> tuple[str, ...]:

@@ -95,8 +95,8 @@ class NetworkDriver:
         network_id = protocol.read_network_id(body)
         facts = self._journal.find_network(network_id)
         self._journal.remove_network(network_id)
-        if facts is not None and facts.isolation_key:
-            self._on_unused(facts.isolation_key)
+        if facts is not None and facts.isolated_network:
+            self._on_unused(facts.isolated_network)
         return {}
 
     async def create_endpoint(self, body: Mapping[str, Any]) -> Reply:
@@ -138,7 +138,7 @@ class NetworkDriver:
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)
         with suppress(UsageProblem, StoreProblem):
-            address = parse_cidr(self._journal.find_address_of(endpoint_id)).address
+            address = parse_cidr(self._journal.read_endpoint(endpoint_id).cidr).address
             if self._journal.find_serial(address) is not None:  # else we do not hear of its release
                 self._conflicts.hold_back(address)
         self._forget(endpoint_id)
@@ -156,7 +156,7 @@ class NetworkDriver:
         self._journal.save_join(joining.endpoint_id, joining.sandbox, has_route=has_route)
         await self._links.ensure_guest(joining.endpoint_id)
         reply = protocol.join_reply(joining.endpoint_id, has_multicast_route=has_route)
-        name = self._journal.find_interface_name(joining.endpoint_id)
+        name = self._journal.read_endpoint(joining.endpoint_id).interface
         if name and not protocol.choose_name(reply, name):
             log.info(
                 "Docker before 29.8 ignores the interface name %s: only names that end in 0 work there", name
@@ -171,8 +171,8 @@ class NetworkDriver:
         except WeaveError as problem:
             log.error("endpoint %s: %s", endpoint_id, problem)
         self._links.delete_later(endpoint_id)
-        if facts is not None and facts.isolation_key:
-            self._on_unused(facts.isolation_key)
+        if facts is not None and facts.isolated_network:
+            self._on_unused(facts.isolated_network)
 
 
 def endpoint_mac(address: int, network_id: str, facts: NetworkConfig | None, *, is_ours: bool) -> str:
@@ -183,6 +183,6 @@ def endpoint_mac(address: int, network_id: str, facts: NetworkConfig | None, *, 
     is_ours: the router's allocator assigned the address, so it is unique across hosts. Docker may assign the
     same address on several hosts; then the network's id makes the difference.
     """
-    scope = network_id if facts is None or not is_ours else facts.isolation_key
+    scope = network_id if facts is None or not is_ours else facts.isolated_network
     first, second = hashlib.sha256(b"weave endpoint " + scope.encode()).digest()[:2]
     return bytes((first & 0xFC | 0x02, second, *address.to_bytes(4, "big"))).hex(":")

@@ -162,10 +162,10 @@ class Reconciler:
                 facts = parse_config(network.driver, network.id, network.options)
             except UsageProblem as problem:
                 log.warning("network %s: %s", network.name, problem)
-                facts = replace(default_config(network.driver, network.id), is_guess=False)
+                facts = default_config(network.driver, network.id)._replace(is_guess=False)
             if (
                 known is not None
-                and known.isolation_key != facts.isolation_key
+                and known.isolated_network != facts.isolated_network
                 and self._journal.has_endpoints(network.id)
             ):
                 log.warning(

@@ -155,7 +155,7 @@ def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
         alone = parse_config(GLOBAL_DRIVER, row["Id"], {})
     except UsageProblem:  # Docker would not have made it
         return None
-    return tuple(_list_subnets(row)) if config.isolation_key == alone.isolation_key else None
+    return tuple(_list_subnets(row)) if config.isolated_network == alone.isolated_network else None
 
 
 def _list_subnets(row: Mapping[str, Any]) -> Sequence[Cidr]:

@@ -54,7 +54,7 @@ class VethPairs:
         refuses.
         """
         config = self._journal.find_network_of(endpoint_id)
-        is_named = bool(self._journal.find_interface_name(endpoint_id))
+        is_named = bool(self._journal.read_endpoint(endpoint_id).interface)
         return await self._startup.retry(
             lambda: self._create(endpoint_id, mac, address, config, is_named=is_named), BridgeAbsent
         )
@@ -69,10 +69,10 @@ class VethPairs:
         is_named: bool,
     ) -> str:
         bridge, uplinks, mtu = BRIDGE, (VXLAN_DEVICE, TAP_DEVICE), 0 if config is None else config.mtu
-        if config is not None and config.isolation_key:
-            isolated = derive_isolated_network(config.isolation_key)
+        if config is not None and config.isolated_network:
+            isolated = derive_isolated_network(config.isolated_network)
             bridge, uplinks = isolated.bridge, (isolated.vxlan, isolated.tap)
-            await self._ensure_isolated_network(config.isolation_key, bridge)
+            await self._ensure_isolated_network(config.isolated_network, bridge)
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=is_named)
         made = await loop.run_in_executor(self._thread, create)
