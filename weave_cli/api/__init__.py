@@ -1,1 +1,1 @@
-"""The door to the router's HTTP API."""
+"""Clients of the router's HTTP API."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from types import TracebackType
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 import aiohttp
@@ -23,7 +22,6 @@ from weave_cli.api.ways import find_control_socket
 P = ParamSpec("P")
 T = TypeVar("T")
 
-#: The original's own words, which scripts match.
 #: Users read it in the error of `docker run`; containers/recovery.py looks for it there.
 ABSENT: Final = "the weave router is not running; start it with 'weave launch'"
 
@@ -59,9 +57,7 @@ class AsyncRouterClient:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, problem: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.close()
 
     async def close(self) -> None:

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.error_codes import Code
@@ -42,8 +41,7 @@ class NoDns(RouterProblem):
         super().__init__("weaveDNS is disabled", hint="The router was launched with --no-dns.")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class Answer(NamedTuple):
     """instance: which process of the router answered; empty if it does not say."""
 
     status: int
@@ -55,8 +53,7 @@ class Answer:
         return 200 <= self.status < 300
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Contact:
+class Contact(NamedTuple):
     """A router that answers: another `instance` means that it was restarted and has forgotten our names."""
 
     instance: str
@@ -64,8 +61,7 @@ class Contact:
     """weaveDNS's domain with final dot; None when weaveDNS is switched off."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NameRecord:
+class NameRecord(NamedTuple):
     """A living name: `origin` is the peer that registered it."""
 
     container: str
@@ -76,8 +72,7 @@ class NameRecord:
     """Of the address, if its network exists on this host only: no other host knows the name then."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MeshWideNetwork:
+class MeshWideNetwork(NamedTuple):
     """A network of all hosts; `hosts`: where containers are on it, by nickname."""
 
     name: str

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from weave_cli.containers.attachments import DockerNetwork, list_driver_networks
 from weave_cli.containers.client import Docker, list_container_rows
@@ -12,8 +11,7 @@ from weave_cli.containers.facts import read_networks
 from weave_cli.containers.networks import inspect_network
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AssignedAddress:
+class AssignedAddress(NamedTuple):
     """The IPv4 address of a container on a network; empty if it does not run, unless `is_configured`.
 
     is_configured: it was set with `docker run --ip`, or the like. endpoint: its id; empty if it does not run.

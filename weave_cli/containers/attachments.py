@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.containers.client import Docker, list_container_rows
 from weave_cli.containers.facts import read_endpoints
@@ -13,8 +12,7 @@ from weave_cli.containers.networks import inspect_network, list_rows
 _RUNNING: Final = frozenset({"running", "paused", "restarting"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DockerNetwork:
+class DockerNetwork(NamedTuple):
     id: str
     name: str
     driver: str
@@ -28,8 +26,7 @@ class DockerNetwork:
         return self.driver in drivers or self.address_driver in drivers
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ResourcesInUse:
+class ResourcesInUse(NamedTuple):
     """Endpoints and addresses that Docker considers in use."""
 
     endpoints: frozenset[str]

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.containers.client import Docker, docker_errors
 
@@ -13,8 +12,7 @@ from weave_cli.containers.client import Docker, docker_errors
 _ACTIONS: Final = ("create", "start", "die", "rename", "destroy", "connect", "disconnect", "prune")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ContainerEvent:
+class ContainerEvent(NamedTuple):
     """`action`: create, start, die, rename or destroy."""
 
     action: str
@@ -25,8 +23,7 @@ class ContainerEvent:
     """For `rename`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NetworkEvent:
+class NetworkEvent(NamedTuple):
     """`action`: connect or disconnect (also when a container starts or stops), destroy, or prune.
 
     prune: Docker removed all networks without running containers, and does not name them.

@@ -63,17 +63,9 @@ def inspect_network(client: Docker, name_or_id: str) -> dict[str, Any] | None:
         except APIError as problem:
             if "ambiguous" not in str(problem.explanation):
                 raise
-            return _find_first(client, name_or_id)
-    return facts
-
-
-def _find_first(client: Docker, name: str) -> dict[str, Any] | None:
-    """Picks one of two networks of that name, until the plugin removes the duplicate."""
-    rows: list[dict[str, Any]] = client.api.networks()
-    found = next((row["Id"] for row in rows if row["Name"] == name), None)
-    if found is None:
-        return None
-    facts: dict[str, Any] = client.api.inspect_network(found)
+            # One of two networks of that name, until the plugin removes the duplicate.
+            first = next((row["Id"] for row in list_rows(client) if row["Name"] == name_or_id), None)
+            return None if first is None else inspect_network(client, first)
     return facts
 
 
@@ -127,7 +119,6 @@ def create_network(
     name: str,
     *,
     driver: str,
-    address_driver: str,
     subnet: str,
     options: Mapping[str, str],
     labels: Mapping[str, str] = MappingProxyType({}),
@@ -142,7 +133,7 @@ def create_network(
             client.api.create_network(
                 name,
                 driver=driver,
-                ipam=IPAMConfig(driver=address_driver, pool_configs=[IPAMPool(subnet=subnet)]),
+                ipam=IPAMConfig(driver=driver, pool_configs=[IPAMPool(subnet=subnet)]),
                 options=dict(options),
                 labels={LABEL: __version__, **labels},
                 internal=is_internal,

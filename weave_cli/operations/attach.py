@@ -130,7 +130,7 @@ def _attach(
         if options.wants_dns:
             add_container_names(api, found, cidrs)
         with naming_container(found.pid, name):
-            let_go(found.pid)  # the proxy's entrypoint waits for this
+            let_go(found.pid)  # the entrypoint wrapper waits for this
     return cidrs
 
 

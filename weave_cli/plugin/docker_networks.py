@@ -15,9 +15,9 @@ from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.attachments import DockerNetwork, list_driver_networks
 from weave_cli.containers.networks import create_network, remove_network
+from weave_cli.containers.recovery import list_disconnected, reconnect
 from weave_cli.errors import DockerProblem, RouterProblem
 from weave_cli.names import GLOBAL_DRIVER, MESH_DRIVER, MULTICAST_OPTION, SHARED_KEY_OPTION, SHARED_LABEL
-from weave_cli.plugin.stopped_containers import StoppedContainers
 
 log = logging.getLogger(__name__)
 
@@ -28,7 +28,47 @@ _LONGEST_RETRY_S: Final = 10.0
 _RECHECK_S: Final = 30.0
 
 
-class DefaultNetwork:
+#: Seconds between two queries to the router.
+_INTERVAL_S: Final = 2.0
+
+Row = Mapping[str, Any]
+
+
+class _Networks:
+    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
+        self._docker = docker
+        self._router = router
+        self._warned: set[str] = set()
+
+    async def _reconnect(self, network: str) -> None:
+        """Connect stopped containers whose network of that name was pruned. Raises DockerProblem."""
+        for container in await self._docker.call(lambda client: list(list_disconnected(client, network))):
+            if container.is_lost:
+                self._warn_once(
+                    f"container {container.name} cannot start any more: it was created with the id of network"
+                    f" {network}, which was removed. Create it again with --network={network}.",
+                )
+                continue
+            try:
+                await self._docker.call(reconnect, container, network)
+                log.info(
+                    "connected container %s to the new network %s; it was on a removed one",
+                    container.name,
+                    network,
+                )
+            except DockerProblem as problem:
+                self._warn_once(
+                    f"{problem.message}. It starts without the network until you connect it:"
+                    f" {container.describe_connecting(network)}",
+                )
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            log.warning("%s", text)
+
+
+class DefaultNetwork(_Networks):
     """Creates the default network `weave`, and creates it again after `docker network prune`.
 
     After an explicit `docker network rm` it stays away until the plugin restarts.
@@ -37,9 +77,7 @@ class DefaultNetwork:
     def __init__(
         self, docker: AsyncDockerClient, router: AsyncRouterClient, name: str, *, wants_multicast_route: bool
     ) -> None:
-        self._docker = docker
-        self._router = router
-        self._stopped = StoppedContainers(docker)
+        super().__init__(docker, router)
         self._name = name
         self._options = {MULTICAST_OPTION: "true"} if wants_multicast_route else {}
         self._wake = asyncio.Event()
@@ -81,20 +119,15 @@ class DefaultNetwork:
             await self._remove_duplicates(
                 [network.id for network in present if network.driver == MESH_DRIVER]
             )
-            await self._stopped.reconnect(self._name)
+            await self._reconnect(self._name)
             return
         subnet = await self._router.default_subnet()
         was_made = await self._docker.call(
-            create_network,
-            self._name,
-            driver=MESH_DRIVER,
-            address_driver=MESH_DRIVER,
-            subnet=str(subnet),
-            options=self._options,
+            create_network, self._name, driver=MESH_DRIVER, subnet=str(subnet), options=self._options
         )
         if was_made:
             log.info("created network %s with subnet %s", self._name, subnet)
-            await self._stopped.reconnect(self._name)
+            await self._reconnect(self._name)
 
     async def _remove_duplicates(self, network_ids: Sequence[str]) -> None:
         """Keep one network of that name. Docker creates a second one if the plugin is killed during the first
@@ -124,27 +157,15 @@ class DefaultNetwork:
             )
 
 
-#: Seconds between two queries to the router.
-_INTERVAL_S: Final = 2.0
-
-Row = Mapping[str, Any]
-
-
-class MeshWideNetworks:
+class MeshWideNetworks(_Networks):
     """Keeps the networks of `weave network` in step with the router's list.
 
     A label marks them in Docker, so that no other network is ever touched.
     """
 
-    def __init__(
-        self, docker: AsyncDockerClient, router: AsyncRouterClient, *, interval_s: float = _INTERVAL_S
-    ) -> None:
-        self._docker = docker
-        self._router = router
-        self._stopped = StoppedContainers(docker)
-        self._interval_s = interval_s
+    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
+        super().__init__(docker, router)
         self._synced: Sequence[tuple[object, ...]] | None = None
-        self._warned: set[str] = set()
 
     def check_again(self) -> None:
         """Compare again: Docker or the router was away, or networks were pruned."""
@@ -156,7 +177,7 @@ class MeshWideNetworks:
                 await self.sync()
             except (DockerProblem, RouterProblem) as problem:
                 log.debug("cannot synchronize the networks of all hosts yet: %s", problem)
-            await asyncio.sleep(self._interval_s)
+            await asyncio.sleep(_INTERVAL_S)
 
     async def sync(self) -> None:
         """Synchronize once; whatever Docker refuses is retried next time."""
@@ -196,7 +217,6 @@ class MeshWideNetworks:
             create_network,
             name,
             driver=GLOBAL_DRIVER,
-            address_driver=GLOBAL_DRIVER,
             subnet=row["subnet"],
             options={**row["options"], SHARED_KEY_OPTION: row["key"]},
             labels={SHARED_LABEL: name},
@@ -204,7 +224,7 @@ class MeshWideNetworks:
         )
         if was_made:
             log.info("created shared network %s with subnet %s", name, row["subnet"])
-            await self._stopped.reconnect(name)
+            await self._reconnect(name)
         return was_made
 
     async def _remove(self, row: Row, present: DockerNetwork | None) -> bool:
@@ -212,8 +232,3 @@ class MeshWideNetworks:
             await self._docker.call(remove_network, present.id)
             log.info("removed shared network %s", row["name"])
         return True
-
-    def _warn_once(self, text: str) -> None:
-        if text not in self._warned:
-            self._warned.add(text)
-            log.warning("%s", text)

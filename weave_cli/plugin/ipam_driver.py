@@ -12,7 +12,6 @@ import re
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -202,7 +201,7 @@ class IpamDriver:
                 return cidr
             with suppress(RouterProblem):  # another host has it by now
                 return await self._claim(
-                    replace(request, address=cidr.address, is_optional=True), cidr.address
+                    request._replace(address=cidr.address, is_optional=True), cidr.address
                 )
             self._conflicts.end_grant(cidr.address)
 
@@ -213,7 +212,7 @@ class IpamDriver:
             return None
         try:
             async with asyncio.timeout(_LAST_ADDRESS_S):
-                return await self._acquire(replace(request, address=last.address, is_optional=True))
+                return await self._acquire(request._replace(address=last.address, is_optional=True))
         except (RouterProblem, UsageProblem, TimeoutError) as problem:
             log.info("a container does not get its last address %s again: %s", last, problem or "no answer")
             return None

@@ -15,9 +15,8 @@ import shutil
 import socket
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.contracts.plugin_sockets import follow, link_to
 from weave_cli.errors import HostProblem
@@ -30,8 +29,7 @@ _OWN_DIRECTORIES: Final = "/run/weave-plugin-alone"
 _OWN_DIRECTORY: Final = f"{_OWN_DIRECTORIES}/{os.urandom(16).hex()}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DriverSocket:
+class DriverSocket(NamedTuple):
     """A listening socket."""
 
     socket: socket.socket

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr, parse_subnet
 from weave_cli.contracts.endpoint_options import INTERFACE_NAME_OPTION, MAC_OPTION
@@ -43,8 +42,7 @@ class BadRequest(WeaveError):
     """Docker would not send this request; answered with status 400."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pool:
+class Pool(NamedTuple):
     """A subnet, and the range in it to allocate from. Docker only stores the id."""
 
     subnet: Cidr
@@ -60,16 +58,14 @@ class Pool:
         return str(self.subnet)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PoolRequest:
+class PoolRequest(NamedTuple):
     """RequestPool: `{"AddressSpace":..,"Pool":"10.40.0.0/16","SubPool":"","Options":{},"V6":false}`."""
 
     subnet: Cidr | None
     part: Cidr | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AddressRequest:
+class AddressRequest(NamedTuple):
     """RequestAddress: `{"PoolID":..,"Address":"","Options":{"RequestAddressType":..}|null}`."""
 
     pool: Pool | None
@@ -80,8 +76,7 @@ class AddressRequest:
     """Docker asked for any address, and this one is our choice."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CreateNetworkRequest:
+class CreateNetworkRequest(NamedTuple):
     """CreateNetwork: `{"NetworkID":..,"Options":{..generic..},"IPv4Data":[{"AddressSpace":..}]}`."""
 
     network_id: str
@@ -90,8 +85,7 @@ class CreateNetworkRequest:
     address_spaces: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CreateEndpointRequest:
+class CreateEndpointRequest(NamedTuple):
     """CreateEndpoint: `{"NetworkID":..,"EndpointID":..,"Interface":{"Address":"A/P","MacAddress":..}}`."""
 
     network_id: str
@@ -113,8 +107,7 @@ class CreateEndpointRequest:
             return None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class JoinRequest:
+class JoinRequest(NamedTuple):
     """Join: `{"NetworkID":..,"EndpointID":..,"SandboxKey":"/var/run/docker/netns/.."}`."""
 
     network_id: str
@@ -294,15 +287,9 @@ def _mac(interface: Body) -> str | None:
     return mac or None
 
 
-def _required(body: Body, key: str) -> str:
-    value = _text(body, key)
-    if not value:
-        raise BadRequest(f"{key} is missing")
-    return value
-
-
 def _id(body: Body, key: str) -> str:
-    value = _required(body, key)
+    if not (value := _text(body, key)):
+        raise BadRequest(f"{key} is missing")
     if not _ID.fullmatch(value):
         raise BadRequest(f"invalid {key}: {value!r:.80}")
     return value

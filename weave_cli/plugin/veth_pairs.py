@@ -23,7 +23,6 @@ from weave_cli.host.bridge import BridgeAbsent
 from weave_cli.host.veth import create_endpoint_veth, delete_link, is_link_present, list_links, mark_guest
 from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, TAP_DEVICE, VXLAN_DEVICE
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_config import NetworkConfig
 from weave_cli.plugin.protocol import guest_link, host_link
 from weave_cli.registration.router_monitor import StartupGrace
 
@@ -53,28 +52,18 @@ class VethPairs:
         Announces the IPv4 address to the other hosts. Raises HostProblem without a bridge, or if the kernel
         refuses.
         """
-        config = self._journal.find_network_of(endpoint_id)
-        is_named = bool(self._journal.read_endpoint(endpoint_id).interface)
-        return await self._startup.retry(
-            lambda: self._create(endpoint_id, mac, address, config, is_named=is_named), BridgeAbsent
-        )
+        return await self._startup.retry(partial(self._create, endpoint_id, mac, address), BridgeAbsent)
 
-    async def _create(
-        self,
-        endpoint_id: str,
-        mac: str | None,
-        address: int | None,
-        config: NetworkConfig | None,
-        *,
-        is_named: bool,
-    ) -> str:
+    async def _create(self, endpoint_id: str, mac: str | None, address: int | None) -> str:
+        endpoint = self._journal.read_endpoint(endpoint_id)
+        config = self._journal.find_network(endpoint.network)
         bridge, uplinks, mtu = BRIDGE, (VXLAN_DEVICE, TAP_DEVICE), 0 if config is None else config.mtu
         if config is not None and config.isolated_network:
             isolated = derive_isolated_network(config.isolated_network)
             bridge, uplinks = isolated.bridge, (isolated.vxlan, isolated.tap)
             await self._ensure_isolated_network(config.isolated_network, bridge)
         loop = asyncio.get_running_loop()
-        create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=is_named)
+        create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))
         made = await loop.run_in_executor(self._thread, create)
         if address is not None:
             # Docker need not wait for this; the container is up a moment later.
@@ -154,7 +143,7 @@ class VethPairs:
             endpoint_id = self._gone[0]
             try:
                 if is_link_present(host_link(endpoint_id)):
-                    await asyncio.get_running_loop().run_in_executor(self._thread, _delete, endpoint_id)
+                    await self.delete(host_link(endpoint_id))
                 self._journal.remove_endpoint(endpoint_id)
             except (HostProblem, StoreProblem) as problem:
                 log.warning(
@@ -172,11 +161,7 @@ def _warm_up() -> None:
 
 def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_named: bool) -> str:
     made = create_endpoint_veth(
-        host_link(endpoint_id),
-        guest_link(endpoint_id),
-        bridge=bridge,
-        mac=mac,
-        most_mtu=mtu or None,
+        host_link(endpoint_id), guest_link(endpoint_id), bridge=bridge, mac=mac, most_mtu=mtu or None
     )
     if is_named:
         mark_guest(guest_link(endpoint_id))
@@ -188,7 +173,3 @@ def _announce(mac: str, address: int, bridge: str, uplinks: Collection[str]) -> 
         announce_endpoint(mac, address, bridge=bridge, uplinks=uplinks)
     except (HostProblem, OSError) as problem:
         log.warning("could not announce %s to other hosts: %s", format_address(address), problem)
-
-
-def _delete(endpoint_id: str) -> None:
-    delete_link(host_link(endpoint_id))

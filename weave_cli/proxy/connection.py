@@ -16,7 +16,6 @@ from http import HTTPStatus
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.errors import DockerProblem
 from weave_cli.proxy.exchange import (
-    Answer,
     Exchange,
     Refusal,
     Request,
@@ -38,8 +37,8 @@ from weave_cli.proxy.http1 import (
     write_answer,
     write_request,
 )
-from weave_cli.proxy.pipe import BufferedReader
-from weave_cli.proxy.relay import Hangup, Relay, copy_both_ways
+from weave_cli.proxy.pipe import BufferedReader, copy_to_end
+from weave_cli.proxy.relay import Hangup, Relay
 from weave_cli.proxy.streams import Stream
 
 log = logging.getLogger(__name__)
@@ -104,21 +103,19 @@ class ClientConnection:
                 return await self._relay_http2(data)
             request, target = _parse(data)
         except Malformed as problem:
-            await self._answer(error_answer(HTTPStatus.BAD_REQUEST, f"weave proxy: {problem.message}"), None)
+            await self._fail(HTTPStatus.BAD_REQUEST, problem.message, None)
             await self._linger()
             raise Hangup(f"sends what is no request: {problem.message}") from problem
         try:
             if self._docker is None:
                 self._docker = BufferedReader(await self._dial())
         except DockerProblem as problem:
-            await self._answer(
-                error_answer(HTTPStatus.BAD_GATEWAY, f"weave proxy: {describe(problem)}"), request
-            )
+            await self._fail(HTTPStatus.BAD_GATEWAY, describe(problem), request)
             return False
         exchange = self._rewriter.wants(request.method, target)
         if exchange is None:
             await self._docker.stream.send(data)
-            return await self._relay(request, BodyParser(request.framing), None)
+            return await Relay(self._client, self._docker, request, BodyParser(request.framing), None).run()
         try:
             return await self._rewrite(exchange, request, target)
         finally:
@@ -131,7 +128,7 @@ class ClientConnection:
         except DockerProblem as problem:
             raise Hangup(f"speaks HTTP/2, and {describe(problem)}") from problem
         await self._docker.stream.send(data)
-        await copy_both_ways(self._client, self._docker)
+        await asyncio.gather(copy_to_end(self._client, self._docker), copy_to_end(self._docker, self._client))
         return False
 
     async def _read_head(self) -> bytes | None:
@@ -169,9 +166,7 @@ class ClientConnection:
         try:
             asked = await self._read_request(request, target)
         except TooLarge as problem:
-            await self._answer(
-                error_answer(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"weave proxy: {problem.message}"), request
-            )
+            await self._fail(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, problem.message, request)
             return False
         try:
             wanted = await exchange.prepare(asked)
@@ -182,7 +177,8 @@ class ClientConnection:
             return await self._refuse(Refusal(f"weave proxy: {problem!r}"), request)
         assert self._docker is not None
         await self._docker.stream.send(write_request(wanted, request))
-        return await self._relay(request, BodyParser(NO_BODY), exchange if exchange.holds_answer else None)
+        holder = exchange if exchange.holds_answer else None
+        return await Relay(self._client, self._docker, request, BodyParser(NO_BODY), holder).run()
 
     async def _read_request(self, request: RequestHead, target: Target) -> Request:
         """Read the body; raises TooLarge, and Hangup if it is incomplete."""
@@ -207,18 +203,14 @@ class ClientConnection:
             body=bytes(body.data),
         )
 
-    async def _relay(self, request: RequestHead, body: BodyParser, exchange: Exchange | None) -> bool:
-        assert self._docker is not None
-        return await Relay(self._client, self._docker, request, body, exchange).run()
-
     async def _refuse(self, problem: Refusal, request: RequestHead) -> bool:
-        await self._answer(
-            error_answer(problem.status, str(problem)), request, closes=not request.keeps_alive
-        )
+        answer = error_answer(problem.status, str(problem))
+        await self._client.stream.send(write_answer(answer, request, closes=not request.keeps_alive))
         return request.keeps_alive
 
-    async def _answer(self, answer: Answer, request: RequestHead | None, *, closes: bool = True) -> None:
-        await self._client.stream.send(write_answer(answer, request, closes=closes))
+    async def _fail(self, status: int, reason: str, request: RequestHead | None) -> None:
+        answer = error_answer(status, f"weave proxy: {reason}")
+        await self._client.stream.send(write_answer(answer, request, closes=True))
 
     async def _linger(self) -> None:
         """Close our direction, and read what the client still sends.

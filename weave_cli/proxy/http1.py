@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.errors import WeaveError
 from weave_cli.proxy.exchange import BODY_LIMIT, Answer, Headers, Request, join_headers
@@ -28,8 +27,7 @@ class Malformed(WeaveError):
     """Not HTTP, or ambiguous."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Framing:
+class Framing(NamedTuple):
     """What ends a body: its length, its last chunk, or the end of the stream."""
 
     length: int | None = 0
@@ -46,8 +44,7 @@ CHUNKED: Final = Framing(length=None, is_chunked=True)
 UNTIL_CLOSE: Final = Framing(length=None)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RequestHead:
+class RequestHead(NamedTuple):
     """Request line and header lines."""
 
     method: str
@@ -67,8 +64,7 @@ class RequestHead:
         return self.minor == 1 and (self.headers.get("Expect") or "").lower() == "100-continue"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AnswerHead:
+class AnswerHead(NamedTuple):
     """Status line and header lines."""
 
     status: int

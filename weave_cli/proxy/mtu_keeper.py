@@ -8,11 +8,10 @@ network namespaces; router and plugin may not.
 from __future__ import annotations
 
 import asyncio
-import errno
 import logging
-import socket
 from typing import Final
 
+from weave_cli.daemons.netlink_events import receive_events
 from weave_cli.daemons.threads import in_thread
 from weave_cli.errors import WeaveError
 from weave_cli.host.bridge_ports import open_device_events, read_changed
@@ -20,7 +19,6 @@ from weave_cli.host.guest_mtu import find_larger_mtus, lower_mtu
 
 log = logging.getLogger(__name__)
 
-_LONGEST_EVENT: Final = 1 << 16
 #: At least between two looks, however often devices change.
 _SHORTEST_INTERVAL_S: Final = 0.01
 
@@ -32,28 +30,10 @@ async def keep_mtus() -> None:
         while True:
             await in_thread(lambda: _lower_all(problems), "MTU of containers")
             await asyncio.sleep(_SHORTEST_INTERVAL_S)
-            while not await _receive(events):
-                pass
-            while _receive_waiting(events):
-                pass
-
-
-async def _receive(events: socket.socket) -> bool:
-    """Whether the next event may concern us."""
-    try:
-        return _concerns_us(await asyncio.get_running_loop().sock_recv(events, _LONGEST_EVENT))
-    except OSError as error:
-        return _has_overflown(error)
-
-
-def _receive_waiting(events: socket.socket) -> bool:
-    """Take an event that is there already; False if there is none."""
-    try:
-        return bool(events.recv(_LONGEST_EVENT))
-    except BlockingIOError:
-        return False
-    except OSError as error:
-        return _has_overflown(error)
+            is_due = False
+            while not is_due:
+                received, has_lost = await receive_events(events)
+                is_due = has_lost or any(map(_concerns_us, received))
 
 
 def _concerns_us(event: bytes) -> bool:
@@ -61,13 +41,6 @@ def _concerns_us(event: bytes) -> bool:
         device.kind == "bridge" or (device.is_guest and device.namespace is not None)
         for device in read_changed(event)
     )
-
-
-def _has_overflown(error: OSError) -> bool:
-    """More events than the socket holds are lost. Raises other errors."""
-    if error.errno != errno.ENOBUFS:
-        raise error
-    return True
 
 
 def _lower_all(problems: set[str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.proxy.http1 import BodyParser, Malformed, find_end
@@ -98,15 +99,17 @@ async def copy(reader: BufferedReader, target: Stream, parser: BodyParser | None
         taken = len(data) if parser is None else parser.feed(data)
         if taken < len(data):
             reader.buffer[:0] = data[taken:]
-        await _send(data[:taken], target)
+        # Usually everything is sent at once; only the rest is copied.
+        if (sent := target.send_now(data[:taken])) < taken:
+            await target.send(bytes(data[sent:taken]))
         chunks += 1
         if chunks % _CHUNKS_IN_A_ROW == 0:
             await asyncio.sleep(0)
     return True
 
 
-async def _send(data: memoryview, target: Stream) -> None:
-    """Usually everything is sent at once; only the rest is copied."""
-    sent = target.send_now(data)
-    if sent < len(data):
-        await target.send(bytes(data[sent:]))
+async def copy_to_end(source: BufferedReader, target: BufferedReader) -> None:
+    """Copy until the source ends or either connection breaks, then close that direction."""
+    with suppress(OSError):
+        await copy(source, target.stream)
+    await target.stream.end()

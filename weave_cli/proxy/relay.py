@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
 
@@ -24,7 +23,7 @@ from weave_cli.proxy.http1 import (
     parse_answer,
     write_answer,
 )
-from weave_cli.proxy.pipe import BufferedReader, copy
+from weave_cli.proxy.pipe import BufferedReader, copy, copy_to_end
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +81,7 @@ class Relay:
                 return
             self._has_sent.set()
             if self._is_stream:
-                await self._copy_rest()
+                await copy_to_end(self._client, self._docker)
                 return
             while len(self._client.buffer) < _AHEAD_LIMIT:
                 if not await self._client.fill():
@@ -95,26 +94,18 @@ class Relay:
             # Either side may be gone. Docker may have answered already, so only end the request.
             await self._docker.stream.end()
 
-    async def _copy_rest(self) -> None:
-        with suppress(OSError):
-            await copy(self._client, self._docker.stream)
-        await self._docker.stream.end()
-
     async def _return_answer(self) -> bool:
         """Pass interim answers and the final one."""
         try:
             data, head = await self._read_answer()
+            holder = self._holder
+            body = await self._read_answer_body(head) if holder and head and self._may_be_held(head) else None
         except (Malformed, OSError) as problem:
             return await self._fail(f"Docker's answer cannot be understood: {problem}")
         if head is None:
             return await self._fail("Docker closed the connection without an answer")
-        if self._holder is not None and self._may_be_held(head):
-            try:
-                body = await self._read_answer_body(head)
-            except (Malformed, OSError) as problem:
-                return await self._fail(f"Docker's answer cannot be understood: {problem}")
-            if body is not None:
-                return await self._conclude(self._holder, head, body)
+        if holder is not None and body is not None:
+            return await self._conclude(holder, head, body)
         if head.status == HTTPStatus.SWITCHING_PROTOCOLS or head.framing.is_until_close:
             await self._client.stream.send(data)
             await self._stream()
@@ -189,10 +180,8 @@ class Relay:
         if self._has_sent.is_set():
             if self._up is not None:
                 await cancel(self._up)
-            self._up = asyncio.create_task(self._copy_rest())
-        with suppress(OSError):
-            await copy(self._docker, self._client.stream)
-        await self._client.stream.end()
+            self._up = asyncio.create_task(copy_to_end(self._client, self._docker))
+        await copy_to_end(self._docker, self._client)
         if self._up is not None:
             await asyncio.wait((self._up,))
 
@@ -207,21 +196,3 @@ class Relay:
             return sent.done()
         finally:
             await cancel(sent, ended)
-
-
-async def copy_both_ways(client: BufferedReader, docker: BufferedReader) -> None:
-    """Copy everything both ways, until Docker closes and then the client."""
-
-    async def copy_up() -> None:
-        with suppress(OSError):
-            await copy(client, docker.stream)
-        await docker.stream.end()
-
-    up = asyncio.create_task(copy_up())
-    try:
-        with suppress(OSError):
-            await copy(docker, client.stream)
-        await client.stream.end()
-        await up
-    finally:
-        await cancel(up)

@@ -18,7 +18,7 @@ from weave_cli.proxy.exchange import Rewriter
 from weave_cli.proxy.listening import Listener
 from weave_cli.proxy.options import TlsOptions
 from weave_cli.proxy.relay import Hangup
-from weave_cli.proxy.streams import SocketStream, Stream, TlsStream
+from weave_cli.proxy.streams import Stream, TlsStream
 
 log = logging.getLogger(__name__)
 
@@ -85,8 +85,8 @@ class ProxyServer:
                     except BlockingIOError:  # its backlog is full
                         await asyncio.sleep(_DIAL_PAUSE_S)
                     else:
-                        return SocketStream(opened)
-        except (OSError, TimeoutError) as problem:
+                        return Stream(opened)
+        except OSError as problem:
             opened.close()
             reason = "it takes no connections" if isinstance(problem, TimeoutError) else _reason_of(problem)
             raise DockerProblem(
@@ -108,7 +108,7 @@ class ProxyServer:
         who = _describe(opened, listener)
         try:
             client = await self._open_stream(opened, listener)
-        except (OSError, TimeoutError) as problem:
+        except OSError as problem:
             opened.close()
             log.info("refused %s: %s", who, _reason_of(problem))
             return
@@ -125,11 +125,11 @@ class ProxyServer:
 
     async def _open_stream(self, opened: socket.socket, listener: Listener) -> Stream:
         if listener.place.path is not None:
-            return SocketStream(opened)
+            return Stream(opened)
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         if self._tls is None:
-            return SocketStream(opened)
+            return Stream(opened)
         line = TlsStream(opened, self._tls)
         async with asyncio.timeout(_HANDSHAKE_S) as limit:
             self._handshakes.append(limit)
@@ -144,11 +144,10 @@ class ProxyServer:
 
 
 def _describe(opened: socket.socket, listener: Listener) -> str:
-    if listener.place.path is not None:
-        return f"a client of {listener.place}"
-    with suppress(OSError):
-        address, port = opened.getpeername()[:2]
-        return f"client {address}:{port} of {listener.place}"
+    if listener.place.path is None:
+        with suppress(OSError):
+            address, port = opened.getpeername()[:2]
+            return f"client {address}:{port} of {listener.place}"
     return f"a client of {listener.place}"
 
 
@@ -166,7 +165,7 @@ def make_context(options: TlsOptions) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
         context.load_cert_chain(options.certificate, options.key)
-    except (OSError, ssl.SSLError) as problem:
+    except OSError as problem:
         raise UsageProblem(
             f"cannot use certificate {options.certificate} with key {options.key}: {_words(problem)}",
             hint="Give a pair of PEM files with --tlscert and --tlskey.",
@@ -174,7 +173,7 @@ def make_context(options: TlsOptions) -> ssl.SSLContext:
     if options.ca is not None:
         try:
             context.load_verify_locations(options.ca)
-        except (OSError, ssl.SSLError) as problem:
+        except OSError as problem:
             raise UsageProblem(
                 f"cannot use the certificates of {options.ca}: {_words(problem)}",
                 hint="Give a PEM file with --tlscacert.",

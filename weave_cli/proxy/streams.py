@@ -10,7 +10,7 @@ import asyncio
 import socket
 import ssl
 from contextlib import suppress
-from typing import Final, Protocol
+from typing import Final
 
 #: Bytes received at once; usually all that a socket's buffer holds.
 CHUNK_SIZE: Final = 256 * 1024
@@ -19,91 +19,62 @@ CHUNK_SIZE: Final = 256 * 1024
 _chunk = bytearray(CHUNK_SIZE)
 
 
-class Stream(Protocol):
-    """A plain or TLS connection."""
-
-    async def readable(self) -> None:
-        """Wait until `receive` may return something."""
-
-    def receive(self) -> memoryview | None:
-        """Return received bytes, which are valid until the next await.
-
-        Empty: the other side has closed its direction. None: nothing has come yet.
-        """
-
-    def send_now(self, data: memoryview) -> int:
-        """Send what the socket takes without waiting, and return its size."""
-
-    async def send(self, data: bytes | memoryview) -> None:
-        """Send everything. The data must not change meanwhile."""
-
-    async def end(self) -> None:
-        """Close our direction; the other side may go on sending."""
-
-    def close(self) -> None:
-        """Close both directions at once. May be repeated."""
-
-
-async def _wait_readable(opened: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    ready = loop.create_future()
-    loop.add_reader(opened.fileno(), _wake, ready)
-    try:
-        await ready
-    finally:
-        if opened.fileno() >= 0:
-            loop.remove_reader(opened.fileno())
-
-
-def _wake(ready: asyncio.Future[None]) -> None:
-    if not ready.done():
-        ready.set_result(None)
-
-
-def _end_socket(opened: socket.socket) -> None:
-    with suppress(OSError):
-        opened.shutdown(socket.SHUT_WR)
-
-
-class SocketStream:
-    """Without TLS."""
+class Stream:
+    """A connection without TLS."""
 
     def __init__(self, opened: socket.socket) -> None:
         opened.setblocking(False)
         self._socket = opened
 
     async def readable(self) -> None:
-        await _wait_readable(self._socket)
+        """Wait until `receive` may return something."""
+        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._socket.fileno(), ready.set)
+        try:
+            await ready.wait()
+        finally:
+            if self._socket.fileno() >= 0:
+                loop.remove_reader(self._socket.fileno())
 
     def receive(self) -> memoryview | None:
+        """Return received bytes, which are valid until the next await.
+
+        Empty: the other side has closed its direction. None: nothing has come yet.
+        """
         try:
-            size = self._socket.recv_into(_chunk)
-        except (BlockingIOError, InterruptedError):
+            return memoryview(_chunk)[: self._socket.recv_into(_chunk)]
+        except BlockingIOError:
             return None
-        return memoryview(_chunk)[:size]
 
     def send_now(self, data: memoryview) -> int:
+        """Send what the socket takes without waiting, and return its size."""
         try:
             return self._socket.send(data)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError:
             return 0
 
     async def send(self, data: bytes | memoryview) -> None:
+        """Send everything. The data must not change meanwhile."""
         await asyncio.get_running_loop().sock_sendall(self._socket, data)
 
     async def end(self) -> None:
-        _end_socket(self._socket)
+        """Close our direction; the other side may go on sending."""
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
-        _close(self._socket)
+        """Close both directions at once. May be repeated."""
+        if self._socket.fileno() >= 0:
+            with suppress(RuntimeError):
+                asyncio.get_running_loop().remove_reader(self._socket.fileno())
+            self._socket.close()
 
 
-class TlsStream:
+class TlsStream(Stream):
     """The server's side of TLS; call `handshake` first."""
 
     def __init__(self, opened: socket.socket, context: ssl.SSLContext) -> None:
-        opened.setblocking(False)
-        self._socket = opened
+        super().__init__(opened)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._sending = asyncio.Lock()
@@ -129,7 +100,7 @@ class TlsStream:
 
     async def readable(self) -> None:
         if not (self._tls.pending() or self._incoming.pending):
-            await _wait_readable(self._socket)
+            await super().readable()
 
     def receive(self) -> memoryview | None:
         if self._has_ended:
@@ -153,9 +124,7 @@ class TlsStream:
 
     def _feed(self) -> bool | None:
         """True: received more. False: the other side has closed. None: nothing has come yet."""
-        try:
-            data = self._socket.recv(CHUNK_SIZE)
-        except (BlockingIOError, InterruptedError):
+        if (data := super().receive()) is None:
             return None
         if data:
             self._incoming.write(data)
@@ -176,7 +145,7 @@ class TlsStream:
 
     async def _flush(self) -> None:
         if self._outgoing.pending:
-            await asyncio.get_running_loop().sock_sendall(self._socket, self._outgoing.read())
+            await super().send(self._outgoing.read())
 
     async def end(self) -> None:
         async with self._sending:
@@ -185,14 +154,4 @@ class TlsStream:
                     self._tls.unwrap()  # closes only our direction
                 finally:
                     await self._flush()
-            _end_socket(self._socket)
-
-    def close(self) -> None:
-        _close(self._socket)
-
-
-def _close(opened: socket.socket) -> None:
-    if opened.fileno() >= 0:
-        with suppress(RuntimeError):
-            asyncio.get_running_loop().remove_reader(opened.fileno())
-        opened.close()
+            await super().end()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from weave_cli.containers.facts import has_wait_program, is_wait_program
 from weave_cli.names import WAIT_PROGRAM
@@ -25,8 +25,7 @@ from weave_cli.proxy.rewriting.mark import add_mount, choose_directory
 from weave_cli.proxy.rewriting.workload import Workload, is_of_driver, uses_other_namespace
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ImageFacts:
+class ImageFacts(NamedTuple):
     """Defaults of an image for its containers."""
 
     entrypoint: tuple[str, ...] = ()
@@ -38,8 +37,7 @@ class ImageFacts:
     architecture: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Resolver:
+class Resolver(NamedTuple):
     """weaveDNS, for a container."""
 
     address: str
@@ -47,8 +45,7 @@ class Resolver:
     """With final dot."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Naming:
+class Naming(NamedTuple):
     """Makes the host name of a container that has none."""
 
     rule: HostnameRule

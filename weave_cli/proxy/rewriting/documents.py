@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 #: A JSON object. Functions here change it in place.
 Document = dict[str, Any]
@@ -19,21 +21,20 @@ class Unreadable(ValueError):
 
 def read_document(body: bytes) -> Document:
     """Parse a JSON object; raises Unreadable."""
-    try:
-        found = json.loads(body.decode("utf-8", "replace"))
-    except (ValueError, RecursionError) as problem:
-        raise Unreadable(f"no JSON: {problem}") from None
-    document: Document = _checked(found, dict, "the body")
-    return document
+    return _parse(body, dict)
 
 
 def read_rows(body: bytes) -> list[Document]:
     """Parse a list of JSON objects; raises Unreadable."""
+    return [_checked(one, dict, "a row") for one in _parse(body, list)]
+
+
+def _parse(body: bytes, kind: type[T]) -> T:
     try:
         found = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError) as problem:
         raise Unreadable(f"no JSON: {problem}") from None
-    return [_checked(one, dict, "a row") for one in _checked(found, list, "the body")]
+    return _checked(found, kind, "the body")
 
 
 def write_document(document: Any) -> bytes:
@@ -44,11 +45,7 @@ def get_field(document: Document, name: str) -> Any:
     """The value, if any. Of several spellings, the exact one counts, else the last, as in Docker."""
     if name in document:
         return document[name]
-    found = None
-    for key, value in document.items():
-        if key.lower() == name.lower():
-            found = value
-    return found
+    return next((value for key, value in reversed(document.items()) if key.lower() == name.lower()), None)
 
 
 def set_field(document: Document, name: str, value: Any) -> None:
@@ -67,8 +64,7 @@ def get_text(document: Document, name: str) -> str:
 def get_object(document: Document, name: str) -> Document:
     """The object itself; if absent, a new one that is not part of the document."""
     found = get_field(document, name)
-    there: Document = {} if found is None else _checked(found, dict, name)
-    return there
+    return {} if found is None else _checked(found, dict, name)
 
 
 def get_texts(document: Document, name: str) -> list[str] | None:
@@ -93,7 +89,7 @@ def find_variable(environment: Sequence[str], name: str) -> str | None:
     return next((line.removeprefix(prefix) for line in environment if line.startswith(prefix)), None)
 
 
-def _checked(found: Any, kind: type, name: str) -> Any:
+def _checked(found: Any, kind: type[T], name: str) -> T:
     if not isinstance(found, kind):
         raise Unreadable(f"{name} is {type(found).__name__}")
     return found

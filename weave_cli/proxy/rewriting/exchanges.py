@@ -165,9 +165,7 @@ class Inspect(Exchange):
                     await self._attacher.settle(container_id)
             pid = documents.get_object(document, "State").get("Pid") or 0
             if pid:
-                interface = await in_thread(lambda: _find_interface(int(pid)), "namespace")
-                if interface is not None:
-                    show_network(document, *interface)
+                await in_thread(lambda: _show_interface(document, int(pid)), "namespace")
             hide_mark(document)
         except (documents.Unreadable, WeaveError) as problem:
             log.warning("an answer about a container stays as it is: %s", problem)
@@ -195,16 +193,11 @@ class List(Exchange):
         return replace(answer, body=documents.write_document(rows) + b"\n")
 
 
-def _find_interface(pid: int) -> tuple[str, str, int] | None:
-    """MAC address, address and prefix length of its first weave interface, if any."""
-    try:
-        if is_in_our_namespace(pid):
-            return None
-        found = read_interfaces(pid)
-    except ProcessLookupError:
-        return None
-    for interface in found:
-        if interface.is_guest and interface.addresses:
-            first = interface.addresses[0]
-            return interface.mac, format_address(first.address), first.prefix_len
-    return None
+def _show_interface(document: documents.Document, pid: int) -> None:
+    """Add its first weave interface, if any."""
+    with suppress(ProcessLookupError):
+        for interface in () if is_in_our_namespace(pid) else read_interfaces(pid):
+            if interface.is_guest and interface.addresses:
+                first = interface.addresses[0]
+                show_network(document, interface.mac, format_address(first.address), first.prefix_len)
+                return

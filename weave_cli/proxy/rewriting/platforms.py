@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 #: Other names that Docker accepts for processors.
 _ALIASES: Final = {
@@ -17,8 +16,7 @@ _ALIASES: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Platform:
+class Platform(NamedTuple):
     architecture: str
     variant: str = ""
 

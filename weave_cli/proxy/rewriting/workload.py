@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.addresses import AddressSpec, check_assignable, split_address_specs
 from weave_cli.containers.hosts_file import ExtraHost
@@ -17,8 +16,7 @@ from weave_cli.proxy.rewriting.mark import has_mark
 _GATEWAY: Final = "host-gateway"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Workload:
+class Workload(NamedTuple):
     """A container created through the proxy."""
 
     id: str
@@ -99,15 +97,13 @@ NONE: Final = "none"
 _ATTACHED_MODES: Final = frozenset({"", "none", "default", "bridge"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Member:
+class Member(NamedTuple):
     """To be attached."""
 
     specs: tuple[AddressSpec, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LeftAlone:
+class LeftAlone(NamedTuple):
     """Not to be attached."""
 
     reason: str
