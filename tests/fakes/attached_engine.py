@@ -1,4 +1,4 @@
-"""A Docker engine in memory, as far as the plugin looks at one: who is on which network. Events by hand."""
+"""A Docker engine in memory, as far as daemons look at one: who is on which network. Events by hand."""
 
 from __future__ import annotations
 
@@ -39,6 +39,14 @@ class FakeAttached:
     configured: dict[str, str] = field(default_factory=dict)
     """By network id, from `docker run --ip`."""
 
+    error: str = ""
+    """Why its last start failed."""
+    host_config: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def status(self) -> str:
+        return "running" if self.is_running else "created" if self.is_new else "exited"
+
     @property
     def has_endpoints(self) -> bool:
         return self.is_running or self.is_being_started
@@ -71,6 +79,8 @@ class FakeEngine:
             "Swarm": {"LocalNodeState": "inactive"},
         }
         self.calls: list[str] = []
+        self.refusals: list[str] = []
+        """Errors for the next starts."""
 
     def add(self, name: str, **facts: Any) -> FakeAttached:
         """A container with an id of 64 digits."""
@@ -96,8 +106,8 @@ class FakeEngine:
         return cast(Docker, _Client(_Api(self)))
 
 
-class FakeDoor(AsyncDockerClient):
-    """The plugin's door, to a fake engine; calls run at once, in the loop. Away when `is_away`."""
+class FakeDocker(AsyncDockerClient):
+    """The daemons' client, of a fake engine; calls run at once, in the loop. Away when `is_away`."""
 
     def __init__(self, engine: FakeEngine) -> None:
         super().__init__(read_settings({}))
@@ -140,10 +150,12 @@ class _Api:
                 "Domainname": found.domainname,
                 "Entrypoint": found.entrypoint,
             },
-            "HostConfig": {},
+            "HostConfig": found.host_config,
             "State": {
                 "Running": found.is_running,
                 "Restarting": False,
+                "Status": found.status,
+                "Error": found.error,
                 "Pid": found.pid if found.is_running else 0,
             },
             "NetworkSettings": {"Networks": found.networks()},
@@ -160,7 +172,8 @@ class _Api:
             {
                 "Id": each.id,
                 "Names": [f"/{each.name}"],
-                "State": "running" if each.is_running else "created" if each.is_new else "exited",
+                "State": each.status,
+                "HostConfig": each.host_config,
                 "NetworkSettings": {"Networks": each.networks()},
             }
             for each in self.engine.containers.values()
@@ -177,6 +190,12 @@ class _Api:
         if found is None:
             raise NotFound(f"No such network: {key}")
         return {**found, "Containers": self.engine.left_over.get(key, {})}
+
+    def start(self, key: str) -> None:
+        if self.engine.refusals:
+            raise APIError("refused", explanation=self.engine.refusals.pop())
+        found = self.engine.containers[key]
+        found.is_running, found.error = True, ""
 
     def info(self) -> dict[str, Any]:
         return self.engine.info_words

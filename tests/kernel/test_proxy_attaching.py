@@ -27,7 +27,7 @@ from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attaching import Attacher, NotAttached
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Exec
-from weave_cli.proxy.rewriting.workload import read_workload
+from weave_cli.proxy.rewriting.proxied import read_proxied
 from weave_cli.registration.router_monitor import RouterMonitor
 
 _ID = "d" * 64
@@ -105,7 +105,7 @@ def _with_attacher(
 
 async def _start(attacher: Attacher, waiting: Waiting) -> str:
     """A client's start; why it fails."""
-    container = read_workload(waiting.facts)
+    container = read_proxied(waiting.facts)
     assert container is not None
     with attacher.awaited(container) as before, pytest.raises(NotAttached) as problem:
         await attacher.settle(_ID, before)
@@ -147,7 +147,7 @@ def test_what_docker_does_not_end_ends_all_the_same(waiting: Waiting) -> None:
 
 def test_a_missing_program_is_named_after_docker_removed_its_container(waiting: Waiting) -> None:
     """`docker run --rm` removes it at once; the client's exit status 127 follows from this text."""
-    container = read_workload(waiting.facts)
+    container = read_proxied(waiting.facts)
     assert container is not None
     del waiting.docker.answers[f"/containers/{_ID}/json"]
 
@@ -164,7 +164,7 @@ def test_a_missing_program_is_named_after_docker_removed_its_container(waiting: 
 
 def test_a_start_succeeds_when_somebody_ends_the_container_at_once(waiting: Waiting) -> None:
     """As without the proxy: `docker run` then exits with the status of the container."""
-    container = read_workload(waiting.facts)
+    container = read_proxied(waiting.facts)
     assert container is not None
     waiting.facts["State"] = {"Running": False, "Pid": 0}
 
@@ -178,7 +178,7 @@ def test_a_start_succeeds_when_somebody_ends_the_container_at_once(waiting: Wait
 
 
 def test_a_start_succeeds_when_somebody_restarts_the_container_at_once(waiting: Waiting) -> None:
-    container = read_workload(waiting.facts)
+    container = read_proxied(waiting.facts)
     assert container is not None
     running = waiting.facts["State"]
     waiting.facts["State"] = {"Running": False, "Pid": 0}

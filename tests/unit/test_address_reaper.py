@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from tests.fakes.router_api import OWN_ORIGIN, FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.addresses import parse_cidr
@@ -21,8 +21,8 @@ class Watched:
     def __init__(self, router: FakeRouterApi, client: AsyncRouterClient, grace_s: float) -> None:
         self.router = router
         self.engine = FakeEngine()
-        self.door = FakeDoor(self.engine)
-        self.deaths = AddressReaper(self.door, client, grace_s=grace_s)
+        self.docker = FakeDocker(self.engine)
+        self.deaths = AddressReaper(self.docker, client, grace_s=grace_s)
 
     def container(self, name: str, *, is_running: bool = True) -> FakeAttached:
         made = self.engine.add(name, pid=7, is_running=is_running)
@@ -85,14 +85,14 @@ async def test_what_failed_is_tried_again_and_told_once(caplog: pytest.LogCaptur
     caplog.set_level("INFO", "weave_cli.registration.address_reaper")
     async with watching() as watched:
         dead = watched.container("dead", is_running=False)
-        watched.door.is_away = True
+        watched.docker.is_away = True
         for _ in range(3):
             watched.event("die", dead)
             watched.deaths.resync()
         await asyncio.sleep(0.3)
         assert dead.id in watched.router.owned
         assert len(caplog.messages) == 1
-        watched.door.is_away = False
+        watched.docker.is_away = False
         watched.deaths.on_event(
             NetworkEvent(action="connect", network_id="n", driver="weavemesh", container_id=dead.id)
         )

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.addresses import Range, parse_address, parse_cidr
@@ -35,7 +35,7 @@ class Host:
         self.engine.add_network("docker", "bridge", config=[{"Subnet": "10.32.0.0/24"}])
         self.releases = ReleaseQueue(client, journal)
         self.keeper = AddressKeeper(
-            FakeDoor(self.engine), journal, self.releases, drivers=("weavemesh",), interval_s=interval_s
+            FakeDocker(self.engine), journal, self.releases, drivers=("weavemesh",), interval_s=interval_s
         )
 
     def run(self, name: str, address: str) -> FakeAttached:

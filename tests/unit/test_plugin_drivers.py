@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
 from tests.fakes.endpoint_links import FakeLinks
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
@@ -126,7 +126,7 @@ def with_host(
                     is_global=False,
                     on_unused=unused.append,
                 )
-                docker, starts = FakeDoor(FakeEngine()), FakeStarts()
+                docker, starts = FakeDocker(FakeEngine()), FakeStarts()
                 addresses = IpamDriver(
                     client,
                     journal,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, cast
 
-from tests.fakes.attached_engine import FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.plugin.docker_networks import MeshWideNetworks
 
@@ -44,8 +44,8 @@ def row(name: str, version: int = 1, **changes: Any) -> dict[str, Any]:
 class Host:
     def __init__(self) -> None:
         self.engine, self.router = Engine(), Router()
-        self.door = FakeDoor(self.engine)
-        self.shared = MeshWideNetworks(self.door, cast(AsyncRouterClient, self.router))
+        self.docker = FakeDocker(self.engine)
+        self.shared = MeshWideNetworks(self.docker, cast(AsyncRouterClient, self.router))
 
     def sync(self) -> None:
         asyncio.run(self.shared.sync())

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
 from weave_cli.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
@@ -33,7 +33,7 @@ class Detector(StartDetector):
     asked: set[str]
 
 
-class Docker(FakeDoor):
+class Docker(FakeDocker):
     is_starting = False
 
     def away_s(self) -> float:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
 from tests.fakes.endpoint_links import FakeLinks
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
@@ -38,11 +38,11 @@ class Kept:
         self.journal = journal
         self.engine = FakeEngine()
         self.engine.add_network("net", "weavemesh")
-        self.door = FakeDoor(self.engine)
+        self.docker = FakeDocker(self.engine)
         self.links = FakeLinks()
         self.leaks = LeakCounter()
         self.releases = ReleaseQueue(client, journal)
-        self.keeper = AddressKeeper(self.door, journal, self.releases, drivers=DRIVERS)
+        self.keeper = AddressKeeper(self.docker, journal, self.releases, drivers=DRIVERS)
 
     def hand_out(self, address: int) -> None:
         text = f"10.32.0.{address & 255}"
@@ -51,7 +51,7 @@ class Kept:
 
     def reconciler(self, interval_s: float = 0.05) -> Reconciler:
         return Reconciler(
-            self.door,
+            self.docker,
             self.client,
             self.journal,
             self.releases,
@@ -188,7 +188,7 @@ def test_address_reassigned_during_a_check_is_kept(tmp_path: Path) -> None:
     async def scenario(kept: Kept) -> None:
         kept.hand_out(DEAD)
         kept.hand_out(parse_address("10.32.0.7"))
-        look = kept.door.call
+        look = kept.docker.call
 
         async def call(function: Any, *arguments: Any, **words: Any) -> Any:
             answer = await look(function, *arguments, **words)
@@ -197,7 +197,7 @@ def test_address_reassigned_during_a_check_is_kept(tmp_path: Path) -> None:
             return answer
 
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(kept.door, "call", call)
+            patch.setattr(kept.docker, "call", call)
             task = await started(kept.reconciler())
             await until(lambda: "10.32.0.7" not in kept.router.owned)
         assert list(kept.router.owned) == ["10.32.0.2"]
@@ -226,11 +226,11 @@ def test_nothing_is_released_while_docker_is_unavailable(tmp_path: Path) -> None
     async def scenario(kept: Kept) -> None:
         kept.hand_out(DEAD)
         reconciler = kept.reconciler()
-        kept.door.is_away = True
+        kept.docker.is_away = True
         task = await started(reconciler)
         await asyncio.sleep(0.2)
         assert list(kept.router.owned) == ["10.32.0.2"]
-        kept.door.is_away = False
+        kept.docker.is_away = False
         reconciler.wake()
         await until(lambda: kept.router.owned == {})
         task.cancel()
@@ -258,10 +258,10 @@ def test_options_are_read_when_a_container_connects(tmp_path: Path) -> None:
         kept.engine.add_network("far", "weave", options={"works.weave.isolated": "false"})
         kept.journal.save_network("far", default_config("weave", "far"))
         reconciler = kept.reconciler()
-        kept.door.is_away = True
+        kept.docker.is_away = True
         await reconciler.refresh_options()
         assert kept.journal.find_network("far") == default_config("weave", "far")
-        kept.door.is_away = False
+        kept.docker.is_away = False
         await reconciler.refresh_options()
         assert kept.journal.find_network("far") == NetworkConfig(driver="weave")
 
@@ -269,7 +269,7 @@ def test_options_are_read_when_a_container_connects(tmp_path: Path) -> None:
 
 
 def network(kept: Kept, *, wants_multicast_route: bool = True) -> DefaultNetwork:
-    return DefaultNetwork(kept.door, kept.client, "weave", wants_multicast_route=wants_multicast_route)
+    return DefaultNetwork(kept.docker, kept.client, "weave", wants_multicast_route=wants_multicast_route)
 
 
 def test_default_network_has_an_explicit_subnet_and_multicast(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
 from weave_cli.contracts.leaks import KINDS
 from weave_cli.plugin import wiring
 from weave_cli.plugin.options import read_options
@@ -37,7 +37,7 @@ def make_plugin(directory: Path) -> Plugin:
     return Plugin(read_options([f"--journal={directory}/plugin.db"], settings), settings, {})
 
 
-def offers(door: FakeDoor, tmp_path: Path, driver: str) -> Any:
+def offers(docker: FakeDocker, tmp_path: Path, driver: str) -> Any:
     """The answers to Docker's first two questions."""
 
     async def run() -> Any:
@@ -51,16 +51,16 @@ def offers(door: FakeDoor, tmp_path: Path, driver: str) -> Any:
             await plugin.close()
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(wiring, "AsyncDockerClient", lambda _settings: door)
+        patch.setattr(wiring, "AsyncDockerClient", lambda _settings: docker)
         return asyncio.run(run())
 
 
 def test_swarm_driver_is_global_without_ipam(tmp_path: Path) -> None:
-    assert offers(FakeDoor(FakeEngine()), tmp_path, "weave:swarm") == (["NetworkDriver"], "global")
+    assert offers(FakeDocker(FakeEngine()), tmp_path, "weave:swarm") == (["NetworkDriver"], "global")
 
 
 def test_mesh_driver_is_local_with_ipam(tmp_path: Path) -> None:
-    assert offers(FakeDoor(FakeEngine()), tmp_path, "weavemesh") == (BOTH, "local")
+    assert offers(FakeDocker(FakeEngine()), tmp_path, "weavemesh") == (BOTH, "local")
 
 
 @pytest.mark.parametrize(
@@ -76,19 +76,19 @@ def test_weave_driver_is_global_only_with_a_cluster_store(
 ) -> None:
     engine = FakeEngine()
     engine.info_words = info
-    assert offers(FakeDoor(engine), tmp_path, "weave") == offered
+    assert offers(FakeDocker(engine), tmp_path, "weave") == offered
 
 
 def test_recorded_scope_is_used_while_docker_is_down(tmp_path: Path) -> None:
     engine = FakeEngine()
     engine.info_words = {"ClusterStore": "etcd://10.0.0.1:2379"}
-    door = FakeDoor(engine)
-    door.is_away = True
-    assert offers(door, tmp_path, "weave") == (BOTH, "local")
-    door.is_away = False
-    assert offers(door, tmp_path, "weave") == (BOTH, "global")
-    door.is_away = True
-    assert offers(door, tmp_path, "weave") == (BOTH, "global")
+    docker = FakeDocker(engine)
+    docker.is_away = True
+    assert offers(docker, tmp_path, "weave") == (BOTH, "local")
+    docker.is_away = False
+    assert offers(docker, tmp_path, "weave") == (BOTH, "global")
+    docker.is_away = True
+    assert offers(docker, tmp_path, "weave") == (BOTH, "global")
 
 
 def test_calls_without_body_are_refused_except_leaks(tmp_path: Path) -> None:

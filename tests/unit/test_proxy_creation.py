@@ -62,7 +62,7 @@ def test_620_the_program_is_what_it_was(
     given: Json, image: ImageFacts, entrypoint: list[str], command: list[str]
 ) -> None:
     document = {**given, "Image": "x"}
-    assert _created(document, image=image).put_wait_before()
+    assert _created(document, image=image).add_wrapper()
     assert document == {
         "Image": "x",
         "Entrypoint": ["/w/w", *entrypoint],
@@ -77,7 +77,7 @@ def test_620_the_program_is_what_it_was(
 def test_610_without_a_command_docker_says_so_itself(given: Json) -> None:
     document = json.loads(json.dumps(given))
     image = ImageFacts() if given.get("Entrypoint") != [""] else _IMAGE
-    assert not _created(document, image=image).put_wait_before()
+    assert not _created(document, image=image).add_wrapper()
     assert document == given
 
 
@@ -101,7 +101,7 @@ def test_610_without_a_command_docker_says_so_itself(given: Json) -> None:
 )
 def test_610_the_waiting_program_is_mounted_where_nothing_else_is(given: Json | None, directory: str) -> None:
     document: Json = {"HostConfig": json.loads(json.dumps(given))}
-    assert _created(document).put_wait_before()
+    assert _created(document).add_wrapper()
     assert document["Entrypoint"][0] == f"{directory}/w"
     others = [bind for bind in (given or {}).get("Binds") or [] if bind != _MOUNT]
     assert document["HostConfig"]["Binds"] == [*others, f"weavewait:{directory}:ro,nocopy"]
@@ -112,7 +112,7 @@ def test_a_volume_driver_is_not_that_of_the_waiting_program() -> None:
     host_config = {"VolumeDriver": "nfs", "Binds": ["data:/data"], "Mounts": [{"Target": "/w"}]}
     document: Json = {"HostConfig": host_config}
     for _ in range(2):  # also when a client creates a container like another one
-        assert _created(document).put_wait_before()
+        assert _created(document).add_wrapper()
         assert document["Entrypoint"][0] == "/.weavewait/w"
         assert document["HostConfig"]["Binds"] == ["data:/data"]
         other, mount = document["HostConfig"]["Mounts"]
@@ -131,7 +131,7 @@ def test_610_the_mount_hides_nothing_that_is_needed() -> None:
         ({}, ImageFacts(command=("/w/run",))),
     ]
     for document, image in cases:
-        assert _created(document, image=image).put_wait_before()
+        assert _created(document, image=image).add_wrapper()
         assert document["Entrypoint"][0] == "/.weavewait/w"
 
 
@@ -211,7 +211,7 @@ def test_an_image_is_read_from_what_docker_tells() -> None:
 def test_numbers_and_unknown_fields_stay_as_they_are() -> None:
     body = b'{"HostConfig":{"Memory":9223372036854775807,"Odd":{"X":[1,null,true,"\\u00e9"]}},"Image":"x"}'
     document = read_document(body)
-    _created(document).put_wait_before()
+    _created(document).add_wrapper()
     written = json.loads(write_document(document))
     assert b"9223372036854775807" in write_document(document)
     assert written["HostConfig"]["Odd"] == {"X": [1, None, True, "\u00e9"]}
@@ -224,4 +224,4 @@ def test_what_docker_would_refuse_is_left_to_it(body: bytes) -> None:
     with pytest.raises(Unreadable):
         creation = _created(read_document(body))
         assert creation.network_mode == ""
-        creation.put_wait_before()
+        creation.add_wrapper()

@@ -6,7 +6,7 @@ import pytest
 
 from weave_cli.addresses import AddressSpec, Fixed, FromSubnet, parse_cidr
 from weave_cli.errors import UsageProblem
-from weave_cli.proxy.rewriting.workload import LeftAlone, Member, decide, is_of_driver
+from weave_cli.proxy.rewriting.proxied import LeftAlone, Member, decide, is_of_driver
 
 _DEFAULT = (FromSubnet(None),)
 

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.addresses import parse_cidr
@@ -48,7 +48,7 @@ def _interface(monkeypatch: pytest.MonkeyPatch) -> None:
 async def running(*, wants_dns: bool = True) -> AsyncIterator[Host]:
     async with running_router() as router, AsyncRouterClient(router.address) as client:
         engine, monitor = FakeEngine(), RouterMonitor(client, interval_s=0.02)
-        registrar = ProxyRegistrar(FakeDoor(engine), client, monitor, wants_dns=wants_dns)
+        registrar = ProxyRegistrar(FakeDocker(engine), client, monitor, wants_dns=wants_dns)
         tasks = [asyncio.create_task(one.run()) for one in (monitor, registrar)]
         try:
             await until(lambda: "list containers" in engine.calls)

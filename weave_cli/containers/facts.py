@@ -15,7 +15,7 @@ SHORT_ID_LENGTH: Final = 12
 #: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see operations/resume.py.
 RESUMER: Final = "resumer"
 
-_WAITING_PROGRAMS: Final = tuple(f"{directory}/{WAIT_PROGRAM}" for directory in WAIT_MOUNTS)
+_WRAPPERS: Final = tuple(f"{directory}/{WAIT_PROGRAM}" for directory in WAIT_MOUNTS)
 
 #: Go's zero time, Docker's `FinishedAt` of a container that never ended.
 _NEVER: Final = "0001-01-01"
@@ -114,14 +114,14 @@ class RunningContainer:
         return self.network_mode == "host"
 
 
-def is_wait_program(word: str) -> bool:
-    """Is this the path of the program that the proxy runs before a container's own?"""
-    return word in _WAITING_PROGRAMS
+def is_wrapper(word: str) -> bool:
+    """Is this the path of the entrypoint wrapper, which the proxy runs before a container's program?"""
+    return word in _WRAPPERS
 
 
-def has_wait_program(entrypoint: Sequence[str] | None) -> bool:
+def is_wrapped(entrypoint: Sequence[str] | None) -> bool:
     """Was a container with this entrypoint created through the proxy?"""
-    return bool(entrypoint and is_wait_program(entrypoint[0]))
+    return bool(entrypoint and is_wrapper(entrypoint[0]))
 
 
 class NotRunning(DockerProblem):
@@ -164,7 +164,7 @@ def read_running(facts: Facts | None) -> RunningContainer | None:
         hostname=config.get("Hostname") or "",
         domainname=config.get("Domainname") or "",
         hosts_path=facts.get("HostsPath") or "",
-        is_proxied=has_wait_program(config.get("Entrypoint")),
+        is_proxied=is_wrapped(config.get("Entrypoint")),
         has_ended_before=not facts["State"].get("FinishedAt", "").startswith(_NEVER),
         links=tuple(link.rpartition("/")[2] for link in facts["HostConfig"].get("Links") or ()),
         endpoints=read_endpoints(facts),

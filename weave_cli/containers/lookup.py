@@ -11,7 +11,7 @@ from weave_cli.containers.client import Docker, docker_errors, list_container_ro
 from weave_cli.containers.facts import (
     OurContainer,
     RunningContainer,
-    is_wait_program,
+    is_wrapper,
     no_such_container,
     read_our_container,
     read_running,
@@ -102,5 +102,5 @@ def list_proxied(client: Docker) -> list[str]:
     return sorted(
         row["Names"][0].removeprefix("/")
         for row in rows
-        if row.get("Names") and is_wait_program((row.get("Command") or "").partition(" ")[0])
+        if row.get("Names") and is_wrapper((row.get("Command") or "").partition(" ")[0])
     )

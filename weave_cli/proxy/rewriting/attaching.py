@@ -35,7 +35,7 @@ from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attachment import attach_now, obtain_addresses
 from weave_cli.proxy.rewriting.engine import Engine
-from weave_cli.proxy.rewriting.workload import LeftAlone, Workload, explain_exit
+from weave_cli.proxy.rewriting.proxied import LeftAlone, ProxiedContainer, explain_exit
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -107,7 +107,7 @@ class Attacher:
         self._successes: dict[str, int] = {}
 
     @contextmanager
-    def awaited(self, container: Workload) -> Iterator[int]:
+    def awaited(self, container: ProxiedContainer) -> Iterator[int]:
         """Use this around a client's start; yields the argument `before` of `settle`."""
         starts = self._awaited.setdefault(container.id, [])
         starts.append(_Start(program=container.program))
@@ -158,7 +158,7 @@ class Attacher:
 
     async def look_at_all(self) -> None:
         """Attach running containers that still need it."""
-        for container_id in await self._engine.list_workloads():
+        for container_id in await self._engine.list_proxied():
             self._begin(container_id, is_new=False)
 
     def retry_now(self) -> None:
@@ -194,7 +194,7 @@ class Attacher:
         while True:
             found = None
             try:
-                found = await self._engine.find_workload(container_id)
+                found = await self._engine.find_proxied(container_id)
                 if found is None and not self.is_awaited(container_id):
                     return  # not ours
                 if found is None or not found.pid:
@@ -226,7 +226,7 @@ class Attacher:
             job.retry.clear()
             pause_s = min(pause_s * _PAUSE_GROWTH, _LONGEST_PAUSE_S)
 
-    async def _attach(self, found: Workload) -> None:
+    async def _attach(self, found: ProxiedContainer) -> None:
         """Raises WeaveError."""
         member = found.decide(wants_default_ipalloc=self._options.wants_default_ipalloc)
         is_attached = False
@@ -277,7 +277,7 @@ class Attacher:
             await self._engine.stop(container_id)
         raise NotAttached(reason, is_its_own=True)
 
-    async def _give_up(self, container_id: str, found: Workload | None, reason: str) -> None:
+    async def _give_up(self, container_id: str, found: ProxiedContainer | None, reason: str) -> None:
         log.warning("cannot attach %s, which ends: %s", container_id[:12], reason)
         if self.is_awaited(container_id):
             try:

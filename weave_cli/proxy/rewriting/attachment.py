@@ -18,7 +18,7 @@ from weave_cli.host.interfaces import find_interface_address
 from weave_cli.operations.attach import AttachOptions, attach
 from weave_cli.operations.router_call import explain_unreachable
 from weave_cli.proxy.options import RewritingOptions
-from weave_cli.proxy.rewriting.workload import Member, Workload, read_extra_hosts
+from weave_cli.proxy.rewriting.proxied import Member, ProxiedContainer, read_extra_hosts
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -69,7 +69,7 @@ async def _explain_wait(router: AsyncRouterClient) -> str:
 
 
 def attach_now(
-    client: Docker, settings: Settings, options: RewritingOptions, found: Workload, member: Member
+    client: Docker, settings: Settings, options: RewritingOptions, found: ProxiedContainer, member: Member
 ) -> None:
     """Attach it and let its program start. Blocks, and raises WeaveError as `operations.attach` does."""
     how = AttachOptions(

@@ -14,7 +14,7 @@ from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.creation import Creation, Naming, add_warnings
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.platforms import parse_platform
-from weave_cli.proxy.rewriting.workload import (
+from weave_cli.proxy.rewriting.proxied import (
     NONE,
     VARIABLE,
     LeftAlone,
@@ -73,9 +73,9 @@ class Create(Exchange):
         decision = await self._decide(creation)
         if isinstance(decision, LeftAlone):
             log.info("leaving a new container alone because %s", decision.reason)
-            is_changed = creation.remove_wait()
+            is_changed = creation.remove_wrapper()
         else:
-            is_changed = creation.put_wait_before()
+            is_changed = creation.add_wrapper()
             if is_changed and self._options.wants_dns:
                 resolver = await self._engine.find_resolver()
                 if resolver is not None:

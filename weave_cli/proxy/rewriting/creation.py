@@ -1,6 +1,6 @@
 """Changes requests to create a container. No I/O.
 
-The container starts with the waiting program, and gets weaveDNS and a host name. What Docker would refuse
+The container starts with the entrypoint wrapper, and gets weaveDNS and a host name. What Docker would refuse
 stays unchanged, so that Docker answers with its own error.
 """
 
@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from weave_cli.containers.facts import has_wait_program, is_wait_program
+from weave_cli.containers.facts import is_wrapped, is_wrapper
 from weave_cli.names import WAIT_PROGRAM
 from weave_cli.proxy.rewriting.documents import (
     Document,
@@ -20,9 +20,9 @@ from weave_cli.proxy.rewriting.documents import (
     get_texts,
     set_field,
 )
+from weave_cli.proxy.rewriting.entrypoint import add_mount, choose_directory
 from weave_cli.proxy.rewriting.hostname import HostnameRule, fits
-from weave_cli.proxy.rewriting.mark import add_mount, choose_directory
-from weave_cli.proxy.rewriting.workload import Workload, is_of_driver, uses_other_namespace
+from weave_cli.proxy.rewriting.proxied import ProxiedContainer, is_of_driver, uses_other_namespace
 
 
 class ImageFacts(NamedTuple):
@@ -78,8 +78,8 @@ class Creation:
         """Variables of the request, which take precedence, then of the image."""
         return (*(get_texts(self.document, "Env") or ()), *self.image.environment)
 
-    def put_wait_before(self) -> bool:
-        """Start with the waiting program; returns False if there is no program to wait for it."""
+    def add_wrapper(self) -> bool:
+        """Start with the entrypoint wrapper; returns False if there is no program to wrap."""
         entrypoint, command = self._find_program()
         if not (entrypoint or command):
             return False
@@ -97,12 +97,12 @@ class Creation:
         set_field(self.document, "Cmd", command)
         return True
 
-    def remove_wait(self) -> bool:
-        """Start without the waiting program, if the image was committed from a container of the proxy.
+    def remove_wrapper(self) -> bool:
+        """Start without the entrypoint wrapper, if the image was committed from a container of the proxy.
 
         Returns False if it was not, and nothing is changed.
         """
-        if get_texts(self.document, "Entrypoint") is not None or not has_wait_program(self.image.entrypoint):
+        if get_texts(self.document, "Entrypoint") is not None or not is_wrapped(self.image.entrypoint):
             return False
         entrypoint, command = self._find_program()
         set_field(self.document, "Entrypoint", entrypoint)
@@ -110,7 +110,7 @@ class Creation:
         return True
 
     def _find_program(self) -> tuple[list[str], list[str]]:
-        """Entrypoint and command as Docker chooses them, without the waiting program."""
+        """Entrypoint and command as Docker chooses them, without the entrypoint wrapper."""
         given = get_texts(self.document, "Entrypoint")
         command = get_texts(self.document, "Cmd") or []
         entrypoint = [] if given == [""] else list(given or ())  # [""] removes the image's entrypoint
@@ -118,7 +118,7 @@ class Creation:
             command = command or list(self.image.command)
             if given is None:
                 entrypoint = list(self.image.entrypoint)
-        while entrypoint and is_wait_program(entrypoint[0]):
+        while entrypoint and is_wrapper(entrypoint[0]):
             del entrypoint[0]
         return entrypoint, command
 
@@ -165,7 +165,9 @@ def set_resolver(host_config: Document, resolver: Resolver, *, is_named: bool) -
         set_field(host_config, "DnsSearch", ["." if is_named else resolver.domain])
 
 
-def restore_host_config(document: Document, container: Workload, resolver: Resolver | None) -> str | None:
+def restore_host_config(
+    document: Document, container: ProxiedContainer, resolver: Resolver | None
+) -> str | None:
     """Restore our changes in the configuration that an old client sends with the start of a container.
 
     Before API 1.22, it replaces the one from creation. It may be under `HostConfig` or at the top level.

@@ -14,9 +14,9 @@ from weave_cli.names import DEFAULT_DOMAIN
 from weave_cli.operations.dns import get_dns_address
 from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.creation import ImageFacts, Resolver, read_image
-from weave_cli.proxy.rewriting.mark import has_mark_in_row
+from weave_cli.proxy.rewriting.entrypoint import has_wrapper_in_row
 from weave_cli.proxy.rewriting.platforms import Platform
-from weave_cli.proxy.rewriting.workload import Workload, read_workload
+from weave_cli.proxy.rewriting.proxied import ProxiedContainer, read_proxied
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -49,15 +49,15 @@ class Engine:
         facts: dict[str, Any] | None = await self._ask(f"/containers/{quote(name, safe='')}/json")
         return facts
 
-    async def find_workload(self, name: str) -> Workload | None:
+    async def find_proxied(self, name: str) -> ProxiedContainer | None:
         """The container of that name or id, if it was created through the proxy. Raises DockerProblem."""
         facts = await self.find_container(name)
-        return None if facts is None else read_workload(facts)
+        return None if facts is None else read_proxied(facts)
 
-    async def list_workloads(self) -> list[str]:
+    async def list_proxied(self) -> list[str]:
         """Ids of all such containers that run. Raises DockerProblem."""
         rows = await self._ask("/containers/json", fails_from=_OK + 1)
-        return [row["Id"] for row in rows if has_mark_in_row(row)]
+        return [row["Id"] for row in rows if has_wrapper_in_row(row)]
 
     async def stop(self, container_id: str) -> None:
         """End it for good, whatever its restart policy. Raises DockerProblem."""

@@ -19,14 +19,14 @@ from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.attaching import Attacher, NotAttached
 from weave_cli.proxy.rewriting.creation import restore_host_config
 from weave_cli.proxy.rewriting.engine import Engine
-from weave_cli.proxy.rewriting.mark import (
+from weave_cli.proxy.rewriting.entrypoint import (
     describe_image,
-    has_mark,
-    hide_mark,
-    hide_mark_in_row,
+    has_wrapper,
+    hide_wrapper,
+    hide_wrapper_in_row,
     show_network,
 )
-from weave_cli.proxy.rewriting.workload import Workload, uses_other_namespace
+from weave_cli.proxy.rewriting.proxied import ProxiedContainer, uses_other_namespace
 from weave_cli.settings import DOCKER_SOCKET
 
 log = logging.getLogger(__name__)
@@ -39,7 +39,7 @@ _EXEC_LIMIT_S: Final = 15.0
 
 
 class Commit(Exchange):
-    """POST /commit: the image starts without the waiting program, which only containers of the proxy have."""
+    """POST /commit: the image starts without the wrapper, which only containers of the proxy have."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -47,7 +47,7 @@ class Commit(Exchange):
     async def prepare(self, request: Request) -> Request:
         try:
             facts = await self._engine.find_container(request.target.parameter("container") or "")
-            if facts is None or not has_mark(facts):
+            if facts is None or not has_wrapper(facts):
                 return request
             is_empty = request.body.strip() in (b"", b"null")
             document = describe_image(None if is_empty else documents.read_document(request.body), facts)
@@ -68,7 +68,7 @@ class Start(Exchange):
         self._options = options
         self._attacher = attacher
         self._name = unquote(name)
-        self._container: Workload | None = None
+        self._container: ProxiedContainer | None = None
         self._before = 0
         self._uses_other_namespace = False
         self._stack = ExitStack()
@@ -79,7 +79,7 @@ class Start(Exchange):
 
     async def prepare(self, request: Request) -> Request:
         with suppress(WeaveError):  # Docker answers with its own error
-            self._container = await self._engine.find_workload(self._name)
+            self._container = await self._engine.find_proxied(self._name)
         if self._container is None:
             return request
         self._before = self._stack.enter_context(self._attacher.awaited(self._container))
@@ -127,7 +127,7 @@ class Exec(Exchange):
         container = None
         try:
             async with asyncio.timeout(self._limit_s):
-                container = await self._engine.find_workload(self._name)
+                container = await self._engine.find_proxied(self._name)
                 if container is not None and container.pid:
                     await self._attacher.settle(container.id)
         except (WeaveError, NotAttached):
@@ -136,7 +136,7 @@ class Exec(Exchange):
             raise Refusal(self._explain_wait(container), status=_CONFLICT) from None
         return request
 
-    def _explain_wait(self, container: Workload | None) -> str:
+    def _explain_wait(self, container: ProxiedContainer | None) -> str:
         reason = None if container is None else self._attacher.find_trouble(container.id)
         return (
             f"container {self._name} still waits for the network{f': {reason}' if reason else '.'}"
@@ -145,7 +145,7 @@ class Exec(Exchange):
 
 
 class Inspect(Exchange):
-    """GET /containers/X/json with --rewrite-inspect: shows the weave address, hides the waiting program."""
+    """GET /containers/X/json with --rewrite-inspect: shows the weave address, hides the wrapper."""
 
     @property
     def holds_answer(self) -> bool:
@@ -166,7 +166,7 @@ class Inspect(Exchange):
             pid = documents.get_object(document, "State").get("Pid") or 0
             if pid:
                 await in_thread(lambda: _show_interface(document, int(pid)), "namespace")
-            hide_mark(document)
+            hide_wrapper(document)
         except (documents.Unreadable, WeaveError) as problem:
             log.warning("an answer about a container stays as it is: %s", problem)
             return answer
@@ -174,7 +174,7 @@ class Inspect(Exchange):
 
 
 class List(Exchange):
-    """GET /containers/json with --rewrite-inspect: hides the waiting program."""
+    """GET /containers/json with --rewrite-inspect: hides the entrypoint wrapper."""
 
     @property
     def holds_answer(self) -> bool:
@@ -186,7 +186,7 @@ class List(Exchange):
         try:
             rows = documents.read_rows(answer.body)
             for row in rows:
-                hide_mark_in_row(row)
+                hide_wrapper_in_row(row)
         except documents.Unreadable as problem:
             log.warning("a list of containers stays as it is: %s", problem)
             return answer

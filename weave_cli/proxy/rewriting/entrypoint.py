@@ -1,4 +1,4 @@
-"""Adds the waiting program to a container's mounts, recognizes it, and hides it in `docker inspect`. No I/O.
+"""Adds the entrypoint wrapper to the mounts, recognizes it, and hides it in `docker inspect`. No I/O.
 
 The program has the same path as in Weave Net, so containers of its proxy are recognized, too.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from weave_cli.containers.facts import has_wait_program, is_wait_program
+from weave_cli.containers.facts import is_wrapped, is_wrapper
 from weave_cli.names import WAIT_MOUNTS, WAIT_VOLUME
 from weave_cli.proxy.rewriting.documents import (
     Document,
@@ -21,14 +21,14 @@ from weave_cli.proxy.rewriting.documents import (
 )
 
 
-def has_mark(facts: Document) -> bool:
-    """Whether the entrypoint is the waiting program; facts: of `docker inspect`."""
-    return has_wait_program(get_texts(get_object(facts, "Config"), "Entrypoint"))
+def has_wrapper(facts: Document) -> bool:
+    """Whether the entrypoint is the wrapper; facts: of `docker inspect`."""
+    return is_wrapped(get_texts(get_object(facts, "Config"), "Entrypoint"))
 
 
-def has_mark_in_row(row: Document) -> bool:
+def has_wrapper_in_row(row: Document) -> bool:
     """The same for a row of `docker ps`."""
-    return is_wait_program(get_text(row, "Command").partition(" ")[0])
+    return is_wrapper(get_text(row, "Command").partition(" ")[0])
 
 
 def choose_directory(host_config: Document, in_use: Collection[str]) -> str:
@@ -61,15 +61,15 @@ def add_mount(host_config: Document, directory: str) -> None:
         set_field(host_config, "Mounts", others)
 
 
-def hide_mark(facts: Document) -> None:
-    """Remove the waiting program from the answer of `docker inspect`."""
+def hide_wrapper(facts: Document) -> None:
+    """Remove the entrypoint wrapper from the answer of `docker inspect`."""
     config = get_object(facts, "Config")
     entrypoint = get_texts(config, "Entrypoint") or []
-    if not (entrypoint and is_wait_program(entrypoint[0])):
+    if not (entrypoint and is_wrapper(entrypoint[0])):
         return
     config["Entrypoint"] = entrypoint[1:] or None
     arguments = get_texts(facts, "Args") or []
-    if is_wait_program(get_text(facts, "Path")) and arguments:
+    if is_wrapper(get_text(facts, "Path")) and arguments:
         facts["Path"], facts["Args"] = arguments[0], arguments[1:]
     host_config = get_object(facts, "HostConfig")
     binds = get_texts(host_config, "Binds")
@@ -82,7 +82,7 @@ def hide_mark(facts: Document) -> None:
 
 
 def describe_image(document: Document | None, facts: Document) -> Document:
-    """The configuration for `docker commit` of a container, without the waiting program.
+    """The configuration for `docker commit` of a container, without the entrypoint wrapper.
 
     document: what the client sends, if anything. Docker takes what is absent there from the container, so an
     empty entrypoint is a list, not null.
@@ -98,10 +98,10 @@ def describe_image(document: Document | None, facts: Document) -> Document:
     return document
 
 
-def hide_mark_in_row(row: Document) -> None:
+def hide_wrapper_in_row(row: Document) -> None:
     """Remove it from a row of `docker ps`."""
     first, _, rest = get_text(row, "Command").partition(" ")
-    if is_wait_program(first):
+    if is_wrapper(first):
         row["Command"] = rest
         if get_field(row, "Mounts") is not None:
             row["Mounts"] = _without_ours(row["Mounts"])
@@ -117,7 +117,7 @@ def show_network(facts: Document, mac: str, address: str, prefix_len: int) -> No
 
 
 def _is_ours(mount: Document) -> bool:
-    """Whether this row of HostConfig.Mounts is the waiting program's."""
+    """Whether this row of HostConfig.Mounts is the entrypoint wrapper's."""
     return get_text(mount, "Source") == WAIT_VOLUME and get_text(mount, "Target") in WAIT_MOUNTS
 
 

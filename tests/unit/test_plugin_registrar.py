@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDoor, FakeEngine
+from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from tests.fakes.router_api import OTHER_ORIGIN, FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.addresses import format_address, parse_address, parse_cidr
@@ -36,11 +36,11 @@ class Watched:
         self.engine = FakeEngine()
         self.engine.add_network("net", "weavemesh")
         self.engine.add_network("other", "bridge")
-        self.door = FakeDoor(self.engine)
+        self.docker = FakeDocker(self.engine)
         self.client = client
         self.monitor = RouterMonitor(client, interval_s=0.01)
         self.absent_links: set[str] = set()
-        self.registrar = PluginRegistrar(self.door, client, self.monitor, journal, DRIVERS)
+        self.registrar = PluginRegistrar(self.docker, client, self.monitor, journal, DRIVERS)
 
     def container(self, name: str, *, address: str = "10.32.0.1", network: str = "net") -> FakeAttached:
         return self.engine.add(name, hostname=f"{name}.weave.local", addresses={network: address})
@@ -303,7 +303,7 @@ def test_stale_names_are_removed_at_startup() -> None:
         await watched.has(container, "a.weave.local.=10.32.0.1")
         watched.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
         container.addresses.clear()  # and nobody tells this watcher
-        later = PluginRegistrar(watched.door, watched.client, watched.monitor, watched.journal, DRIVERS)
+        later = PluginRegistrar(watched.docker, watched.client, watched.monitor, watched.journal, DRIVERS)
         task = asyncio.create_task(later.run())
         later.resync()
         await watched.has(container, "given.weave.local.=10.32.0.1")
@@ -449,11 +449,11 @@ def test_foreign_names_are_kept() -> None:
 def test_failed_docker_requests_are_retried() -> None:
     async def scenario(watched: Watched) -> None:
         container = watched.container("a")
-        watched.door.is_away = True
+        watched.docker.is_away = True
         watched.start(container)
         await asyncio.sleep(0.05)
         assert watched.router.names == set()
-        watched.door.is_away = False
+        watched.docker.is_away = False
         await watched.has(container, "a.weave.local.=10.32.0.1")
 
     watching(scenario)

@@ -10,13 +10,13 @@ from weave_cli.containers.hosts_file import ExtraHost
 from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
 from weave_cli.proxy.rewriting.documents import Document, find_variable, get_object, get_text, get_texts
-from weave_cli.proxy.rewriting.mark import has_mark
+from weave_cli.proxy.rewriting.entrypoint import has_wrapper
 
 #: Docker replaces this by the address of its own bridge.
 _GATEWAY: Final = "host-gateway"
 
 
-class Workload(NamedTuple):
+class ProxiedContainer(NamedTuple):
     """A container created through the proxy."""
 
     id: str
@@ -30,22 +30,22 @@ class Workload(NamedTuple):
     program: str
     """Its own program, without arguments."""
     directory: str
-    """Where the waiting program is mounted."""
+    """Where the entrypoint wrapper is mounted."""
     hostname: str
 
     def decide(self, *, wants_default_ipalloc: bool) -> Member | LeftAlone:
         return decide(self.network_mode, self.environment, wants_default_ipalloc=wants_default_ipalloc)
 
 
-def read_workload(facts: Document) -> Workload | None:
+def read_proxied(facts: Document) -> ProxiedContainer | None:
     """None for a container that was not created through the proxy."""
-    if not has_mark(facts):
+    if not has_wrapper(facts):
         return None
     state, config, host_config = (get_object(facts, name) for name in ("State", "Config", "HostConfig"))
     container_id = get_text(facts, "Id")
     arguments = get_texts(facts, "Args") or []
     entrypoint = get_texts(config, "Entrypoint") or []
-    return Workload(
+    return ProxiedContainer(
         id=container_id,
         pid=int(state.get("Pid") or 0) if state.get("Running") else 0,
         network_mode=get_text(host_config, "NetworkMode"),
