@@ -461,6 +461,7 @@ def test_failed_docker_requests_are_retried() -> None:
 
 def test_does_nothing_without_weavedns() -> None:
     async def scenario(watched: Watched) -> None:
+        await watched.has_looked()  # that comparison began with weaveDNS
         watched.router.domain = None
         await until(lambda: watched.monitor.contact and watched.monitor.contact.domain is None)
         watched.start(watched.container("a"))
