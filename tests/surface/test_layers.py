@@ -22,7 +22,6 @@ LAYERS: Mapping[str, int] = {
     "weave_cli": 0,
     # protocol cores and other code without I/O
     "weave_cli.containers.specs": 10,
-    "weave_cli.containers.proxy_spec": 10,
     "weave_cli.containers.facts": 10,
     "weave_cli.containers.helper_request": 10,
     "weave_cli.containers.managed_spec": 10,
@@ -44,7 +43,7 @@ LAYERS: Mapping[str, int] = {
     "weave_cli.api": 20,
     # what commands do, and what several daemons do
     "weave_cli.operations": 30,
-    "weave_cli.daemons.address_reaper": 30,
+    "weave_cli.registration": 30,
     # checks: pure functions over facts, which use all adapters
     "weave_cli.doctor.findings": 10,
     "weave_cli.doctor.checks": 11,
@@ -147,7 +146,7 @@ BANS: tuple[tuple[str, tuple[str, ...], str], ...] = (
 )
 
 #: Modules with values that anybody may use.
-SHARED = ("weave_cli.containers.specs", "weave_cli.containers.proxy_spec", "weave_cli.api.endpoints")
+SHARED = ("weave_cli.containers.specs", "weave_cli.api.endpoints")
 
 #: Library -> the only packages that may import it.
 LIBRARIES: Mapping[str, tuple[str, ...]] = {
@@ -179,7 +178,6 @@ PURE = (
     "weave_cli.router.sleeve.messages",
     "weave_cli.router.inquiry",
     "weave_cli.containers.specs",
-    "weave_cli.containers.proxy_spec",
     "weave_cli.containers.facts",
     "weave_cli.containers.helper_request",
     "weave_cli.containers.managed_spec",
@@ -191,8 +189,8 @@ PURE = (
     "weave_cli.proxy.rewriting.creation",
     "weave_cli.proxy.rewriting.documents",
     "weave_cli.proxy.rewriting.hostname",
-    "weave_cli.proxy.rewriting.mark",
-    "weave_cli.proxy.rewriting.workload",
+    "weave_cli.proxy.rewriting.entrypoint",
+    "weave_cli.proxy.rewriting.proxied",
     "weave_cli.proxy.exchange",
     "weave_cli.doctor.findings",
     "weave_cli.doctor.checks",

@@ -12,7 +12,7 @@ from weave_cli.names import COMPONENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
 
 SHORT_ID_LENGTH: Final = 12
 
-#: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see operations/resume.py.
+#: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see containers/resumer.py.
 RESUMER: Final = "resumer"
 
 _WRAPPERS: Final = tuple(f"{directory}/{WAIT_PROGRAM}" for directory in WAIT_MOUNTS)
