@@ -4,6 +4,8 @@ import sys
 
 import pytest
 
+from weave_cli.errors import WeaveError
+from weave_cli.output import answer
 from weave_cli.output.progress import Progress
 
 Output = pytest.CaptureFixture[str]
@@ -32,3 +34,25 @@ def test_progress_on_a_terminal_leaves_no_line(monkeypatch: pytest.MonkeyPatch, 
     for part in (before, after):
         assert part.endswith(erase_line)
         assert show_cursor in part
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        "hyphenated-words-stay-whole and the router's port isn't a quotation",
+        "'weave launch-proxy -H tcp://IP:12375'.",
+        "`modprobe wireguard`, then launch again.",
+        "firewall-cmd --permanent --zone=public --add-port=6784/udp; firewall-cmd --add-port=6784/udp",
+    ],
+)
+def test_messages_break_at_words_on_a_terminal_only(
+    monkeypatch: pytest.MonkeyPatch, capsys: Output, end: str
+) -> None:
+    start = "This host's message is nearly as long as a line, and says what to do:"
+    text = f"{start} {end}"
+    monkeypatch.setenv("COLUMNS", "200")
+    for expected in (text, f"{start}\n{end}"):
+        answer.Output().fail(WeaveError(text, hint=text))
+        answer.Output().tell(text)
+        assert capsys.readouterr().err == f"{expected}\n" * 3
+        monkeypatch.setattr(sys.stderr, "isatty", lambda: True)

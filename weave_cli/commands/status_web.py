@@ -7,7 +7,7 @@ import sys
 from weave_cli.commands.location import Needs, runs_remotely
 from weave_cli.errors import RouterProblem
 from weave_cli.operations.status import read_report
-from weave_cli.output.console import show, tell
+from weave_cli.output.console import show, tell_wrapped
 from weave_cli.settings import Settings, has_desktop
 
 
@@ -18,7 +18,7 @@ def open_status_page(settings: Settings) -> None:
     tunnel = f"ssh -L {port}:{host}:{port} HOST"
     if runs_remotely(Needs.ROUTER, settings):
         show(f"http://127.0.0.1:{port}/")
-        tell(f"The router is on Docker's host. Open a tunnel to it first: {tunnel}")
+        tell_wrapped(f"The router is on Docker's host. Open a tunnel to it first: {tunnel}")
         return
     if "SilentPeers" not in read_report(settings)["Router"]:  # came with the page
         raise RouterProblem(
@@ -32,4 +32,4 @@ def open_status_page(settings: Settings) -> None:
 
         # Without a desktop it would start a text browser, which runs no scripts.
         if not (has_desktop() and webbrowser.open(url)):
-            tell(f"To see it from another machine, open a tunnel there: {tunnel}")
+            tell_wrapped(f"To see it from another machine, open a tunnel there: {tunnel}")

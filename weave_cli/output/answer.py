@@ -68,7 +68,7 @@ class Output:
         if self.is_json:
             self._notices.append((line, code))
         else:
-            console.tell(line)
+            console.tell_wrapped(line)
 
     def answer(self, kind: str, data: Data, *, text: str = "") -> None:
         """The answer: text is printed as it is, data is for JSON."""

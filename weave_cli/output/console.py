@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import traceback
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -28,19 +27,30 @@ def tell(text: str) -> None:
     sys.stderr.write(f"{escape_terminal(text)}\n")
 
 
+def tell_wrapped(text: str) -> None:
+    """Print sentences on stderr; on a terminal, lines break between words."""
+    if sys.stderr.isatty():
+        from weave_cli.output.wrapping import wrap_message
+
+        text = wrap_message(escape_terminal(text))
+    tell(text)
+
+
 def tell_problem(problem: WeaveError) -> None:
     """Print what failed, then what to do about it."""
-    tell(problem.message)
+    tell_wrapped(problem.message)
     if problem.hint:
-        tell(problem.hint)
+        tell_wrapped(problem.hint)
 
 
 def tell_defect(defect: BaseException, *, wants_trace: bool) -> None:
     """Print an unexpected error: one line and how to learn more, or the whole traceback."""
     if wants_trace:
+        import traceback  # slow to import
+
         tell("".join(traceback.format_exception(defect)).rstrip())
         return
-    tell(describe_defect(defect))
+    tell_wrapped(describe_defect(defect))
     tell(DEFECT_HINT)
 
 

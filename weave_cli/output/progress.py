@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from weave_cli.error_codes import NoticeCode
-from weave_cli.output.console import tell
+from weave_cli.output.console import tell_wrapped
 
 if TYPE_CHECKING:
     from rich.status import Status
@@ -55,4 +55,4 @@ class Progress:
 
 
 def _tell_people(text: str, _code: NoticeCode) -> None:
-    tell(text)
+    tell_wrapped(text)

@@ -16,6 +16,18 @@ _SHELL_WORD: Final = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
 _CONTINUATION: Final = " \\"
 _NARROWEST: Final = 20
 
+_MESSAGE_WIDTH: Final = 80
+_PROGRAMS: Final = (
+    "weave|docker|sudo|ssh|systemctl|chmod|apt-get|pipx?"
+    r"|ip|networkctl|nmcli|iptables\S*|nft|ufw|firewall-cmd"
+)
+#: Messages name a command to copy in quotes, or between a colon and the end of the line. It counts as a word.
+_MESSAGE_WORD: Final = re.compile(
+    rf"""(?<=[^A-Z]:\ ) (?:{_PROGRAMS}|\(umask) \ .*
+    | (?: (?<!\w)'[^']*'(?!\w) | "[^"]*" | `[^`]*` | \S )+""",
+    re.VERBOSE,
+)
+
 
 def find_width() -> int | None:
     """Columns of the terminal; None in a pipe, where grep needs whole lines."""
@@ -30,7 +42,8 @@ def wrap(
     lines = [text]
     if width is not None and len(text) > (columns := max(width - indent, _NARROWEST)):
         if is_command:
-            lines = _wrap_command(text, columns)
+            lines = _fill(_SHELL_WORD.findall(text), columns - len(_CONTINUATION))
+            lines[:-1] = (line + _CONTINUATION for line in lines[:-1])
         else:
             lines = textwrap.wrap(text, columns, break_long_words=False, break_on_hyphens=False)
     for line in lines:
@@ -38,11 +51,21 @@ def wrap(
         label = [("", " " * indent)]
 
 
-def _wrap_command(text: str, columns: int) -> list[str]:
+def wrap_message(text: str) -> str:
+    """An error, hint or notice for a terminal. Indented lines and comments quote a file, and stay whole."""
+    columns = min(shutil.get_terminal_size().columns, _MESSAGE_WIDTH)
+    lines = []
+    for line in text.split("\n"):
+        stays = len(line) <= columns or line.startswith((" ", "#"))
+        lines += [line] if stays else _fill(_MESSAGE_WORD.findall(line), columns)
+    return "\n".join(lines)
+
+
+def _fill(words: Sequence[str], columns: int) -> list[str]:
     lines: list[str] = []
-    for word in _SHELL_WORD.findall(text):
-        if lines and len(f"{lines[-1]} {word}{_CONTINUATION}") <= columns:
+    for word in words:
+        if lines and len(f"{lines[-1]} {word}") <= columns:
             lines[-1] += f" {word}"
         else:
             lines.append(word)
-    return [line + _CONTINUATION for line in lines[:-1]] + lines[-1:]
+    return lines
