@@ -28,8 +28,7 @@ Output = pytest.CaptureFixture[str]
         ("lunch", "weave launch"),
         ("conect", "weave connect"),
         ("dns-lokup", "weave dns-lookup"),
-        ("STATUS", "weave status"),
-        ("PS", "weave ps"),
+        ("STAUTS", "weave status"),
         ("Up", "weave launch"),
         ("up", "weave launch"),
         ("down", "weave stop"),
@@ -41,6 +40,16 @@ Output = pytest.CaptureFixture[str]
 )
 def test_typos_and_foreign_commands_get_a_suggestion(typed: str, meant: str | None) -> None:
     assert suggest_command(typed) == meant
+
+
+@pytest.mark.parametrize(
+    "words", ["STATUS", "Status PEERS", "NETWORK LS", "-o JSON Prime", "completion BASH", "PS -h", "STOP-DNS"]
+)
+def test_letter_case_of_commands_does_not_matter(api: FakeRouterApi, words: str, capsys: Output) -> None:
+    api.answers |= {f"GET /{path}": (200, "[]") for path in ("status", "status/peers", "network", "ring")}
+    assert root.run(words.lower().split()) == 0
+    clean = capsys.readouterr()
+    assert (root.run(words.split()), capsys.readouterr()) == (0, clean)
 
 
 def test_suggested_commands_exist() -> None:

@@ -125,6 +125,9 @@ def command(
         helped = help_option(function, is_short=not passes_on)
         made = click.command(name, cls=kind, add_help_option=False, **attributes)(helped)
         made.needs = needs
+        for parameter in made.params:
+            if isinstance(parameter.type, click.Choice):
+                parameter.type.case_sensitive = False
         return made if passes_on else output_option(made)
 
     return declare

@@ -24,7 +24,7 @@ def _split_hosts(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) 
 
 
 def _is_host(word: str) -> bool:
-    return word != "test" and not word.startswith("-")
+    return word.lower() != "test" and not word.startswith("-")
 
 
 @command("connectivity")

@@ -31,7 +31,7 @@ def _choose(context: click.Context, _parameter: click.Parameter, wanted: str | N
 
 output_option = click.option(
     *_SPELLINGS,
-    type=click.Choice(_FORMATS),
+    type=click.Choice(_FORMATS, case_sensitive=False),
     is_eager=True,
     expose_value=False,
     callback=_choose,
@@ -42,7 +42,7 @@ output_option = click.option(
 def asks_for_json(arguments: Iterable[str]) -> bool:
     """Whether a command line asks for JSON, even if it cannot be parsed: its error is then JSON too."""
     before = ""
-    for argument in arguments:
+    for argument in map(str.lower, arguments):
         if argument in ("-ojson", "--output=json") or (argument == "json" and before in _SPELLINGS):
             return True
         before = argument

@@ -39,7 +39,7 @@ class CommandTree(click.Group):
         return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        entry = COMMANDS.get(cmd_name) or HIDDEN.get(cmd_name)
+        entry = COMMANDS.get(cmd_name.lower()) or HIDDEN.get(cmd_name.lower())
         if entry is None:
             return None
         command: WeaveCommand = getattr(import_module(f"weave_cli.commands.{entry.module}"), entry.function)
@@ -62,9 +62,9 @@ class CommandTree(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         # Shell completion must not print errors.
-        if args and args[0] not in {*COMMANDS, *HIDDEN} and not ctx.resilient_parsing:
+        if args[0].lower() not in {*COMMANDS, *HIDDEN} and not ctx.resilient_parsing:
             raise unknown_command(args[0])
-        return super().resolve_command(ctx, args)
+        return super().resolve_command(ctx, [args[0].lower(), *args[1:]])
 
 
 def _refuse_missing(context: click.Context) -> NoReturn:

@@ -40,6 +40,7 @@ class _StatusCommand(FileOutputCommand):
 @click.option("--web", is_flag=True, help="Show the whole network in a browser")
 @click.argument(
     "topics",
+    type=str.lower,
     nargs=-1,
     metavar="[targets|connections|peers|dns|ipam|topology]",
     shell_complete=single_choice("targets", "connections", "peers", "dns", "ipam", "topology"),
