@@ -176,3 +176,16 @@ def test_connections_say_when_they_are_tried_again(width: int) -> None:
     text = " ".join(" ".join(lines).split())
     assert "failed 5 min Unable" in text and text.endswith("not ours, retry in 12 s")
     assert max(map(len, lines)) <= width
+
+
+@pytest.mark.parametrize("label", ["10.0.0.2", "10.0.0.2:7000"], ids=["dials us", "forwarded port"])
+def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str) -> None:
+    report = mesh_report(2, dead_targets=[label] if ":" in label else [])
+    for target in report["Router"]["Connections"][1:]:
+        target["Info"] = _SAME
+    assert [one.label for one in list_hosts(report)] == ["host2"], "an error from before it connected"
+    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.2", "Refusal": _SAME, "Seconds": 5}]
+    assert [(one.label, str(one.state)) for one in list_hosts(report)] == [
+        (label, "refused"),
+        ("host2", "ok"),
+    ]

@@ -198,19 +198,24 @@ def _list_peers(report: Report) -> list[_Evidence]:
 
 def _add_addresses(router: Router, found: list[_Evidence]) -> None:
     """Match addresses that we dial or refuse with those hosts; the others are hosts of their own."""
+    refusals = {one["Address"]: one for one in router.get("RefusedHosts", ())}
     by_ip = {one.host.address: one for one in sorted(found, key=lambda one: not one.host.is_in_mesh)}
 
-    def find(ip: str, label: str) -> _Evidence:
-        if ip not in by_ip:
-            by_ip[ip] = _Evidence(host=Host(key=label, label=label, address=ip))
-            found.append(by_ip[ip])
-        return by_ip[ip]
+    def find(ip: str, label: str, *, is_refused: bool) -> _Evidence:
+        one = by_ip.get(ip)
+        # A new connection clears the refusal of its address. Both at once are two hosts behind one NAT.
+        if one is None or (is_refused and one.connection is not None and one.silent_s is None):
+            one = by_ip[ip] = _Evidence(host=Host(key=label, label=label, address=ip))
+            found.append(one)
+        return one
 
     for target in router["Connections"]:
         if target["State"] not in ("established", "pending") and not is_ourself(target["Info"]):
-            find(_ip_of(target["Address"]), target["Address"]).target = target
-    for refused in router.get("RefusedHosts", ()):
-        one = find(refused["Address"], refused["Address"])
+            ip = _ip_of(target["Address"])
+            is_refused = ip in refusals and bool(_shorten(target["Info"], _REFUSALS))
+            find(ip, target["Address"], is_refused=is_refused).target = target
+    for ip, refused in refusals.items():
+        one = find(ip, ip, is_refused=True)
         one.refusal = refused["Refusal"]
         if one.absent_s is None:
             one.absent_s = refused["Seconds"]
