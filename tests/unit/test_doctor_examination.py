@@ -1,10 +1,13 @@
-"""What doctor concludes when Docker does not answer."""
+"""What doctor concludes when Docker or another host does not answer."""
 
 from __future__ import annotations
 
 import pytest
 
+from tests.fakes.mesh_reports import name_of
+from tests.unit.test_host_states import troubled_report
 from weave_cli.doctor.checks.docker import DockerFacts, check_docker
+from weave_cli.doctor.checks.peers import PeerFacts
 from weave_cli.doctor.examination import CATEGORIES
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Verdict
@@ -23,3 +26,11 @@ def test_checks_that_need_docker_are_skipped(category: str, monkeypatch: pytest.
 def test_missing_bridge_is_no_second_failure() -> None:
     facts = DockerFacts(problem="cannot reach Docker", bridge="docker0", bridge_address=None, wants_dns=True)
     assert [one.verdict for one in check_docker(facts)] == [Verdict.FAILURE, Verdict.NOTE]
+
+
+def test_host_that_does_not_respond_is_not_taken_for_another_router() -> None:
+    peers = tuple(PeerFacts(name=name_of(host), nickname=f"host{host}", skew_s=None) for host in (7, 8))
+    around = Circumstances(settings=read_settings({}), report=troubled_report(8), peers=peers)
+    silent, other = dict(CATEGORIES)["clocks"](around)
+    assert silent.seen == "the clock of host7 was not checked: it does not respond"
+    assert "Weave Net" in other.seen

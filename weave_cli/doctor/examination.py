@@ -151,7 +151,7 @@ CATEGORIES: Final[tuple[tuple[str, Check], ...]] = (
     ("access", _check_access),
     ("ranges", lambda around: check_ranges(machine.read_ranges(around))),
     ("connections", _check_connections),
-    ("clocks", lambda around: check_clocks(around.peers)),
+    ("clocks", lambda around: check_clocks(around.peers, around.report)),
     ("names", _check_names),
     ("plugin", _check_plugin),
     ("containers", _check_containers),

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.addresses import Cidr
-from weave_cli.contracts.reports import NameConflict
+from weave_cli.contracts.reports import NameConflict, Report
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
 
 #: With a larger difference, peers refuse each other's DNS entries and connections.
@@ -30,10 +30,16 @@ class PeerFacts:
     """Whether it answers questions about itself."""
 
 
-def check_clocks(peers: Iterable[PeerFacts]) -> Iterator[Finding]:
+def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> Iterator[Finding]:
+    silent = {one["Name"] for one in report["Router"].get("SilentPeers", ())} if report else set()
     for one in peers:
         if one.skew_s is None:
-            yield note("clocks.skew", f"{one.nickname} does not tell its clock (another router than ours?)")
+            reason = (
+                "it does not respond"
+                if one.name in silent
+                else "its router did not answer (it may be busy, or Weave Net's)"
+            )
+            yield note("clocks.skew", f"the clock of {one.nickname} was not checked: {reason}")
             continue
         direction = "ahead" if one.skew_s > 0 else "behind"
         seen = f"the clock of {one.nickname} is {abs(one.skew_s):.0f} s {direction}"
