@@ -71,7 +71,7 @@ class WeaveCommand(click.Command):
             if runs_remotely(self.needs, settings):
                 from weave_cli.commands.remote import forward
 
-                return forward(settings, self.needs, self.make_remote_command(ctx), tell=get_output(ctx).tell)
+                return forward(settings, self.needs, self.make_remote_command(ctx))
         status = super().invoke(ctx)
         output = get_output(ctx)
         if not output.has_answer:

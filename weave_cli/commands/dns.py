@@ -7,8 +7,7 @@ import click
 from weave_cli.addresses import Address, split_addresses
 from weave_cli.commands.command import command
 from weave_cli.commands.location import Needs
-from weave_cli.commands.no_effect import report_no_effect
-from weave_cli.commands.output_options import get_output
+from weave_cli.commands.output_options import get_output, report_no_effect
 from weave_cli.commands.suggestions import ips_then_container, known_names, one_of, whole_names
 from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.output.progress import Progress

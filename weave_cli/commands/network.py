@@ -3,31 +3,42 @@
 from __future__ import annotations
 
 import sys
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
 import click
 
+from weave_cli.addresses import parse_subnet
 from weave_cli.commands.command import command
 from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import docker_session
 from weave_cli.error_codes import NoticeCode
-from weave_cli.errors import UsageProblem
+from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
+from weave_cli.interrupts import FINISHED, unbroken
+from weave_cli.names import MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
+from weave_cli.operations.router_call import call_router
 from weave_cli.output.columns import format_columns
 from weave_cli.settings import read_settings
+
+if TYPE_CHECKING:
+    from weave_cli.api.answers import MeshWideNetwork
+    from weave_cli.containers.client import Docker
+
+_LIMIT_S: Final = 20.0
+_POLL_S: Final = 0.2
+#: Other hosts report late that the last container has left a network.
+_PATIENCE_S: Final = 8.0
 
 
 @command("network")
 @click.option("--subnet", metavar="CIDR", help="Subnet of the network (default: a free /24)")
 @click.option("--internal", is_flag=True, help="No access from its containers to other networks")
-@click.option(
-    "--opt",
-    multiple=True,
-    metavar="KEY=VALUE",
-    help="Driver option; repeatable",
-)
-@click.argument("act", type=click.Choice(("create", "inspect", "ls", "list", "rm", "remove")))
+@click.option("--opt", multiple=True, metavar="KEY=VALUE", help="Driver option; repeatable")
+@click.argument("action", type=click.Choice(("create", "inspect", "ls", "list", "rm", "remove")))
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 def network(
-    *, act: str, names: tuple[str, ...], subnet: str | None, internal: bool, opt: tuple[str, ...]
+    *, action: str, names: tuple[str, ...], subnet: str | None, internal: bool, opt: tuple[str, ...]
 ) -> None:
     """Create, list or remove networks shared by all hosts.
 
@@ -37,35 +48,22 @@ def network(
 
     'inspect' prints networks as JSON. 'list' is the same as 'ls', and 'remove' the same as 'rm'.
     """
-    context = click.get_current_context()
-    if act != "create" and (subnet or internal or opt):
-        raise click.UsageError("--subnet, --internal and --opt are for 'create'", context)
-    if act == "inspect":
-        if not names:
-            raise click.UsageError("inspect takes the name of at least one network", context)
+    if action != "create" and (subnet or internal or opt):
+        raise click.UsageError("--subnet, --internal and --opt are for 'create'")
+    if action == "inspect":
         _inspect(names)
-        return
-    if act in ("ls", "list"):
+    elif action in ("ls", "list"):
         _list(names)
-        return
-    if len(names) != 1:
-        raise click.UsageError(f"{act} takes the name of one network", context)
-    with docker_session() as (docker, settings, progress):
-        from weave_cli.operations import networks
-
-        if act in ("rm", "remove"):
-            networks.remove_network(docker, settings, names[0], progress)
-            return
-        made = networks.create_network(
-            docker, settings, names[0], subnet=subnet, options=opt, is_internal=internal, reporter=progress
-        )
-    get_output().answer("Networks", {"networks": [made.as_data()]}, text=f"{made.subnet}\n")
+    elif len(names) != 1:
+        raise click.UsageError(f"{action} takes the name of one network")
+    elif action == "create":
+        _create(names[0], subnet, opt, is_internal=internal)
+    else:
+        _remove(names[0])
 
 
 def _list(names: tuple[str, ...]) -> None:
-    from weave_cli.operations.networks import list_networks
-
-    rows = [one for one in list_networks(read_settings()) if not names or one.name in names]
+    rows = [one for one in _read_networks() if not names or one.name in names]
     for name in set(names) - {one.name for one in rows}:
         get_output().tell(
             f"network {name} does not exist; 'weave network ls' lists all networks.", NoticeCode.NOTHING_TO_DO
@@ -82,9 +80,9 @@ def _inspect(names: tuple[str, ...]) -> None:
     """Like docker: print the networks that exist, then fail for the others."""
     import json
 
-    from weave_cli.operations.networks import list_networks
-
-    known = {one.name: one.as_data() for one in list_networks(read_settings())}
+    if not names:
+        raise click.UsageError("inspect takes the name of at least one network")
+    known = {one.name: one.as_data() for one in _read_networks()}
     found = [known[name] for name in names if name in known]
     get_output().answer("Networks", {"networks": found}, text=json.dumps(found, indent=4) + "\n")
     if missing := [name for name in names if name not in known]:
@@ -92,3 +90,75 @@ def _inspect(names: tuple[str, ...]) -> None:
             f"no such shared network: {', '.join(missing)}",
             hint="'weave network ls' lists them. For other networks, use 'docker network inspect'.",
         )
+
+
+def _create(name: str, subnet: str | None, options: Sequence[str], *, is_internal: bool) -> None:
+    """Create it on all hosts, and wait until Docker on this host has it."""
+    with docker_session() as (docker, settings, progress):
+        from weave_cli.containers.attachments import list_driver_networks
+        from weave_cli.containers.client import read_engine_facts
+
+        if read_engine_facts(docker).has_cluster_store:
+            raise UsageProblem(
+                "this Docker engine has a cluster store, and shares networks between hosts by itself",
+                hint="Use 'docker network create --driver weave'.",
+            )
+        for option in options:
+            if "=" not in option:
+                raise UsageProblem(f"missing value of option: {option}", hint="Write it as KEY=VALUE.")
+        if any(network.name == name for network in list_driver_networks(docker)):
+            raise UsageProblem(f"Docker on this host has a network {name} already")
+        progress.progress(f"waiting for network {name}")
+        with unbroken(FINISHED):  # other hosts may create it at once
+            reason = call_router(
+                lambda api: api.create_network(name, subnet, options, is_internal=is_internal), settings
+            )
+            _wait_for_docker(docker, name, exists=True)
+    made = next(one for one in _read_networks() if one.name == name)
+    automatic = call_router(lambda api: api.default_subnet(), settings)
+    if parse_subnet(made.subnet).network.overlaps(automatic.network):
+        # Docker refuses to connect such a container only after it has written the network into its settings,
+        # and then does not start it again.
+        get_output().tell(
+            f"WARNING: a container cannot be on networks {name} and {MESH_NETWORK} at the same time, because"
+            f" their subnets {made.subnet} and {automatic} overlap.\n"
+            f"{reason or 'Without --subnet, it gets one that does not overlap.'}"
+        )
+    get_output().answer("Networks", {"networks": [made.as_data()]}, text=f"{made.subnet}\n")
+
+
+def _remove(name: str) -> None:
+    """Remove it from all hosts, and wait until Docker on this host has removed it."""
+    with docker_session() as (docker, settings, progress):
+        progress.progress(f"removing network {name}")
+        deadline = time.monotonic() + _PATIENCE_S
+        while True:
+            try:
+                with unbroken(FINISHED):
+                    call_router(lambda api: api.remove_network(name), settings)
+                    _wait_for_docker(docker, name, exists=False)
+                return
+            except RouterProblem as problem:
+                # A container that was just removed still counts for a moment.
+                if " has containers on " not in problem.message or time.monotonic() > deadline:
+                    raise
+            time.sleep(_POLL_S)
+
+
+def _read_networks() -> list[MeshWideNetwork]:
+    return call_router(lambda api: api.list_networks(), read_settings())
+
+
+def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
+    from weave_cli.containers.attachments import list_driver_networks
+
+    deadline = time.monotonic() + _LIMIT_S
+    while exists != any(one.labels.get(SHARED_LABEL) == name for one in list_driver_networks(docker)):
+        if time.monotonic() > deadline:
+            raise DockerProblem(
+                f"network {name} is made on all hosts, but Docker on this one has not made it yet"
+                if exists
+                else f"network {name} is removed everywhere, but Docker on this host has it still",
+                hint=f"'docker logs {PLUGIN_CONTAINER}' says why.",
+            )
+        time.sleep(_POLL_S)

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from weave_cli.error_codes import NoticeCode
+from weave_cli.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.errors import WeaveError
 from weave_cli.output.answer import Output
 
 if TYPE_CHECKING:
     from weave_cli.addresses import Cidr
     from weave_cli.operations.plan import PlannedAction
+
 
 _FORMATS: Final = ("text", "json")
 _SPELLINGS: Final = ("-o", "--output")
@@ -85,3 +88,12 @@ def print_dry_run(actions: Iterable[PlannedAction]) -> None:
     output = get_output()
     output.answer("Rehearsal", data, text="".join(f"{one}\n" for one in found))
     output.tell("Nothing was done: this was a dry run.", NoticeCode.DRY_RUN)
+
+
+def report_no_effect(reason: str) -> ExitStatus:
+    """Nothing was done: an error on a terminal, but scripts for Weave Net with `set -e` rely on status 0."""
+    if sys.stdout.isatty():
+        get_output().fail(WeaveError(f"Error: {reason}", code=Code.NO_EFFECT))
+        return ExitStatus.FAILURE
+    get_output().tell(reason, NoticeCode.NOTHING_TO_DO)
+    return ExitStatus.SUCCESS

@@ -2,19 +2,30 @@
 
 from __future__ import annotations
 
+import re
+import time
+from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 import click
 
 from weave_cli.commands.command import command
 from weave_cli.commands.location import Needs
-from weave_cli.commands.no_effect import report_no_effect
-from weave_cli.commands.output_options import dry_run_option, get_output, print_dry_run
+from weave_cli.commands.output_options import dry_run_option, get_output, print_dry_run, report_no_effect
 from weave_cli.commands.suggestions import known_targets, lost_owners, new_targets, one_of
+from weave_cli.contracts.host_files import on_host
 from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.errors import RouterProblem, UsageProblem
+from weave_cli.operations.router_call import call_router
 from weave_cli.output.answer import describe_problem
 from weave_cli.settings import read_settings
+
+#: The plugin looks for changes of the host's /etc/hosts every other second, and copies them for the router.
+_COPY_LIMIT_S: Final = 5.0
+_POLL_S: Final = 0.5
+
+_NOT_FOUND: Final = re.compile(r"lookup ([^:\s]+): .*")
 
 
 @command("connect", needs=Needs.SOCKETS)
@@ -26,11 +37,17 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     PEER is an address or a name, with :PORT if that is not 6783. The router keeps trying to connect until
     'weave forget'.
     """
-    from weave_cli.operations.connect import connect as act
 
     if not peers and not replace:
         raise UsageProblem("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
-    act(read_settings(), peers, replace=replace)
+    deadline = time.monotonic() + _COPY_LIMIT_S
+    while True:
+        try:
+            return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
+        except RouterProblem as problem:
+            if time.monotonic() > deadline or not _lacks_only_new_hosts(problem.message):
+                raise
+        time.sleep(_POLL_S)
 
 
 @command("forget", needs=Needs.SOCKETS)
@@ -41,9 +58,7 @@ def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
 
     Use the same PEER as for 'weave launch' or 'weave connect'. Existing connections stay.
     """
-    from weave_cli.operations.connect import find_target
     from weave_cli.operations.plan import PlannedAction
-    from weave_cli.operations.router_call import call_router
     from weave_cli.operations.status import read_report
 
     settings = read_settings()
@@ -75,8 +90,8 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
 
         print_dry_run(plan_takeover(read_settings(), peers, _tell_unknown))
         return ExitStatus.SUCCESS
+
     from weave_cli.api.sync import RouterClient
-    from weave_cli.operations.router_call import call_router
 
     settings, output = read_settings(), get_output()
     takeovers = []
@@ -104,10 +119,35 @@ def prime() -> None:
 
     That is when the hosts have agreed who allocates which part of the range. Prints nothing.
     """
-    from weave_cli.operations.router_call import call_router
 
     call_router(lambda api: api.wait_for_ring(), read_settings())
 
 
 def _tell_unknown(text: str) -> None:
     get_output().tell(text, NoticeCode.NOTHING_TO_DO)
+
+
+def _lacks_only_new_hosts(message: str) -> bool:
+    """Whether the router misses nothing but names that are in /etc/hosts."""
+    missing = [_NOT_FOUND.fullmatch(line) for line in message.splitlines()]
+    try:
+        lines = on_host("/etc/hosts").read_text("utf-8", errors="replace").lower().splitlines()
+    except OSError:
+        return False
+    known = {name for line in lines for name in line.partition("#")[0].split()[1:]}
+    return bool(missing) and all(match and match[1].lower() in known for match in missing)
+
+
+def find_target(peer: str, targets: Sequence[str], port: int) -> str | None:
+    """The target that a user means, who may have its address and port from `weave status connections`.
+
+    port: that of targets without one.
+    """
+
+    def split(text: str) -> tuple[str, str]:
+        host, _, given = text.lower().partition(":")
+        return host, given or str(port)
+
+    if peer in targets:
+        return peer
+    return next((target for target in targets if split(target) == split(peer)), None)

@@ -2,23 +2,33 @@
 
 from __future__ import annotations
 
+import json
+import platform
 import shutil
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
-from typing import Any
+from typing import Any, Final
+from urllib.parse import quote
 
 from weave_cli.commands.location import Needs, RemoteCommand
-from weave_cli.containers.helper_container import STDOUT, OnOutput
+from weave_cli.commands.output_options import get_output
+from weave_cli.containers.engine_http import call
+from weave_cli.containers.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
 from weave_cli.containers.helper_request import HelperRequest
 from weave_cli.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.errors import DockerProblem, HostProblem, WeaveError
-from weave_cli.operations.remote import run_on_docker_host
+from weave_cli.images.recipe import CONTENT_LABEL, content_id
+from weave_cli.names import PLUGIN_CONTAINER, image_name
+from weave_cli.operations.reporter import Reporter
+from weave_cli.output.console import write_file
 from weave_cli.output.progress import Progress
 from weave_cli.settings import Settings, forwarded_environment
 
-Tell = Callable[[str, NoticeCode], None]
+#: Machine names of the kernel -> those of Docker.
+_ARCHITECTURES: Final = {
+    "x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm", "armv6l": "arm",
+}  # fmt: skip
 
 
 class RemoteCommandFailed(DockerProblem):
@@ -40,19 +50,23 @@ def pass_on(stream: int, data: bytes) -> None:
 
 
 def forward(
-    settings: Settings, needs: Needs, command: RemoteCommand, *, tell: Tell, on_output: OnOutput = pass_on
+    settings: Settings, needs: Needs, command: RemoteCommand, *, on_output: OnOutput = pass_on
 ) -> int:
     """Run the command there, show its output here, and return its exit status."""
     if command.output_path is not None:
-        return _forward_to_file(command.output_path, settings, needs, command, tell=tell)
-    terminals = _find_terminals()
+        status, output = _capture(settings, needs, replace(command, output_path=None))
+        if status == ExitStatus.SUCCESS:
+            write_file(command.output_path, output)
+        return status
+    terminals = frozenset(name for name in ("stdout", "stderr") if getattr(sys, name).isatty())
     environment = forwarded_environment()
     if terminals:
-        environment |= _describe_size()
+        size = shutil.get_terminal_size()
+        environment |= {"COLUMNS": str(size.columns), "LINES": str(size.lines)}
     request = HelperRequest(
         words=tuple(command.arguments), environment=environment, input=command.stdin, terminals=terminals
     )
-    with Progress(tell) as progress:
+    with Progress(get_output().tell) as progress:
 
         def show(stream: int, data: bytes) -> None:
             progress.clear()
@@ -61,10 +75,9 @@ def forward(
         return run_on_docker_host(settings, request, show, progress, needs_host=needs is Needs.HOST)
 
 
-def run_remotely(settings: Settings, needs_host: bool, arguments: Sequence[str], *, tell: Tell) -> str:
+def run_remotely(settings: Settings, needs: Needs, arguments: Sequence[str]) -> str:
     """Return what a command prints; raises RemoteCommandFailed, or KeyboardInterrupt if interrupted."""
-    needs = Needs.HOST if needs_host else Needs.ROUTER
-    status, output = _capture(settings, needs, RemoteCommand(arguments=arguments), tell=tell)
+    status, output = _capture(settings, needs, RemoteCommand(arguments=arguments))
     if status == ExitStatus.INTERRUPTED:
         raise KeyboardInterrupt
     if status != ExitStatus.SUCCESS:
@@ -73,13 +86,11 @@ def run_remotely(settings: Settings, needs_host: bool, arguments: Sequence[str],
 
 
 def run_remotely_as_json(
-    settings: Settings, needs: Needs, arguments: Sequence[str], *, tell: Tell
+    settings: Settings, needs: Needs, arguments: Sequence[str], *, tell: Callable[[str, NoticeCode], None]
 ) -> dict[str, Any]:
     """Return the data of a command's JSON answer; repeats its notices and raises its error here."""
-    import json  # imported late: other commands do not need it
-
     command = RemoteCommand(arguments=("--output=json", *arguments))
-    status, output = _capture(settings, needs, command, tell=tell)
+    status, output = _capture(settings, needs, command)
     try:
         document = json.loads(output)
     except ValueError:
@@ -95,21 +106,7 @@ def run_remotely_as_json(
     return data
 
 
-def _forward_to_file(
-    path: str, settings: Settings, needs: Needs, command: RemoteCommand, *, tell: Tell
-) -> int:
-    status, output = _capture(settings, needs, replace(command, output_path=None), tell=tell)
-    if status == ExitStatus.SUCCESS:
-        try:
-            Path(path).write_bytes(output)
-        except OSError as problem:
-            raise HostProblem(
-                f"cannot write {path}: {problem.strerror}", hint="Name another file."
-            ) from problem
-    return status
-
-
-def _capture(settings: Settings, needs: Needs, command: RemoteCommand, *, tell: Tell) -> tuple[int, bytes]:
+def _capture(settings: Settings, needs: Needs, command: RemoteCommand) -> tuple[int, bytes]:
     """Exit status and stdout; stderr is shown here."""
     found: list[bytes] = []
 
@@ -119,14 +116,84 @@ def _capture(settings: Settings, needs: Needs, command: RemoteCommand, *, tell: 
         else:
             pass_on(stream, data)
 
-    return forward(settings, needs, command, tell=tell, on_output=take), b"".join(found)
+    return forward(settings, needs, command, on_output=take), b"".join(found)
 
 
-def _find_terminals() -> frozenset[str]:
-    """Which of `stdout` and `stderr` are terminals."""
-    return frozenset(name for name in ("stdout", "stderr") if getattr(sys, name).isatty())
+def run_on_docker_host(
+    settings: Settings, request: HelperRequest, on_output: OnOutput, reporter: Reporter, *, needs_host: bool
+) -> int:
+    """Run the request and return its exit status.
+
+    Requests that do not need the whole host run in the plugin's container, which is much faster, if that was
+    made from the same installation.
+    """
+    content = _find_content()
+    if not needs_host and content is not None and _is_plugin_of(settings, content):
+        # In that container, Docker's socket is always at the default path.
+        environment = {name: text for name, text in request.environment.items() if name != "DOCKER_HOST"}
+        inside = replace(request, environment=environment)
+        status = run_in_container(settings, PLUGIN_CONTAINER, inside, on_output)
+        if status is not None:
+            return status
+    image = _find_image(settings, content) or _make_image(settings, content, reporter)
+    return run_in_helper(settings, image, request, on_output)
 
 
-def _describe_size() -> dict[str, str]:
-    size = shutil.get_terminal_size()
-    return {"COLUMNS": str(size.columns), "LINES": str(size.lines)}
+def _find_content() -> str | None:
+    """The content ID of the image for this installation; None if this machine cannot build one."""
+    try:
+        return content_id()
+    except HostProblem:
+        return None
+
+
+def _is_plugin_of(settings: Settings, content: str) -> bool:
+    status, facts = call(settings, "GET", f"/containers/{PLUGIN_CONTAINER}/json")
+    return bool(
+        status == 200
+        and facts["State"]["Status"] == "running"
+        and (facts["Config"].get("Labels") or {}).get(CONTENT_LABEL) == content
+    )
+
+
+def _find_image(settings: Settings, content: str | None) -> str | None:
+    """The image of this installation; if this machine cannot build one, the image of the same version."""
+    filters: Mapping[str, Any] = (
+        {"reference": [image_name()]} if content is None else {"label": [f"{CONTENT_LABEL}={content}"]}
+    )
+    status, found = call(settings, "GET", f"/images/json?filters={quote(json.dumps(filters))}")
+    if status != 200:
+        raise DockerProblem(f"Docker cannot list images: {(found or {}).get('message', status)}")
+    return str(found[0]["Id"]) if found else None
+
+
+def _make_image(settings: Settings, content: str | None, reporter: Reporter) -> str:
+    """Build the image here and import it into Docker, over the network if necessary."""
+    # Imported late: the Docker SDK is slow to import.
+    from weave_cli.containers.client import open_docker
+    from weave_cli.images.builder import build_image
+
+    if content is None:
+        raise HostProblem(
+            f"Docker at {settings.docker_place} lacks image {image_name()}, which this machine cannot build",
+            hint="Run 'weave setup' on that host, with the same version of weave.",
+            code=Code.IMAGE,
+        )
+    client = open_docker(settings)
+    check_architecture(str(client.version().get("Arch") or ""), platform.machine())
+    reporter.notice(
+        f"Building image {image_name()} in Docker at {settings.docker_place}, once for this installation.",
+        NoticeCode.IMAGE_MADE,
+    )
+    return build_image(client, reporter.progress)
+
+
+def check_architecture(engine: str, machine: str) -> None:
+    """Raise HostProblem if the Docker host cannot run programs of this machine."""
+    ours = _ARCHITECTURES.get(machine, machine)
+    if engine and engine != ours:
+        raise HostProblem(
+            f"this machine can only build an image for {ours}, but Docker runs on {engine}",
+            hint="Run 'weave setup' on that host, with the same version of weave.",
+            code=Code.IMAGE,
+        )

@@ -89,7 +89,9 @@ def _run_elsewhere(
         settings,
         docker_arguments,
         attaching,
-        lambda needs_host, arguments: run_remotely(settings, needs_host, arguments, tell=get_output().tell),
+        lambda needs_host, arguments: run_remotely(
+            settings, Needs.HOST if needs_host else Needs.ROUTER, arguments
+        ),
         wants_resolver=wants_resolver,
     )
 

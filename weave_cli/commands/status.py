@@ -9,9 +9,8 @@ import click
 
 from weave_cli.commands.command import LOCAL, FileOutputCommand, command
 from weave_cli.commands.location import Needs
-from weave_cli.commands.no_effect import report_no_effect
 from weave_cli.commands.options import duration_option
-from weave_cli.commands.output_options import get_output
+from weave_cli.commands.output_options import get_output, report_no_effect
 from weave_cli.commands.suggestions import one_of, ps_owners, single_choice
 from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.errors import RouterProblem, WeaveError

@@ -1,18 +1,21 @@
-"""Calls the router's API, and explains why it does not answer."""
+"""Calls the router's API, and explains why it does not answer.
+
+Commands import this module even for their help, so it imports the HTTP client and the rest late.
+"""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
-from weave_cli.api.sync import RouterClient, RouterUnreachable
 from weave_cli.error_codes import Code
 from weave_cli.errors import DockerProblem, RouterProblem, WeaveError
-from weave_cli.operations.service_units import ROUTER_UNIT
-from weave_cli.operations.services import are_installed, find_service
 from weave_cli.settings import Settings
+
+if TYPE_CHECKING:
+    from weave_cli.api.sync import RouterClient, RouterUnreachable
 
 Answer = TypeVar("Answer")
 
@@ -32,6 +35,8 @@ def call_router(call: Callable[[RouterClient], Answer], settings: Settings) -> A
 
     Waits for a router that is just starting.
     """
+    from weave_cli.api.sync import RouterClient, RouterUnreachable
+
     deadline = time.monotonic() + _START_S
     while True:
         try:
@@ -55,6 +60,7 @@ def _is_starting(problem: RouterUnreachable, settings: Settings) -> bool:
 def is_router_down(settings: Settings) -> bool:
     """Whether no router runs; False if one runs but does not answer. Call it when its API is unreachable."""
     from weave_cli.containers import fast_lookup
+    from weave_cli.operations.services import find_service
 
     found = find_service(settings.router_container)
     if found is None:
@@ -71,6 +77,8 @@ def is_router_down(settings: Settings) -> bool:
 @contextmanager
 def explained(settings: Settings) -> Iterator[None]:
     """Say why the router does not answer."""
+    from weave_cli.api.sync import RouterUnreachable
+
     try:
         yield
     except RouterUnreachable as problem:
@@ -80,6 +88,8 @@ def explained(settings: Settings) -> Iterator[None]:
 def explain_unreachable(problem: RouterUnreachable, settings: Settings) -> WeaveError:
     """Find out whether the router is absent, stopped or restarting."""
     from weave_cli.containers import fast_lookup
+    from weave_cli.operations.service_units import ROUTER_UNIT
+    from weave_cli.operations.services import are_installed
 
     if are_installed():
         return RouterStopped(

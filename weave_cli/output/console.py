@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from weave_cli.errors import WeaveError
+from weave_cli.errors import HostProblem, WeaveError
 from weave_cli.escaping import escape_terminal
 
 DEFECT_HINT: Final = "This is a defect of weave. WEAVE_DEBUG=1 shows where it happened."
@@ -20,6 +20,17 @@ def show(text: str) -> None:
 def show_raw(text: str) -> None:
     """Print part of the answer without adding a line break."""
     sys.stdout.write(escape_terminal(text))
+
+
+def write_file(path: str, content: bytes) -> None:
+    """Write the answer to a file that the user named."""
+    try:
+        with open(path, "wb") as file:
+            file.write(content)
+    except OSError as problem:
+        raise HostProblem(
+            f"cannot write {path}: {problem.strerror}", hint="Name another file, or - for stdout."
+        ) from problem
 
 
 def tell(text: str) -> None:

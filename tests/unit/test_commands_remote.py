@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from tests.fakes.reporter import FakeReporter
+from weave_cli.commands import remote
 from weave_cli.containers.helper_request import HelperRequest
 from weave_cli.errors import HostProblem
-from weave_cli.operations import remote
 from weave_cli.settings import read_settings
 
 SETTINGS = read_settings({"DOCKER_HOST": "tcp://10.0.0.1:2375"})

@@ -5,10 +5,8 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.router_http import FakeRouterApi
-from weave_cli.errors import RouterProblem
-from weave_cli.operations import connect as operation_connect
-from weave_cli.operations.connect import connect, find_target
-from weave_cli.settings import read_settings
+from weave_cli.commands import peers, root
+from weave_cli.commands.peers import find_target
 
 _UNKNOWN = "lookup host2: Temporary failure in name resolution\n"
 
@@ -18,7 +16,7 @@ def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The host's /etc/hosts, which has host2."""
     made = tmp_path / "hosts"
     made.write_text("127.0.0.1 localhost\n192.0.2.2 host2.lan Host2 # not host3\n")
-    monkeypatch.setattr(operation_connect, "on_host", lambda _: made)
+    monkeypatch.setattr(peers, "on_host", lambda _: made)
     return made
 
 
@@ -30,7 +28,7 @@ def test_connect_waits_until_the_router_knows_the_hosts_file(
 
     api.answers["POST /connect"] = (400, _UNKNOWN)
     monkeypatch.setattr("time.sleep", sleep)
-    connect(read_settings(), ["host2"], replace=False)
+    assert root.run(["connect", "host2"]) == 0
     assert [body for _, body in api.asked] == ["peer=host2", "peer=host2"]
 
 
@@ -41,10 +39,12 @@ def test_connect_waits_until_the_router_knows_the_hosts_file(
         f'{_UNKNOWN}invalid peer name "x:", should be host[:port]\n',
     ],
 )
-def test_other_problems_are_told_at_once(hosts: Path, api: FakeRouterApi, answer: str) -> None:
+def test_other_problems_are_told_at_once(
+    hosts: Path, api: FakeRouterApi, answer: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     api.answers["POST /connect"] = (400, answer)
-    with pytest.raises(RouterProblem, match="lookup"):
-        connect(read_settings(), ["host2"], replace=False)
+    assert root.run(["connect", "host2"]) == 1
+    assert capsys.readouterr().err == answer
     assert len(api.asked) == 1
 
 
