@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from weave_cli.commands.connectivity import lay_out
 from weave_cli.connectivity.results import (
     PROBES,
     Evidence,
@@ -14,7 +15,6 @@ from weave_cli.connectivity.results import (
     diagnose,
     find_notice,
 )
-from weave_cli.output.connectivity import lay_out
 
 _UP = Link(state="established", overlay="vxlan")
 _FINE = Evidence(arp=True, local_passed=True, link=_UP, seen={"arp": 1, "icmp": 3, "udp": 3, "tcp": 3})
@@ -97,7 +97,7 @@ def test_results_are_words() -> None:
         probes=probes("udp")[1:2],
         loss=Loss(leg="peer-bridge", reason="dropped", mend="weave doctor"),
     )
-    assert ["".join(text for _, text in line) for line in lay_out([fine, broken])] == [
+    assert list(lay_out([fine, broken])) == [
         "this host at 10.32.0.2",
         "  ok     address   x",
         "host2 at 10.40.0.0",

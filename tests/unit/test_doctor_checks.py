@@ -35,7 +35,7 @@ from weave_cli.doctor.checks.leftovers import (
     check_leftovers,
 )
 from weave_cli.doctor.checks.plugin import PluginFacts, SocketFacts, check_plugin
-from weave_cli.doctor.findings import Category, Finding, Verdict, find_worst, note, ok
+from weave_cli.doctor.findings import Finding, Verdict, find_worst, note, ok
 
 
 def complaints(findings: Iterable[Finding]) -> list[str]:
@@ -504,9 +504,8 @@ def test_container_with_a_larger_mtu_than_its_bridge(interface: str, remedy: str
 
 
 def test_worst_verdict_counts() -> None:
-    fine, known = Category(name="a", findings=(ok("a", "a"),)), Category(name="b", findings=(note("b", "b"),))
-    assert find_worst([]) is Verdict.OK
-    assert find_worst([fine, known]) is Verdict.NOTE
+    assert find_worst({}) is Verdict.OK
+    assert find_worst({"a": [ok("a", "a")], "b": [note("b", "b")]}) is Verdict.NOTE
 
 
 def test_missing_proxy_is_fine_but_a_crashed_one_is_not() -> None:

@@ -3,21 +3,19 @@ from __future__ import annotations
 import shlex
 import subprocess
 
+import click
 import pytest
 
-from weave_cli.commands.doctor import doctor
-from weave_cli.doctor.findings import Category, failure, note, ok
-from weave_cli.output.findings import lay_out
+from weave_cli.commands.doctor import doctor, lay_out
+from weave_cli.doctor.findings import failure, note, ok
 
 
 def test_findings_show_verdict_and_fix() -> None:
-    seen = [
-        Category(
-            name="ports", findings=(ok("a", "free"), failure("b", "taken", why="needed", mend="kill 7"))
-        ),
-        Category(name="image", findings=(note("c", "none"), note("d", "none"))),
-    ]
-    assert ["".join(text for _, text in line) for line in lay_out(seen)] == [
+    seen = {
+        "ports": [ok("a", "free"), failure("b", "taken", why="needed", mend="kill 7")],
+        "image": [note("c", "none"), note("d", "none")],
+    }
+    assert list(lay_out(seen)) == [
         "ports",
         "  ok      free",
         "  FAILURE taken",
@@ -47,11 +45,13 @@ def test_wait_accepts_durations(words: str, seconds: float | None) -> None:
     assert doctor.make_context("doctor", words.split()).params["wait"] == seconds
 
 
-def test_lines_break_at_words_and_commands_can_be_pasted() -> None:
+def test_lines_break_at_words_and_commands_can_be_pasted(monkeypatch: pytest.MonkeyPatch) -> None:
     text = " ".join(["host-with-a-long-name"] * 9)
     command = "nft insert rule inet filter input udp dport '{ 6783, 6784, 6785 }' counter accept"
-    seen = [Category(name="ports", findings=(failure("a", text, why=text, mend=command),))]
-    lines = ["".join(part for _, part in line) for line in lay_out(seen, 80)]
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "80")
+    shown = "\n".join(lay_out({"ports": [failure("a", text, why=text, mend=command)]}))
+    lines = click.unstyle(shown).splitlines()
     assert max(map(len, lines)) <= 80
     told, _, pasted = "\n".join(lines[:-2]).partition("fix: ")
     assert told.count("host-with-a-long-name") == 18

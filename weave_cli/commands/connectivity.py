@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict
+from typing import TYPE_CHECKING
 
 import click
 
@@ -12,8 +14,11 @@ from weave_cli.commands.session import docker_session
 from weave_cli.commands.suggestions import one_of, other_hosts
 from weave_cli.commands.typed_words import OptionalValue
 from weave_cli.error_codes import ExitStatus
-from weave_cli.output.console import show_styled
-from weave_cli.output.wrapping import find_width
+from weave_cli.output.console import choose_paint
+from weave_cli.output.wrapping import wrap
+
+if TYPE_CHECKING:
+    from weave_cli.connectivity.results import TargetResult
 
 
 def _split_hosts(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> tuple[str, ...] | None:
@@ -40,8 +45,7 @@ def _is_host(word: str) -> bool:
     shell_complete=one_of(other_hosts),
     help="Also test to other hosts: these, or all",
 )
-@click.pass_context
-def connectivity(context: click.Context, *, word: str, hosts: tuple[str, ...] | None) -> None:
+def connectivity(*, word: str, hosts: tuple[str, ...] | None) -> int:
     """Test connections between containers.
 
     Starts two temporary containers on this host and tests ping, UDP, TCP, full-size packets, multicast and
@@ -53,13 +57,27 @@ def connectivity(context: click.Context, *, word: str, hosts: tuple[str, ...] | 
     """
     with docker_session() as (docker, settings, progress):
         from weave_cli.connectivity.trial import run_trial
-        from weave_cli.output.connectivity import lay_out
 
         results = run_trial(docker, settings, progress, wanted=hosts)
-    output = get_output()
-    output.answer("Connectivity", {"targets": [asdict(one) for one in results]})
-    if not output.is_json:
-        show_styled(lay_out(results, find_width()))
+    text = "".join(f"{line}\n" for line in lay_out(results))
+    get_output().answer("Connectivity", {"targets": [asdict(one) for one in results]}, text=text)
     if any(one.loss for one in results):
-        context.exit(ExitStatus.BROKEN)
-    context.exit(ExitStatus.WARNINGS if any(one.notice for one in results) else ExitStatus.SUCCESS)
+        return ExitStatus.BROKEN
+    return ExitStatus.WARNINGS if any(one.notice for one in results) else ExitStatus.SUCCESS
+
+
+def lay_out(results: Sequence[TargetResult]) -> Iterator[str]:
+    paint = choose_paint()
+    for one in results:
+        where = f" at {one.address}" if one.address else ""
+        yield paint(f"{one.host or 'this host'}{where}", "strong")
+        for probe in one.probes:
+            verdict = paint("ok    ", "good") if probe.passed else paint("FAILED", "failed")
+            yield wrap(f"  {verdict} {probe.probe:<9} ", probe.detail)
+        if one.loss is not None:
+            yield wrap(f"  lost on the leg {paint(one.loss.leg, 'strong')}: ", one.loss.reason)
+            yield wrap("  look: ", one.loss.mend, is_command=True)
+        if one.notice:
+            yield wrap(f"  {paint('WARNING', 'warn')} ", one.notice)
+    broken = sum(one.loss is not None for one in results)
+    yield f"{broken} of {len(results)} FAILED" if broken else f"all {len(results)} ok"

@@ -18,7 +18,7 @@ from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
 from weave_cli.interrupts import FINISHED, unbroken
 from weave_cli.names import MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.operations.router_call import call_router
-from weave_cli.output.columns import format_columns
+from weave_cli.output.drawing import format_list
 from weave_cli.settings import read_settings
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ def _list(names: tuple[str, ...]) -> None:
         )
     cells = [(one.name, one.subnet, " ".join(one.hosts)) for one in rows]
     if sys.stdout.isatty():
-        text = format_columns(("NAME", "SUBNET", "USED ON"), cells)
+        text = format_list(("NAME", "SUBNET", "USED ON"), cells)
     else:
         text = "".join(" ".join(row).rstrip() + "\n" for row in cells)
     get_output().answer("Networks", {"networks": [one.as_data() for one in rows]}, text=text)

@@ -15,8 +15,8 @@ from weave_cli.commands.suggestions import one_of, ps_owners, single_choice
 from weave_cli.error_codes import ExitStatus, NoticeCode
 from weave_cli.errors import RouterProblem, WeaveError
 from weave_cli.output.answer import Output
-from weave_cli.output.columns import format_columns
 from weave_cli.output.console import show_raw
+from weave_cli.output.drawing import format_list
 from weave_cli.settings import Settings, read_settings
 
 
@@ -154,7 +154,7 @@ def ps(*, names: tuple[str, ...]) -> int:
             rows.append((found.owner, found.name or "(this host)", found.mac, " ".join(addresses)))
         else:
             output.show(" ".join([found.owner, found.mac, *addresses]))
-    table = format_columns(("CONTAINER", "NAME", "MAC ADDRESS", "IP ADDRESSES"), rows) if rows else ""
+    table = format_list(("CONTAINER", "NAME", "MAC ADDRESS", "IP ADDRESSES"), rows) if rows else ""
     output.answer("Interfaces", {"interfaces": interfaces}, text=table)
     exit_status = ExitStatus.SUCCESS
     for name in names:

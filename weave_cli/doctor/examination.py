@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import platform
-import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
@@ -28,7 +27,7 @@ from weave_cli.doctor.facts import engine, firewall, leftovers, machine
 from weave_cli.doctor.facts.circumstances import Circumstances, read_circumstances
 from weave_cli.doctor.facts.overlaps import read_container_networks
 from weave_cli.doctor.facts.refusals import read_refused
-from weave_cli.doctor.findings import Category, Finding, Verdict, failure, find_worst, note
+from weave_cli.doctor.findings import Finding, Findings, failure, note
 from weave_cli.errors import WeaveError
 from weave_cli.host.bridge import read_bridge
 from weave_cli.host.trial import try_kernel
@@ -37,10 +36,7 @@ from weave_cli.images.builder import find_image
 from weave_cli.operations.address_use import list_unrecorded, list_used
 from weave_cli.operations.plugin_sockets import is_swarm_plugin_listening
 from weave_cli.operations.proxy_beacon import find_proxy
-from weave_cli.operations.reporter import Reporter
 from weave_cli.settings import Settings
-
-_POLL_S: Final = 1.0
 
 Check = Callable[[Circumstances], Iterable[Finding]]
 
@@ -159,23 +155,10 @@ CATEGORIES: Final[tuple[tuple[str, Check], ...]] = (
 )
 
 
-def examine(settings: Settings) -> tuple[Category, ...]:
+def examine(settings: Settings) -> Findings:
     """All categories that have findings."""
     around = read_circumstances(settings)
-    results = (Category(name=name, findings=tuple(_run(name, check, around))) for name, check in CATEGORIES)
-    return tuple(category for category in results if category.findings)
-
-
-def examine_until_well(settings: Settings, wait_s: float, reporter: Reporter) -> tuple[Category, ...]:
-    """Repeat the checks until nothing is wrong, or until the time is over; returns the last result."""
-    reporter.progress("looking")
-    deadline = time.monotonic() + wait_s
-    while True:
-        seen = examine(settings)
-        if find_worst(seen) <= Verdict.NOTE or time.monotonic() >= deadline:
-            return seen
-        reporter.progress("waiting until all is well")
-        time.sleep(min(_POLL_S, max(0.0, deadline - time.monotonic())))
+    return {name: found for name, check in CATEGORIES if (found := list(_run(name, check, around)))}
 
 
 def _run(name: str, check: Check, around: Circumstances) -> Iterator[Finding]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
@@ -35,12 +35,8 @@ class Finding:
     mend: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Category:
-    """All findings of one topic."""
-
-    name: str
-    findings: tuple[Finding, ...]
+#: By category.
+Findings = Mapping[str, Sequence[Finding]]
 
 
 def ok(code: str, seen: str) -> Finding:
@@ -59,7 +55,5 @@ def failure(code: str, seen: str, *, why: str, mend: str) -> Finding:
     return Finding(code=code, verdict=Verdict.FAILURE, seen=seen, why=why, mend=mend)
 
 
-def find_worst(categories: Iterable[Category]) -> Verdict:
-    return max(
-        (finding.verdict for category in categories for finding in category.findings), default=Verdict.OK
-    )
+def find_worst(seen: Findings) -> Verdict:
+    return max((one.verdict for found in seen.values() for one in found), default=Verdict.OK)

@@ -26,7 +26,7 @@ JSON. Each kind has a schema in docs/output-v1, which only ever gets additions.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final
 
 from weave_cli.error_codes import NoticeCode
@@ -85,25 +85,19 @@ class Output:
 
     def finish(self) -> None:
         """Write the JSON document, if one is wanted and there is something to say."""
-        if self.is_json and self.has_answer:
-            console.show(render_document(self._kind, self._data, self._problem, self._notices))
+        if not (self.is_json and self.has_answer):
+            return
+        import json  # imported late: only JSON output needs it
 
-
-def render_document(
-    kind: str, data: Data | None, problem: WeaveError | None, notices: Sequence[tuple[str, NoticeCode]]
-) -> str:
-    """The document as text, in ASCII so that it survives every locale."""
-    import json  # imported late: only JSON output needs it
-
-    document = {
-        "apiVersion": API_VERSION,
-        "kind": kind,
-        "data": data,
-        "error": None if problem is None else describe_problem(problem),
-        "notices": [text for text, _ in notices],
-        "noticeCodes": [str(code) for _, code in notices],
-    }
-    return json.dumps(document, indent=2)
+        document = {
+            "apiVersion": API_VERSION,
+            "kind": self._kind,
+            "data": self._data,
+            "error": None if self._problem is None else describe_problem(self._problem),
+            "notices": [text for text, _ in self._notices],
+            "noticeCodes": [str(code) for _, code in self._notices],
+        }
+        console.show(json.dumps(document, indent=2))  # in ASCII, which survives every locale
 
 
 def describe_problem(problem: WeaveError) -> dict[str, str | None]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 from weave_cli.errors import HostProblem, WeaveError
 from weave_cli.escaping import escape_terminal
+from weave_cli.settings import wants_colour
 
 DEFECT_HINT: Final = "This is a defect of weave. WEAVE_DEBUG=1 shows where it happened."
 
@@ -71,16 +72,8 @@ def describe_defect(defect: BaseException) -> str:
     return f"unexpected {type(defect).__name__}{': ' + reason if reason else ''}"
 
 
-#: Style of a part of a line, empty for none, and its text.
-Span = tuple[str, str]
+def choose_paint() -> Callable[[str, str], str]:
+    """The `drawing.Colorize` for stdout."""
+    from weave_cli.output.drawing import colorize, plain
 
-
-def show_styled(lines: Iterable[Sequence[Span]]) -> None:
-    """Print lines on stdout, with colors on a terminal."""
-    # imported late, as only slow commands need it
-    from rich.console import Console
-    from rich.text import Text
-
-    console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
-    for line in lines:
-        console.print(Text.assemble(*((text, style) for style, text in line)))
+    return colorize if sys.stdout.isatty() and wants_colour() else plain

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, NamedTuple
 
-#: Colors a text by meaning: good, warn, bad, dim, strong.
+from weave_cli.escaping import escape_line
+
+#: Colors a text by meaning: one of `_COLOURS`.
 Colorize = Callable[[str, str], str]
 
-_COLOURS: Final[Mapping[str, str]] = {"good": "32", "warn": "33", "bad": "31", "dim": "2", "strong": "1"}
+_COLOURS: Final[Mapping[str, str]] = {
+    "good": "32", "warn": "33", "bad": "31", "dim": "2", "strong": "1", "note": "36", "failed": "1;31",
+}  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DrawingCharacters:
+class DrawingCharacters(NamedTuple):
     """Branches of trees and marks in tables."""
 
     fork: str
@@ -68,6 +70,18 @@ def fit(text: str, width: int) -> str:
     while width_of(text) > width:
         text = text[:-1]
     return text + " " * (width - width_of(text))
+
+
+def align(rows: Sequence[Sequence[str]]) -> list[list[str]]:
+    """Pad each cell to the width of its column."""
+    widths = [max(map(width_of, column)) for column in zip(*rows, strict=True)]
+    return [list(map(fit, row, widths)) for row in rows]
+
+
+def format_list(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """A list with a header, as docker prints them."""
+    lines = align([header, *([escape_line(cell) or "-" for cell in row] for row in rows)])
+    return "".join("   ".join(line).rstrip() + "\n" for line in lines)
 
 
 #: States in status pages -> their meanings.

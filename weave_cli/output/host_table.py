@@ -18,7 +18,7 @@ from weave_cli.contracts.host_states import (
 from weave_cli.contracts.report_states import find_remote, is_ourself
 from weave_cli.contracts.reports import ROUND_TRIP, LocalConnection, Report
 from weave_cli.durations import describe_duration, format_milliseconds
-from weave_cli.output.drawing import Colorize, fit, width_of
+from weave_cli.output.drawing import Colorize, align, width_of
 
 #: So many healthy hosts have a line each.
 _FEW: Final = 4
@@ -103,10 +103,8 @@ def _since(seconds: int | None) -> str:
 
 def _table(rows: Sequence[Sequence[str]], width: int, paint: Colorize) -> Iterator[str]:
     """The second column is a state, the last one a remark, which is wrapped."""
-    *widths, _ = (max(map(width_of, column)) for column in zip(*rows, strict=True))
-    used = sum(widths) + len(_GAP) * len(widths)
-    for *cells, remark in rows:
-        padded = list(map(fit, cells, widths))
+    for (*cells, remark), padded in zip(rows, align([row[:-1] for row in rows]), strict=True):
+        used = width_of(_GAP.join([*padded, ""]))
         if cells[1] != "STATE":
             padded[1] = paint(padded[1], _MEANINGS.get(cells[1], "bad"))
         is_beside = width - used >= min(_NARROWEST_REMARK, len(remark))

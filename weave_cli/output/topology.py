@@ -164,13 +164,12 @@ def _own_link(ends: tuple[str, str], state: LinkState, one: LocalConnection) -> 
     path_mtu = attributes.get("path_mtu")
     own = {"name", "mtu", "path_mtu", "encrypted", ROUND_TRIP}
     troubles = [f"{key}: {value}" for key, value in attributes.items() if key not in own]
-    first_word = one["Info"].split(" ", 1)[0]
     return Link(
         ends=ends,
         state=state,
         address=one["Address"],
         overlay=str(overlay) if overlay else None,
-        is_encrypted={"encrypted": True, "unencrypted": False}.get(first_word, False),
+        is_encrypted=one["Info"].startswith("encrypted "),
         round_trip_ms=round_trip_us / 1000 if isinstance(round_trip_us, int) else None,
         mtu=mtu if isinstance(mtu, int) else None,
         path_mtu=path_mtu,

@@ -72,6 +72,7 @@ class _Drawing:
             for key, host in topology.hosts.items()
             if host.is_in_mesh and host.state is HostState.NOT_RESPONDING
         }
+        self._kind_width = max((len(self._describe(link)) for link in self._own_links.values()), default=0)
         self._behind: dict[str, list[Node]] = {}
         for node in topology.nodes:
             if node.via is not None and node.name not in self._own_links:
@@ -118,17 +119,16 @@ class _Drawing:
         unreached = [
             node for node in self._topology.nodes if node.hops is None and node.name not in self._own_links
         ]
-        rest = len(singles) + len(groups) + len(unreached)
+        # What begins the first line of each entry, and its other lines; the last entry first.
+        fork = (self._signs.fork, self._paint(self._signs.trunk, "dim"))
+        branches = [(self._signs.last, "   ")] + [fork] * (len(singles) + len(groups) + len(unreached) - 1)
         width = max((width_of(self._labels[link.ends[1]]) for link in singles), default=0)
         for link in singles:
-            rest -= 1
-            yield from self._neighbour(link, width, is_last=not rest)
+            yield from self._neighbour(link, width, *branches.pop())
         for kind, links in groups.items():
-            rest -= 1
-            yield from self._group(kind, links, is_last=not rest)
+            yield from self._group(kind, links, *branches.pop())
         for node in unreached:
-            rest -= 1
-            branch = self._signs.last if not rest else self._signs.fork
+            branch, _ = branches.pop()
             yield f"{branch}{self._labels[node.name]}  {self._paint('cannot be reached', 'bad')}"
 
     def _sorted_neighbours(self) -> tuple[list[Link], dict[tuple[str, ...], list[Link]]]:
@@ -147,12 +147,7 @@ class _Drawing:
         singles.sort(key=self._is_fine)
         return singles, groups
 
-    def _neighbour(self, link: Link, width: int, *, is_last: bool) -> Iterator[str]:
-        branch, trunk = (
-            (self._signs.last, "   ")
-            if is_last
-            else (self._signs.fork, self._paint(self._signs.trunk, "dim"))
-        )
+    def _neighbour(self, link: Link, width: int, branch: str, trunk: str) -> Iterator[str]:
         kind = self._describe(link)
         columns = [
             fit(self._labels[link.ends[1]], width),
@@ -170,19 +165,9 @@ class _Drawing:
             hops = f"{node.hops} hops" if node.hops else "cannot be reached"
             yield f"{trunk}{self._paint(inner, 'dim')}{self._labels[node.name]}  {hops}"
 
-    @property
-    def _kind_width(self) -> int:
-        return max(
-            (len(self._describe(link)) for link in self._own_links.values()),
-            default=0,
-        )
-
     def _describe(self, link: Link) -> str:
-        return (
-            HostState.NOT_RESPONDING
-            if link.ends[1] in self._silent
-            else describe_link(link, is_mixed=self._is_mixed)
-        )
+        is_silent = link.ends[1] in self._silent
+        return HostState.NOT_RESPONDING if is_silent else describe_link(link, is_mixed=self._is_mixed)
 
     def _is_fine(self, link: Link) -> bool:
         return link.state is LinkState.ESTABLISHED and not any(self._remarks(link))
@@ -204,12 +189,7 @@ class _Drawing:
             for line in textwrap.wrap(f"{self._signs.trouble} {remark}", self._width - 6):
                 yield f"{trunk}   {self._paint(line, 'warn')}"
 
-    def _group(self, kind: tuple[str, ...], links: Sequence[Link], *, is_last: bool) -> Iterator[str]:
-        branch, trunk = (
-            (self._signs.last, "   ")
-            if is_last
-            else (self._signs.fork, self._paint(self._signs.trunk, "dim"))
-        )
+    def _group(self, kind: tuple[str, ...], links: Sequence[Link], branch: str, trunk: str) -> Iterator[str]:
         trips = [link.round_trip_ms for link in links if link.round_trip_ms is not None]
         span = f", {format_milliseconds(min(trips))} to {format_milliseconds(max(trips))} ms" if trips else ""
         if len(f"{len(links)} hosts by {kind[0]}{span}:") + 3 > self._width:

@@ -5,15 +5,12 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
-
-from weave_cli.output.console import Span
 
 #: Quoted text stays on one line: a backslash within single quotes would not continue the command.
 _SHELL_WORD: Final = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
-_CONTINUATION: Final = " \\"
+_COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
 _NARROWEST: Final = 20
 
 _MESSAGE_WIDTH: Final = 80
@@ -29,26 +26,14 @@ _MESSAGE_WORD: Final = re.compile(
 )
 
 
-def find_width() -> int | None:
-    """Columns of the terminal; None in a pipe, where grep needs whole lines."""
-    return shutil.get_terminal_size().columns if sys.stdout.isatty() else None
-
-
-def wrap(
-    label: Sequence[Span], text: str, width: int | None, *, is_command: bool = False
-) -> Iterator[Sequence[Span]]:
+def wrap(label: str, text: str, *, is_command: bool = False) -> str:
     """The label, and the text in a column beside it. A command can still be pasted into a shell."""
-    indent = sum(len(part) for _, part in label)
-    lines = [text]
-    if width is not None and len(text) > (columns := max(width - indent, _NARROWEST)):
-        if is_command:
-            lines = _fill(_SHELL_WORD.findall(text), columns - len(_CONTINUATION))
-            lines[:-1] = (line + _CONTINUATION for line in lines[:-1])
-        else:
-            lines = textwrap.wrap(text, columns, break_long_words=False, break_on_hyphens=False)
-    for line in lines:
-        yield [*label, ("", line)]
-        label = [("", " " * indent)]
+    indent = len(_COLOUR.sub("", label))
+    columns = max(shutil.get_terminal_size().columns - indent, _NARROWEST)
+    if len(text) <= columns or not sys.stdout.isatty():  # grep needs whole lines
+        return label + text
+    words, end = (_SHELL_WORD.findall(text), " \\") if is_command else (text.split(), "")
+    return label + f"{end}\n{' ' * indent}".join(_fill(words, columns - len(end)))
 
 
 def wrap_message(text: str) -> str:
