@@ -27,6 +27,7 @@ def _report() -> Any:
             "Connections": [
                 {"Address": "10.0.0.2:6783", "State": "established", "Info": ""},
                 {"Address": "10.0.0.4:6783", "State": "failed", "Info": "connection refused"},
+                {"Address": "10.0.0.1:6783", "State": "failed", "Info": "cannot connect to ourself"},
             ],
         }
     }
@@ -43,6 +44,7 @@ def _report() -> Any:
         ("10.0.0.2:6783", {_TWO}, set()),
         ("10.0.0.4", set(), {"10.0.0.4:6783"}),
         ("host1", set(), set()),
+        ("10.0.0.1", set(), set()),
     ],
 )
 def test_hosts_are_named_by_nickname_name_or_address(wanted: str, names: set[str], down: set[str]) -> None:

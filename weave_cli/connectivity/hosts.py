@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.contracts.report_states import is_ourself
 from weave_cli.contracts.reports import LocalConnection, Report
 from weave_cli.errors import UsageProblem
 
@@ -31,7 +32,8 @@ def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
     down = frozenset(one["Address"] for one in router["Connections"] if is_down(one))
     if not wanted:
         return Hosts(names=frozenset(others), down=down)
-    own = {router["Name"], router["NickName"]}
+    ours = [one["Address"] for one in router["Connections"] if is_ourself(one["Info"])]
+    own = {router["Name"], router["NickName"], *ours, *map(_without_port, ours)}
     names, addresses, unknown = set[str](), set[str](), []
     for word in wanted:
         named = {name for name, nickname in others.items() if word.lower() == name or word == nickname}
@@ -56,7 +58,7 @@ def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
 
 
 def is_down(connection: LocalConnection) -> bool:
-    return connection["State"] in _DOWN
+    return connection["State"] in _DOWN and not is_ourself(connection["Info"])
 
 
 def _name_all(others: dict[str, str], down: frozenset[str]) -> Iterator[str]:
