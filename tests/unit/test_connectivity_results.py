@@ -1,15 +1,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import get_args
 
 import pytest
 
 from weave_cli.commands.connectivity import lay_out
 from weave_cli.connectivity.results import (
-    PROBES,
     Evidence,
     Link,
     Loss,
+    Probe,
     ProbeResult,
     TargetResult,
     diagnose,
@@ -21,7 +22,7 @@ _FINE = Evidence(arp=True, local_passed=True, link=_UP, seen={"arp": 1, "icmp": 
 
 
 def probes(*failed: str) -> tuple[ProbeResult, ...]:
-    return tuple(ProbeResult(probe=one, passed=one not in failed, detail="x") for one in PROBES)
+    return tuple(ProbeResult(probe=one, passed=one not in failed, detail="x") for one in get_args(Probe))
 
 
 def leg(host: str, failed: str, evidence: Evidence) -> str | None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.contracts.report_states import is_ourself
-from weave_cli.contracts.reports import LocalConnection, Report
+from weave_cli.contracts.reports import Report
 from weave_cli.errors import UsageProblem
 
 #: States of connections that do not work, or not yet.
@@ -16,10 +16,10 @@ _DOWN: Final = ("failed", "retrying", "connecting", "waiting")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hosts:
-    """names: peers to test; down: addresses of hosts that should be connected but are not."""
+    """names: peers to test; down: addresses of hosts that should be connected but are not, and why."""
 
     names: frozenset[str]
-    down: frozenset[str]
+    down: dict[str, str]
 
 
 def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
@@ -29,7 +29,11 @@ def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
     """
     router = report["Router"]
     others = {peer["Name"]: peer["NickName"] for peer in router["Peers"] if peer["Name"] != router["Name"]}
-    down = frozenset(one["Address"] for one in router["Connections"] if is_down(one))
+    down = {
+        one["Address"]: one["Info"] or one["State"]
+        for one in router["Connections"]
+        if one["State"] in _DOWN and not is_ourself(one["Info"])
+    }
     if not wanted:
         return Hosts(names=frozenset(others), down=down)
     ours = [one["Address"] for one in router["Connections"] if is_ourself(one["Info"])]
@@ -50,20 +54,12 @@ def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
         names |= named
         addresses |= dialled
     if unknown:
+        known = sorted(nickname or name for name, nickname in others.items()) + sorted(down)
         raise UsageProblem(
             f"the mesh has no host {', '.join(unknown)}",
-            hint=f"It has: {', '.join(_name_all(others, down)) or 'this host only'}.",
+            hint=f"It has: {', '.join(known) or 'this host only'}.",
         )
-    return Hosts(names=frozenset(names), down=frozenset(addresses))
-
-
-def is_down(connection: LocalConnection) -> bool:
-    return connection["State"] in _DOWN and not is_ourself(connection["Info"])
-
-
-def _name_all(others: dict[str, str], down: frozenset[str]) -> Iterator[str]:
-    yield from sorted(nickname or name for name, nickname in others.items())
-    yield from sorted(down)
+    return Hosts(names=frozenset(names), down={key: why for key, why in down.items() if key in addresses})
 
 
 def _without_port(address: str) -> str:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal
+from typing import Literal
 
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
-PROBES: Final[tuple[Probe, ...]] = ("address", "udp", "tcp", "mtu", "multicast", "name")
 
 #: Path of a packet: container, bridge, our router, their router, their bridge, container. Names need
 #: weaveDNS, and the plugin attaches containers to the network.
@@ -156,11 +155,6 @@ def _diagnose_by_what_arrived(host: str, way: str, evidence: Evidence) -> Loss:
 
 def find_notice(link: Link | None) -> str:
     """What to say about a path that works, but not as well as it could."""
-    if (
-        link is None
-        or link.overlay in (None, *KERNEL_OVERLAYS)
-        or not link.reason
-        or "not offer" in link.reason
-    ):
+    if link is None or link.overlay in (None, *KERNEL_OVERLAYS) or "not offer" in link.reason:
         return ""
-    return f"slow, by {link.overlay}: {link.reason}"
+    return f"slow, by {link.overlay}: {link.reason}" if link.reason else ""

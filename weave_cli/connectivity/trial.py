@@ -9,8 +9,9 @@ from typing import Any, Final
 from weave_cli.addresses import format_address, parse_cidr
 from weave_cli.api.dns_question import BadName, make_question
 from weave_cli.api.sync import RouterClient
+from weave_cli.connectivity.containers import ContainerPair, remove_test_containers, two_containers
 from weave_cli.connectivity.echo_server import echoing
-from weave_cli.connectivity.hosts import Hosts, choose_hosts, is_down
+from weave_cli.connectivity.hosts import Hosts, choose_hosts
 from weave_cli.connectivity.probes import Prober
 from weave_cli.connectivity.results import (
     Evidence,
@@ -21,11 +22,10 @@ from weave_cli.connectivity.results import (
     diagnose,
     find_notice,
 )
-from weave_cli.connectivity.workloads import Workloads, remove_workloads, two_workloads
 from weave_cli.containers import lookup
 from weave_cli.containers.client import Docker
 from weave_cli.contracts.report_states import find_detour, find_remote
-from weave_cli.contracts.reports import LocalConnection, Report
+from weave_cli.contracts.reports import Report
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import RouterProblem, UsageProblem
 from weave_cli.host.bridge import read_bridge
@@ -58,66 +58,53 @@ def run_trial(
     RouterProblem if no router runs, UsageProblem for an unknown host.
     """
     report = read_report(settings)
-    hosts = None if wanted is None else choose_hosts(report, wanted)
+    hosts = Hosts(names=frozenset(), down={}) if wanted is None else choose_hosts(report, wanted)
     router = lookup.find_our_container(client, ROUTER_CONTAINER)
     if router is None or not router.is_ours:
         raise RouterProblem(
             "the router is in no container of ours, whose image the trial needs",
             hint="Launch it: weave launch",
         )
-    domain, dns = _find_dns(report)
+    domain, dns = "", None
+    if "DNS" in report:
+        domain, dns = report["DNS"]["Domain"], report["DNS"]["Address"].rpartition(":")[0]
     with owner_lock(_LOCK, reporter):
-        left = remove_workloads(client)
+        left = remove_test_containers(client)
         if left:
             reporter.notice(
                 f"Removed what an earlier test left: {', '.join(left)}", NoticeCode.LEFTOVERS_REMOVED
             )
         with (
-            two_workloads(client, settings, reporter, image=router.image_id, domain=domain, dns=dns) as pair,
+            two_containers(client, settings, reporter, image=router.image_id, domain=domain, dns=dns) as pair,
             echoing(pair.second.pid, pair.second.address),
         ):
-            return list(_try_all(settings, report, reporter, pair, dns, hosts))
-
-
-def _find_dns(report: Report) -> tuple[str, str | None]:
-    """Domain and address of weaveDNS; empty and None if it is off."""
-    if "DNS" not in report:
-        return "", None
-    return report["DNS"]["Domain"], report["DNS"]["Address"].rpartition(":")[0]
+            return list(_try_all(settings, reporter, pair, dns, hosts))
 
 
 def _try_all(
-    settings: Settings,
-    report: Report,
-    reporter: Reporter,
-    pair: Workloads,
-    dns: str | None,
-    hosts: Hosts | None,
+    settings: Settings, reporter: Reporter, pair: ContainerPair, dns: str | None, hosts: Hosts
 ) -> Iterator[TargetResult]:
     api = RouterClient(settings.http_address)
     if pair.problem:
         loss = Loss(leg="plugin", reason=pair.problem, mend="weave doctor; weave launch-plugin")
         yield TargetResult(host="", address="", probes=(), loss=loss)
     targets = [_Target(host="", address=pair.second.address, fqdn=pair.second.fqdn)]
-    if hosts is not None:
-        if hosts.names:
-            reporter.progress("asking the other hosts to answer")
-            for answer in api.inquire("responder"):
-                if answer["name"] not in hosts.names:
-                    continue
-                made = _read_offer(answer)
-                if isinstance(made, _Target):
-                    targets.append(made)
-                else:
-                    yield made
-        yield from _list_unconnected(report, hosts)
+    if hosts.names:
+        reporter.progress("asking the other hosts to answer")
+        offers = [_read_offer(one) for one in api.inquire("responder") if one["name"] in hosts.names]
+        targets += (one for one in offers if isinstance(one, _Target))
+        yield from (one for one in offers if isinstance(one, TargetResult))
+    for address, why in hosts.down.items():
+        reason = f"no connection to {address}: {why}"
+        loss = Loss(leg="router-router", reason=reason, mend="weave doctor; weave status connections")
+        yield TargetResult(host=address, address="", probes=(), loss=loss)
     prober = Prober(pair.first.pid, pair.first.address)
-    server = dns and (_DOCKER_DNS if pair.by_plugin else dns)
-    before = _read_seen(api, pair.first.address) if hosts is not None else {}
+    server = dns and (dns if pair.problem else _DOCKER_DNS)
+    before = _read_seen(api, pair.first.address) if hosts.names else {}
     groups = prober.multicast([one.address for one in targets])
     probed = [(one, tuple(_probe(prober, one, groups, server, reporter))) for one in targets]
     local_passed = all(one.passed for one in probed[0][1] if one.probe in ("address", "udp", "tcp"))
-    seen = _read_seen(api, pair.first.address) if hosts is not None else {}
+    seen = _read_seen(api, pair.first.address) if hosts.names else {}
     # again, as a connection may have broken since
     report = read_report(settings)
     for target, probes in probed:
@@ -162,7 +149,9 @@ def _read_offer(answer: Mapping[str, Any]) -> _Target | TargetResult:
     else:
         try:
             address, fqdn = parse_cidr(str(content["address"])), str(content.get("fqdn", ""))
-            if not _is_name(fqdn):
+            try:
+                make_question(fqdn, 0)
+            except BadName:
                 fqdn = ""
             return _Target(host=host, address=format_address(address.address), fqdn=fqdn)
         except (KeyError, UsageProblem):
@@ -171,14 +160,6 @@ def _read_offer(answer: Mapping[str, Any]) -> _Target | TargetResult:
             )
     loss = Loss(leg="peer-router", reason=reason, mend=f"weave doctor (on {host}); docker logs weave (there)")
     return TargetResult(host=host, address="", probes=(), loss=loss)
-
-
-def _is_name(fqdn: str) -> bool:
-    try:
-        make_question(fqdn, 0)
-    except BadName:
-        return False
-    return True
 
 
 def _read_seen(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
@@ -203,29 +184,12 @@ def _subtract(after: Mapping[str, int] | None, before: Mapping[str, int]) -> dic
     return {kind: count - before.get(kind, 0) for kind, count in after.items()}
 
 
-def _list_unconnected(report: Report, hosts: Hosts) -> Iterator[TargetResult]:
-    for one in report["Router"]["Connections"]:
-        if one["Address"] in hosts.down and is_down(one):
-            reason = f"no connection to {one['Address']}: {one['Info'] or one['State']}"
-            loss = Loss(leg="router-router", reason=reason, mend="weave doctor; weave status connections")
-            yield TargetResult(host=one["Address"], address="", probes=(), loss=loss)
-
-
 def _find_link(report: Report, host: str) -> Link | None:
     """Our direct connection to the host with this nickname or name; None if there is none."""
     for one in report["Router"]["Connections"]:
         remote = find_remote(one["Info"])
         if remote is not None and host == (remote[1] or remote[0]):
-            return _read_link(one)
+            attributes = one["Attrs"] or {}
+            overlay = str(attributes["name"]) if "name" in attributes else None
+            return Link(state=one["State"], overlay=overlay, reason=": ".join(find_detour(attributes) or ()))
     return None
-
-
-def _read_link(one: LocalConnection) -> Link:
-    attributes = one["Attrs"] or {}
-    overlay = attributes.get("name")
-    detour = find_detour(attributes)
-    return Link(
-        state=one["State"],
-        overlay=None if overlay is None else str(overlay),
-        reason="" if detour is None else ": ".join(detour),
-    )
