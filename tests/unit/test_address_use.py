@@ -16,7 +16,7 @@ from weave_cli.api.sync import RouterClient
 from weave_cli.contracts.address_use import GivenBy, UsedAddress, find_shared, find_unrecorded
 from weave_cli.contracts.allocation_pause import is_allocation_paused, pause_allocation
 from weave_cli.contracts.reports import Ipam
-from weave_cli.doctor.checks.addresses import check_addresses
+from weave_cli.doctor.checks.containers import check_addresses
 from weave_cli.doctor.findings import Verdict
 from weave_cli.operations import address_use
 

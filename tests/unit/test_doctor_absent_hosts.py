@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.test_host_states import report_of
 from weave_cli.contracts.host_states import GONE_AFTER_S
-from weave_cli.doctor.checks.absent_hosts import check_absent_hosts
+from weave_cli.doctor.checks.connections import check_absent_hosts
 from weave_cli.doctor.findings import Verdict
 
 _MISMATCH = "Unable to decrypt TCP msg: the password of the peer is not ours"

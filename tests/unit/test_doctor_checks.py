@@ -2,40 +2,41 @@
 
 from __future__ import annotations
 
+import json
+import os
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Literal
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
+from pytest_mock import MockerFixture
 
 from tests.fakes.mesh_reports import mesh_report
-from weave_cli.addresses import parse_address, parse_cidr
+from tests.fakes.router_http import FakeRouterApi
+from weave_cli.addresses import parse_cidr
+from weave_cli.containers import lookup, networks
 from weave_cli.containers.facts import OurContainer
 from weave_cli.containers.managed_spec import VERSION_VARIABLE, ManagedPlugin
 from weave_cli.contracts.firewall_advice import BlockedPort, BridgeTrial, Dropper, PortTrial
 from weave_cli.contracts.reports import LocalConnection, Paxos, Router
+from weave_cli.doctor.checks import containers, daemons, docker, host, plugin
 from weave_cli.doctor.checks.access import check_access
 from weave_cli.doctor.checks.connections import check_connections
-from weave_cli.doctor.checks.containers import DaemonFacts, check_allocator, check_daemon, check_managed
-from weave_cli.doctor.checks.docker import DockerFacts, check_docker, check_image
+from weave_cli.doctor.checks.daemons import check_allocator, check_managed
+from weave_cli.doctor.checks.docker import check_docker, check_image
 from weave_cli.doctor.checks.firewall import FirewallState, check_firewall
-from weave_cli.doctor.checks.host import (
-    PortFacts,
-    RangeFacts,
-    RouteFacts,
-    check_kernel,
-    check_ports,
-    check_ranges,
-)
-from weave_cli.doctor.checks.leftovers import (
-    GuestFacts,
-    LargerMtu,
-    LeftoverFacts,
-    check_guests,
-    check_leftovers,
-)
-from weave_cli.doctor.checks.plugin import PluginFacts, SocketFacts, check_plugin
+from weave_cli.doctor.checks.host import check_kernel, check_ports, check_ranges
+from weave_cli.doctor.checks.leftovers import find_leftovers
+from weave_cli.doctor.checks.plugin import check_plugin
+from weave_cli.doctor.facts.circumstances import Circumstances
+from weave_cli.doctor.facts.peers import PeerFacts
 from weave_cli.doctor.findings import Finding, Verdict, find_worst, note, ok
+from weave_cli.errors import DockerProblem
+from weave_cli.host.guest_mtu import LargerMtu
+from weave_cli.host.interfaces import Interface
+from weave_cli.settings import read_settings
 
 
 def complaints(findings: Iterable[Finding]) -> list[str]:
@@ -47,6 +48,19 @@ def complaints(findings: Iterable[Finding]) -> list[str]:
     return [f"{finding.code} {finding.verdict.word}" for finding in found]
 
 
+def stub(**attributes: object) -> Any:
+    return SimpleNamespace(**attributes)
+
+
+def around(**changes: Any) -> Circumstances:
+    """A host on which Docker and the router answer."""
+    usual = Circumstances(settings=read_settings(), report=mesh_report(1), client=stub(version=dict))
+    return replace(usual, **changes)
+
+
+_CONTAINER = OurContainer(
+    id="4711", name="weave", status="running", image="", version="1", command=(), restart_count=0
+)
 _KERNEL = dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
 
 
@@ -64,70 +78,68 @@ def test_kernel(release: str, refusals: dict[str, str | None], expected: list[st
 
 
 @pytest.mark.parametrize(
-    ("facts", "expected"),
+    ("changes", "address", "subnet", "expected"),
     [
-        (DockerFacts(version="28.5.2", api_version="1.51", bridge_address="172.17.0.1"), []),
-        (DockerFacts(problem="cannot reach Docker", bridge_address="172.17.0.1"), ["docker.answers failure"]),
-        (DockerFacts(version="28.5.2"), ["docker.bridge failure"]),
-        (DockerFacts(version="28.5.2", wants_dns=False), ["docker.bridge note"]),
+        ({}, "127.0.0.1", "10.2.1.0/24", []),
+        ({}, "127.0.0.1", "10.32.1.0/24", ["docker.range warning"]),
+        ({"docker_problem": DockerProblem("gone")}, "127.0.0.1", "", ["docker.answers failure"]),
         (
-            DockerFacts(
-                bridge_address="10.2.0.1",
-                on_our_bridge=parse_cidr("10.32.1.0/24"),
-                allocated=parse_cidr("10.32.0.0/12"),
-            ),
-            ["docker.range warning"],
+            {"docker_problem": DockerProblem("gone")},
+            None,
+            "",
+            ["docker.answers failure", "docker.bridge note"],
         ),
-        (
-            DockerFacts(
-                bridge_address="10.2.0.1",
-                on_our_bridge=parse_cidr("10.2.1.0/24"),
-                allocated=parse_cidr("10.32.0.0/12"),
-            ),
-            [],
-        ),
+        ({"report": None}, None, "", ["docker.bridge failure"]),
+        ({}, None, "", ["docker.bridge note"]),  # launched without weaveDNS
     ],
 )
-def test_docker(facts: DockerFacts, expected: list[str]) -> None:
-    assert complaints(check_docker(facts)) == expected
-
-
-@pytest.mark.parametrize(
-    ("state", "outdated", "expected"),
-    [
-        ("current", [], []),
-        ("missing", [], ["image.current note"]),
-        ("stale", [], ["image.current warning"]),
-        ("aged", [], ["image.current note"]),
-        ("current", ["weave"], ["image.in-use warning"]),
-    ],
-)
-def test_image(
-    state: Literal["missing", "stale", "aged", "current"], outdated: list[str], expected: list[str]
+def test_docker(
+    mocker: MockerFixture, changes: dict[str, Any], address: str | None, subnet: str, expected: list[str]
 ) -> None:
-    assert complaints(check_image(state, outdated)) == expected
-
-
-_CONTAINER = OurContainer(
-    id="4711", name="weave", status="running", image="", version="1", command=(), restart_count=0
-)
-_ROUTER = DaemonFacts(component="router", found=_CONTAINER, serves=True)
+    bridge = {
+        "Options": {"com.docker.network.bridge.name": "weave"},
+        "IPAM": {"Config": [{"Subnet": subnet}]},
+    }
+    mocker.patch.object(networks, "inspect_network", return_value=bridge)
+    mocker.patch.object(docker, "find_dns_address", return_value=address)
+    found = list(check_docker(around(**changes)))
+    assert complaints(found) == expected
+    assert address is None or found[1].seen == "lo has the address 127.0.0.1"
 
 
 @pytest.mark.parametrize(
-    ("facts", "expected"),
+    ("state", "in_use", "expected"),
     [
-        (_ROUTER, []),
-        (replace(_ROUTER, serves=False), ["daemons.router failure"]),
-        (replace(_ROUTER, found=replace(_CONTAINER, status="exited")), ["daemons.router failure"]),
-        (replace(_ROUTER, found=replace(_CONTAINER, version=None)), ["daemons.router failure"]),
-        (replace(_ROUTER, found=None), ["daemons.router note"]),
-        (replace(_ROUTER, found=None, is_wanted=False), []),
-        (replace(_ROUTER, found=replace(_CONTAINER, restart_count=3)), ["daemons.router-restarts warning"]),
+        ("current", "new", []),
+        ("missing", "new", ["image.current note"]),
+        ("stale", "new", ["image.current warning"]),
+        ("aged", "new", ["image.current note"]),
+        ("current", "old", ["image.in-use warning"]),
     ],
 )
-def test_daemons(facts: DaemonFacts, expected: list[str]) -> None:
-    assert complaints(check_daemon(facts)) == expected
+def test_image(mocker: MockerFixture, state: str, in_use: str, expected: list[str]) -> None:
+    mocker.patch.object(docker, "find_image", return_value=state)
+    mocker.patch.object(lookup, "find_image_id", return_value="new")
+    assert complaints(check_image(around(router=replace(_CONTAINER, image_id=in_use)))) == expected
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, []),
+        ({"report": None}, ["daemons.router failure"]),
+        ({"router": replace(_CONTAINER, status="exited")}, ["daemons.router failure"]),
+        ({"router": replace(_CONTAINER, version=None)}, ["daemons.router failure"]),
+        ({"router": None}, ["daemons.router note"]),
+        ({"router": replace(_CONTAINER, restart_count=3)}, ["daemons.router-restarts warning"]),
+        ({"proxy": replace(_CONTAINER, name="weaveproxy", status="exited")}, ["daemons.proxy failure"]),
+    ],
+)
+def test_daemons(mocker: MockerFixture, changes: dict[str, Any], expected: list[str]) -> None:
+    mocker.patch.multiple(daemons, is_plugin_listening=lambda: True, find_proxy=lambda: None)
+    found = list(daemons.check_daemons(replace(around(router=_CONTAINER, plugin=_CONTAINER), **changes)))
+    assert complaints(found) == expected
+    assert "proxy" not in changes or found[2].mend == "docker logs weaveproxy; weave launch-proxy"
 
 
 @pytest.mark.parametrize(
@@ -272,64 +284,66 @@ def test_ports_are_opened_in_the_firewall_that_blocks_them(facts: FirewallState,
     assert found.mend == command
 
 
-_PORT = PortFacts(
-    protocol="udp", port=6783, address=None, purpose="overlay sleeve", instead="choose another", owner=None
-)
-
-
 @pytest.mark.parametrize(
-    ("facts", "router_runs", "expected"),
+    ("owner", "router_runs", "is_optional", "expected"),
     [
-        (_PORT, False, []),
-        (_PORT, True, ["ports.udp-sleeve failure"]),
-        (replace(_PORT, is_optional=True), True, ["ports.udp-sleeve note"]),
-        (replace(_PORT, owner="python (pid 7)", owner_pid=7, is_ours=True), True, []),
-        (replace(_PORT, owner="nc (pid 7)", owner_pid=7), True, ["ports.udp-sleeve failure"]),
-        (replace(_PORT, owner="nc (pid 7)", owner_pid=7), False, ["ports.udp-sleeve failure"]),
+        (None, False, False, []),
+        (None, True, False, ["ports.udp-sleeve failure"]),
+        (None, True, True, ["ports.udp-sleeve note"]),
+        ("router", True, False, []),
+        ("kernel", True, False, []),
+        ("kernel", False, False, []),
+        ("nc", True, False, ["ports.udp-sleeve failure"]),
+        ("nc", False, False, ["ports.udp-sleeve failure"]),
     ],
 )
-def test_ports(facts: PortFacts, router_runs: bool, expected: list[str]) -> None:
-    assert complaints(check_ports([facts], router_runs=router_runs)) == expected
-
-
-_RANGE = RangeFacts(
-    wanted=parse_cidr("10.32.0.0/12"),
-    is_launched=True,
-    routes=(RouteFacts(host="", route=parse_cidr("172.17.0.0/16"), device="docker0"),),
-)
-_CLASH = RouteFacts(host="", route=parse_cidr("10.40.0.0/16"), device="eth1")
-
-
-@pytest.mark.parametrize(
-    ("facts", "expected"),
-    [
-        (_RANGE, []),
-        (replace(_RANGE, wanted=None), ["ranges.routes note"]),
-        (replace(_RANGE, routes=(_CLASH,)), ["ranges.routes warning"]),
-        (replace(_RANGE, routes=(_CLASH,), is_launched=False), ["ranges.routes failure"]),
-        (replace(_RANGE, underlay=(("host2", parse_address("10.40.0.9")),)), ["ranges.underlay failure"]),
-        (replace(_RANGE, underlay=(("host2", parse_address("192.168.0.9")),)), []),
-    ],
-)
-def test_ranges(facts: RangeFacts, expected: list[str]) -> None:
-    assert complaints(check_ranges(facts)) == expected
-
-
-def test_a_route_over_the_subnet_of_a_separate_network_is_found() -> None:
-    networks = tuple(
-        (name, parse_cidr(subnet)) for name, subnet in (("a", "10.33.1.0/24"), ("b", "10.49.1.0/24"))
+def test_ports(
+    mocker: MockerFixture, owner: str | None, router_runs: bool, is_optional: bool, expected: list[str]
+) -> None:
+    port = stub(
+        protocol="udp", port=6783, address=None, purpose="sleeve", instead="", is_optional=is_optional
     )
-    route = RouteFacts(host="host2", route=parse_cidr("10.49.0.0/16"), device="tun0")
-    assert complaints(check_ranges(replace(_RANGE, networks=networks))) == []
-    (found,) = check_ranges(replace(_RANGE, networks=networks, routes=(route,)))
+    mocker.patch.multiple(
+        host,
+        list_needed_ports=lambda *_: [port],
+        find_listener=lambda *_: owner,
+        find_owner=lambda *_: stub(pid=7) if owner in ("router", "nc") else None,
+        _is_of_router=lambda *_: owner == "router",
+    )
+    assert complaints(check_ports(around() if router_runs else around(report=None))) == expected
+
+
+@pytest.mark.parametrize(
+    ("route", "report", "expected"),
+    [
+        ("172.17.0.0/16", mesh_report(2), []),
+        ("10.40.0.0/16", {"Router": {}}, ["ranges.routes note"]),
+        ("10.40.0.0/16", mesh_report(2), ["ranges.routes warning"]),
+        ("10.40.0.0/16", None, ["ranges.routes failure"]),
+        ("172.17.0.0/16", mesh_report(1, dead_targets=["10.40.0.9:6783"]), ["ranges.underlay failure"]),
+    ],
+)
+def test_ranges(
+    api: FakeRouterApi, mocker: MockerFixture, route: str, report: object, expected: list[str]
+) -> None:
+    api.answers["GET /network"] = (200, "[]")
+    mocker.patch.object(host, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
+    (found,) = check_ranges(around(report=report))
+    assert complaints([found]) == expected
+    assert found.mend.startswith("docker network rm 0123456789ab") == (f"the route {route}" in found.seen)
+
+
+def test_a_route_over_the_subnet_of_a_separate_network_is_found(
+    api: FakeRouterApi, mocker: MockerFixture
+) -> None:
+    row = {"options": {}, "internal": False, "hosts": [], "removed": False}
+    rows = [{**row, "name": "a", "subnet": "10.33.1.0/24"}, {**row, "name": "b", "subnet": "10.49.1.0/24"}]
+    api.answers["GET /network"] = (200, json.dumps(rows))
+    mocker.patch.object(host, "list_routes", return_value=[])
+    assert complaints(check_ranges(around())) == []
+    peer = PeerFacts(name="", nickname="host2", skew_s=0, overlaps=((parse_cidr("10.49.0.0/16"), "tun0"),))
+    (found,) = check_ranges(around(peers=[peer]))
     assert found.seen == "network b (10.49.1.0/24) overlaps with the route 10.49.0.0/16 of host2 (tun0)"
-
-
-@pytest.mark.parametrize("is_launched", [True, False])
-def test_a_docker_network_in_the_range_is_to_be_removed(is_launched: bool) -> None:
-    clash = replace(_CLASH, device="br-0123456789ab")
-    (found,) = check_ranges(replace(_RANGE, routes=(clash,), is_launched=is_launched))
-    assert found.mend.startswith("docker network rm 0123456789ab")
 
 
 _LINK: LocalConnection = {
@@ -438,51 +452,65 @@ def test_connection_errors_have_a_fix(info: str, mend: str) -> None:
     assert [one.mend for one in found if one.mend] == [mend]
 
 
-_SOCKET = SocketFacts(path="/run/docker/plugins/weave.sock", state="answers", is_ours=True)
-_PLUGIN = PluginFacts(sockets=(_SOCKET,), runs=True, networks=("weave",))
+@pytest.mark.parametrize(
+    ("sockets", "runs", "endpoint", "expected"),
+    [
+        ({"weave": "answers"}, True, "4711", []),
+        ({}, False, None, []),
+        ({"weave": "answers"}, True, None, ["plugin.default-network warning"]),
+        ({}, True, "4711", ["plugin.socket failure"]),
+        ({"weave": "dead"}, True, "4711", ["plugin.socket failure"]),
+        ({"weave": "silent"}, True, "4711", ["plugin.socket failure"]),
+        ({"weave": "answers", "other": "dead"}, True, "4711", ["plugin.foreign-socket warning"]),
+        ({}, False, "4711", ["plugin.networks failure"]),
+        ({"weave": "answers"}, True, "ep-1", ["plugin.endpoint warning"]),
+    ],
+)
+def test_plugin(
+    mocker: MockerFixture,
+    tmp_path: Path,
+    sockets: dict[str, str],
+    runs: bool,
+    endpoint: str | None,
+    expected: list[str],
+) -> None:
+    """endpoint: of the default network; None if there is no network."""
+    for name, state in sockets.items():
+        (tmp_path / f"{name}.sock").write_text(state)
+    found = [stub(name="weave", attached=[stub(id=endpoint, name="db")])] if endpoint else []
+    mocker.patch.multiple(
+        plugin, DIRECTORY=tmp_path, find_socket_state=Path.read_text, list_disconnected=lambda *_: []
+    )
+    mocker.patch.multiple(networks, list_our_networks=lambda _: found, inspect_network=lambda *_: found)
+    assert complaints(check_plugin(around(plugin=_CONTAINER if runs else None))) == expected
 
 
 @pytest.mark.parametrize(
-    ("facts", "expected"),
+    ("port", "tests", "is_launched", "expected"),
     [
-        (_PLUGIN, []),
-        (PluginFacts(sockets=(), runs=False), []),
-        (replace(_PLUGIN, missing="weave"), ["plugin.default-network warning"]),
-        (replace(_PLUGIN, sockets=()), ["plugin.socket failure"]),
-        (replace(_PLUGIN, sockets=(replace(_SOCKET, state="dead"),)), ["plugin.socket failure"]),
-        (replace(_PLUGIN, sockets=(replace(_SOCKET, state="silent"),)), ["plugin.socket failure"]),
-        (
-            replace(_PLUGIN, sockets=(_SOCKET, replace(_SOCKET, state="dead", is_ours=False))),
-            ["plugin.foreign-socket warning"],
-        ),
-        (replace(_PLUGIN, sockets=(), runs=False), ["plugin.networks failure"]),
-        (replace(_PLUGIN, stale=(("weave", "db"),)), ["plugin.endpoint warning"]),
+        ("weave-tap", [], True, []),
+        ("vethwepl1", [], False, []),
+        ("vethwepl9999999", [], True, ["leftovers.pair warning"]),
+        ("datapath", [], True, ["leftovers.foreign failure"]),
+        ("weave-tap", ["weave-test-1"], True, ["leftovers.test warning"]),
+        ("weave-tap", [], False, ["leftovers.bridge warning"]),
     ],
 )
-def test_plugin(facts: PluginFacts, expected: list[str]) -> None:
-    assert complaints(check_plugin(facts)) == expected
+def test_leftovers(port: str, tests: list[str], is_launched: bool, expected: list[str]) -> None:
+    links = [stub(name="weave", index=1, master=None), stub(name=port, index=2, master=1)]
+    assert complaints(find_leftovers(links, tests, is_launched=is_launched)) == expected
 
 
 @pytest.mark.parametrize(
-    ("facts", "expected"),
-    [
-        (LeftoverFacts(), []),
-        (LeftoverFacts(pairs=("vethwepl77",)), ["leftovers.pair warning"]),
-        (LeftoverFacts(foreign=("datapath",)), ["leftovers.foreign failure"]),
-        (LeftoverFacts(test_containers=("weave-test-1",)), ["leftovers.test warning"]),
-        (LeftoverFacts(bridge_without_router=True), ["leftovers.bridge warning"]),
-    ],
+    ("attached", "seen"), [("10.32.0.1/12", "container a is attached twice"), ("10.2.0.1/24", "1 containers")]
 )
-def test_leftovers(facts: LeftoverFacts, expected: list[str]) -> None:
-    assert complaints(check_leftovers(facts)) == expected
-
-
-def test_container_attached_twice() -> None:
-    here, there, elsewhere = map(parse_cidr, ("10.32.0.1/12", "10.32.0.2/12", "10.2.0.1/24"))
-    twice = GuestFacts(container="a", attached=(here,), plugged=(there,))
-    apart = GuestFacts(container="b", attached=(elsewhere,), plugged=(there,))
-    assert complaints(check_guests((twice, apart))) == ["containers.twice warning"]
-    assert complaints(check_guests((apart,))) == []
+def test_container_attached_twice(mocker: MockerFixture, attached: str, seen: str) -> None:
+    cidrs = {"ethwe": attached, "ethwe0": "10.32.0.2/12", "eth0": "10.2.0.2/24"}
+    interfaces = [Interface(name=name, mac="", addresses=(parse_cidr(cidr),)) for name, cidr in cidrs.items()]
+    mocker.patch.object(containers, "read_interfaces", side_effect=[interfaces, interfaces[2:]])
+    (found,) = containers.check_interfaces([stub(name="a", pid=1), stub(name="b", pid=2)])
+    assert found.seen.startswith(seen)
+    assert complaints([found]) == ["containers.twice warning"] * ("twice" in seen)
 
 
 @pytest.mark.parametrize(
@@ -493,26 +521,20 @@ def test_container_attached_twice() -> None:
         ("ethwe", "ip link set ethwe mtu 1450"),
     ],
 )
-def test_container_with_a_larger_mtu_than_its_bridge(interface: str, remedy: str) -> None:
-    larger = LargerMtu(interface=interface, mtu=1500, bridge_mtu=1450, is_ours=interface != "eth0")
-    found, counted = check_guests(
-        (GuestFacts(container="a", attached=(), plugged=(), larger_mtus=(larger,)),)
-    )
+def test_container_with_a_larger_mtu_than_its_bridge(
+    mocker: MockerFixture, interface: str, remedy: str
+) -> None:
+    port = "veth1" if interface == "eth0" else "vethwl1"
+    larger = LargerMtu(process=os.getpid(), interface=interface, port=port, mtu=1500, bridge_mtu=1450)
+    mocker.patch.object(containers, "find_larger_mtus", return_value=[larger])
+    (found,) = containers.check_mtus([stub(name="a", pid=os.getpid())])
     assert found.seen == "container a sends packets of up to 1500 bytes, its network takes 1450"
     assert remedy in found.mend
-    assert counted.seen.startswith("0 containers")
 
 
 def test_worst_verdict_counts() -> None:
     assert find_worst({}) is Verdict.OK
     assert find_worst({"a": [ok("a", "a")], "b": [note("b", "b")]}) is Verdict.NOTE
-
-
-def test_missing_proxy_is_fine_but_a_crashed_one_is_not() -> None:
-    facts = DaemonFacts(component="proxy", found=None, is_wanted=False)
-    assert list(check_daemon(facts)) == []
-    (found,) = check_daemon(replace(facts, found=replace(_CONTAINER, name="weaveproxy", status="exited")))
-    assert found.mend == "docker logs weaveproxy; weave launch-proxy"
 
 
 @pytest.mark.parametrize(
@@ -576,4 +598,5 @@ def test_allocator(
     ],
 )
 def test_access(router: str, proxy: str, expected: list[str]) -> None:
-    assert complaints(check_access(router=router.split(), proxy=proxy.split())) == expected
+    one, other = (replace(_CONTAINER, command=tuple(words.split())) for words in (router, proxy))
+    assert complaints(check_access(around(router=one, proxy=other))) == expected

@@ -6,31 +6,25 @@ import pytest
 
 from tests.fakes.mesh_reports import name_of
 from tests.unit.test_host_states import troubled_report
-from weave_cli.doctor.checks.docker import DockerFacts, check_docker
-from weave_cli.doctor.checks.peers import PeerFacts
-from weave_cli.doctor.examination import CATEGORIES
+from weave_cli.doctor.examination import run_check
 from weave_cli.doctor.facts.circumstances import Circumstances
+from weave_cli.doctor.facts.peers import PeerFacts
 from weave_cli.doctor.findings import Verdict
 from weave_cli.settings import read_settings
 
 
 @pytest.mark.parametrize("category", ["image", "daemons", "ports", "plugin", "containers", "leftovers"])
 def test_checks_that_need_docker_are_skipped(category: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.doctor.facts.engine.is_plugin_listening", lambda: False)
-    monkeypatch.setattr("weave_cli.doctor.facts.engine.find_proxy", lambda: None)
-    found = list(dict(CATEGORIES)[category](Circumstances(settings=read_settings({}), report=None)))
+    monkeypatch.setattr("weave_cli.doctor.checks.daemons.is_plugin_listening", lambda: False)
+    monkeypatch.setattr("weave_cli.doctor.checks.daemons.find_proxy", lambda: None)
+    found = list(run_check(category, Circumstances(settings=read_settings({}), report=None)))
     assert {(one.verdict, one.mend) for one in found} == {(Verdict.NOTE, "")}
     assert all("not checked" in one.seen for one in found)
-
-
-def test_missing_bridge_is_no_second_failure() -> None:
-    facts = DockerFacts(problem="cannot reach Docker", bridge="docker0", bridge_address=None, wants_dns=True)
-    assert [one.verdict for one in check_docker(facts)] == [Verdict.FAILURE, Verdict.NOTE]
 
 
 def test_host_that_does_not_respond_is_not_taken_for_another_router() -> None:
     peers = tuple(PeerFacts(name=name_of(host), nickname=f"host{host}", skew_s=None) for host in (7, 8))
     around = Circumstances(settings=read_settings({}), report=troubled_report(8), peers=peers)
-    silent, other = dict(CATEGORIES)["clocks"](around)
+    silent, other = run_check("clocks", around)
     assert silent.seen == "the clock of host7 was not checked: it does not respond"
     assert "Weave Net" in other.seen

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from weave_cli.addresses import parse_cidr
-from weave_cli.doctor.checks.overlaps import ContainerNetworks, check_overlaps
+from weave_cli.doctor.checks.containers import check_overlaps
 
 WEAVE, SHOP, RED = (
     ("weave", parse_cidr("10.32.0.0/12")),
@@ -11,10 +11,8 @@ WEAVE, SHOP, RED = (
 
 
 def _mended(*, connected: frozenset[str], is_running: bool) -> list[str]:
-    found = ContainerNetworks(
-        container="web", is_running=is_running, networks=(SHOP, WEAVE, RED), connected=connected
-    )
-    return [one.mend for one in check_overlaps([found])]
+    found = check_overlaps("web", dict((SHOP, WEAVE, RED)), connected, is_running=is_running)
+    return [one.mend for one in found]
 
 
 def test_a_network_that_failed_to_connect_is_to_be_disconnected() -> None:
@@ -31,7 +29,5 @@ def test_a_network_that_failed_to_connect_is_to_be_disconnected() -> None:
 
 
 def test_subnets_that_do_not_overlap_are_fine() -> None:
-    found = ContainerNetworks(
-        container="web", is_running=True, networks=(WEAVE, RED), connected=frozenset({"weave", "red"})
-    )
-    assert list(check_overlaps([found])) == []
+    found = check_overlaps("web", dict((WEAVE, RED)), {"weave", "red"}, is_running=True)
+    assert list(found) == []

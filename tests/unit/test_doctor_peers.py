@@ -4,14 +4,12 @@ from typing import Any
 
 import pytest
 
-from tests.unit.test_doctor_checks import complaints
+from tests.unit.test_doctor_checks import around, complaints
 from weave_cli.addresses import parse_cidr
 from weave_cli.api.sync import RouterClient
-from weave_cli.doctor.checks.peers import PeerFacts, check_clocks, check_names
-from weave_cli.doctor.facts.peers import read_peers
+from weave_cli.doctor.checks.peers import check_clocks, check_names
+from weave_cli.doctor.facts.peers import PeerFacts, read_peers
 from weave_cli.settings import read_settings
-
-_US = PeerFacts(name="7a:00:00:00:00:01", nickname="host1", skew_s=0.0)
 
 
 def peer(skew_s: float | None, nickname: str = "host2") -> PeerFacts:
@@ -33,8 +31,8 @@ def test_clocks(skew_s: float | None, expected: list[str]) -> None:
 
 
 def test_duplicate_nicknames() -> None:
-    assert complaints(check_names(_US, [peer(0.0)])) == []
-    assert complaints(check_names(_US, [peer(0.0, "host1")])) == ["names.nickname warning"]
+    assert complaints(check_names(around(peers=[peer(0.0)]))) == []
+    assert complaints(check_names(around(peers=[peer(0.0, "host1")]))) == ["names.nickname warning"]
 
 
 def test_invalid_facts_of_peers_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:

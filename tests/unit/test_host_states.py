@@ -5,8 +5,7 @@ import pytest
 from tests.fakes.mesh_reports import mesh_report, name_of
 from weave_cli.contracts.host_states import GONE_AFTER_S, Host, HostState, list_hosts
 from weave_cli.contracts.reports import Report
-from weave_cli.doctor.checks.absent_hosts import check_absent_hosts
-from weave_cli.doctor.checks.connections import check_connections
+from weave_cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.durations import describe_duration
 from weave_cli.output.drawing import ASCII, plain
 from weave_cli.output.host_table import draw_connections, draw_hosts

@@ -17,7 +17,7 @@ from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterClient
 from weave_cli.contracts.control_socket import TcpChanges, control_socket
 from weave_cli.contracts.refusals import RefusedProgram
-from weave_cli.doctor.checks.refusals import RefusalFacts, check_refusals
+from weave_cli.doctor.checks.access import explain_refusal
 from weave_cli.errors import HostProblem, RouterProblem
 from weave_cli.host.tcp_owner import find_tcp_owner, find_tcp_program
 from weave_cli.router.http import connections
@@ -284,12 +284,10 @@ def test_doctor_names_the_program_and_both_ways_out() -> None:
         "Request": "PUT /name/c1/10.32.0.1",
         "Count": 7,
     }
-    (found,) = check_refusals(
-        [RefusalFacts(told=told, process="scope (pid 8)", socket="/run/weave/router.sock")]
-    )
+    found = explain_refusal(told, "scope (pid 8)", "/run/weave/router.sock")
     assert "changes by scope (pid 8), Go-http-client/1.1 of user 0: 7" in found.seen
     assert "/run/weave/router.sock" in found.mend and "WEAVE_HTTP_CHANGES=root" in found.mend
-    (found,) = check_refusals([RefusalFacts(told={**told, "User": 1000}, process="", socket="/x")])
+    found = explain_refusal({**told, "User": 1000}, "", "/x")
     assert "WEAVE_HTTP_CHANGES=anyone" in found.mend
 
 

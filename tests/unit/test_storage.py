@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.until import until
 from weave_cli.contracts.storage import Storage, describe_storage
-from weave_cli.doctor.checks.storage import check_storage
+from weave_cli.doctor.checks.daemons import check_storage
 from weave_cli.doctor.findings import Verdict
 from weave_cli.errors import StoreProblem
 from weave_cli.router.controlplane import pump

@@ -1,1 +1,1 @@
-"""`weave doctor`: facts/ collects what is there, checks/ judges it, examination.py runs both."""
+"""`weave doctor`: examination.py runs the checks in checks/."""

@@ -1,1 +1,1 @@
-"""Checks, one file per category. They only judge facts, without I/O."""
+"""Checks, one file per topic: each reads what it needs, and yields findings. They change nothing."""

@@ -5,18 +5,35 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 
-from weave_cli.contracts.control_socket import TcpChanges
+from weave_cli.contracts.control_socket import TcpChanges, control_socket
 from weave_cli.contracts.proxy_listeners import Place, parse_place
+from weave_cli.contracts.refusals import RefusedProgram, explain_ways_out
+from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, ok, warning
 from weave_cli.errors import UsageProblem
+from weave_cli.host.tcp_owner import find_tcp_program
 
 
-def check_access(*, router: Sequence[str], proxy: Sequence[str]) -> Iterator[Finding]:
-    """The commands that they run with; empty for one that does not run."""
-    if proxy:
-        yield _check_proxy(proxy)
-    if router:
-        yield _check_api(router)
+def check_access(around: Circumstances) -> Iterator[Finding]:
+    for found, check in ((around.proxy, _check_proxy), (around.router, _check_api)):
+        if found is not None and found.is_ours and found.is_running and found.command:
+            yield check(found.command)
+    for told in around.report.get("RefusedPrograms", ()) if around.report else ():
+        address, _, port = told["Address"].rpartition(":")
+        process = find_tcp_program((address, int(port))) if address and told["User"] is not None else None
+        yield explain_refusal(told, str(process or ""), control_socket(around.settings.http_address))
+
+
+def explain_refusal(told: RefusedProgram, process: str, socket: str) -> Finding:
+    """A program that may not change the router. process: empty if it is not connected now."""
+    name = ", ".join(filter(None, (process, told["Program"]))) or "a program without a name"
+    user = "" if told["User"] is None else f" of user {told['User']}"
+    return warning(
+        "access.refused",
+        f"the router refused changes by {name}{user}: {told['Count']}, the last one {told['Request']}",
+        why="what it registers or connects is missing, and most such programs do not say so",
+        mend=explain_ways_out(told["User"], socket),
+    )
 
 
 def _check_proxy(command: Sequence[str]) -> Finding:

@@ -13,13 +13,27 @@ from weave_cli.contracts.connection_advice import (
     find_error,
     find_slowdown,
 )
+from weave_cli.contracts.host_states import NO_RESPONSE, Host, HostState, list_hosts
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS, find_detour, find_remote, is_ourself
-from weave_cli.contracts.reports import LocalConnection, Router
+from weave_cli.contracts.reports import LocalConnection, Report, Router
+from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.durations import describe_duration
+from weave_cli.host.bridge import read_bridge
+from weave_cli.host.underlay import read_underlay_mtu
+
+_CUT_OFF: Final = "containers on the two hosts cannot reach each other"
 
 #: Headers of VXLAN, UDP, IPv4 and Ethernet.
 _VXLAN_OVERHEAD: Final = 50
 _WIREGUARD_OVERHEAD: Final = 60
+
+
+def check_mesh(around: Circumstances) -> Iterator[Finding]:
+    if around.report is not None:
+        mtu = bridge.mtu if (bridge := read_bridge()) else None
+        yield from check_connections(around.report["Router"], mtu=mtu, underlay_mtu=read_underlay_mtu())
+        yield from check_absent_hosts(around.report)
 
 
 def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> Iterator[Finding]:
@@ -84,7 +98,7 @@ def _check_established(one: LocalConnection, router: Router) -> Iterator[Finding
         yield failure(
             "connections.state",
             f"{who}: connected, but no overlay carries frames",
-            why="containers on the two hosts cannot reach each other",
+            why=_CUT_OFF,
             mend=advise_on_ports(router["Port"]),
         )
     elif not find_slowdown(one):
@@ -130,3 +144,25 @@ def _check_own_mtu(mtu: int, underlay_mtu: int, overhead: int) -> Finding:
         why="large packets are fragmented or lost",
         mend=f"weave stop; WEAVE_MTU={underlay_mtu - overhead} weave launch ...",
     )
+
+
+def check_absent_hosts(report: Report) -> Iterator[Finding]:
+    """Leaves out hosts that this one dials: the checks of connections have them."""
+    for host in list_hosts(report):
+        is_absent = not host.is_in_mesh or host.reason == NO_RESPONSE
+        if is_absent and (not host.is_dialled or (host.owned and host.state is HostState.GONE)):
+            yield _explain_absence(host)
+
+
+def _explain_absence(host: Host) -> Finding:
+    code = "connections.absent"
+    since = "" if host.seconds is None else f" for {describe_duration(host.seconds)}"
+    seen = f"{host.label} has not been connected{since}: {host.reason}"
+    if host.state is HostState.GONE:
+        return warning(code, seen, why=f"nobody can use its {host.owned} addresses", mend=host.fix)
+    if host.state is HostState.REFUSED:
+        # Anybody can knock with a wrong password: that is a failure only for a host of ours.
+        return (failure if host.owned else warning)(code, seen, why=_CUT_OFF, mend=host.fix)
+    if host.reason == NO_RESPONSE:
+        return failure(code, f"{host.label} has not responded{since}", why=_CUT_OFF, mend=host.fix)
+    return note(code, seen)

@@ -2,62 +2,61 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import Literal
+import socket
+from collections.abc import Iterator
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.containers import lookup, networks
+from weave_cli.containers.client import Docker
+from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.names import BRIDGE, PLUGIN_CONTAINER, PROXY_CONTAINER, image_name
+from weave_cli.host.interfaces import find_dns_address, find_interface_address
+from weave_cli.images.builder import find_image
+from weave_cli.names import BRIDGE, image_name
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DockerFacts:
-    """problem and hint: why Docker cannot be used; empty if it can."""
-
-    problem: str = ""
-    hint: str = ""
-    version: str = ""
-    api_version: str = ""
-    bridge: str = "docker0"
-    bridge_address: str | None = None
-    wants_dns: bool = True
-    """False if the router was launched without weaveDNS."""
-    on_our_bridge: Cidr | None = None
-    """What Docker itself gives out on the bridge `weave` (`dockerd --bridge=weave`)."""
-    allocated: Cidr | None = None
-    """The range that the router gives out."""
-
-
-def check_docker(facts: DockerFacts) -> Iterator[Finding]:
-    if facts.problem:
+def check_docker(around: Circumstances) -> Iterator[Finding]:
+    if problem := around.docker_problem:
         yield failure(
             "docker.answers",
-            facts.problem,
+            problem.message,
             why="weave cannot be launched or stopped without Docker",
-            mend=facts.hint or "systemctl start docker",
+            mend=problem.hint or "systemctl start docker",
         )
     else:
-        yield ok("docker.answers", f"Docker Engine {facts.version}, API {facts.api_version}")
-    if facts.bridge_address is not None:
-        yield ok("docker.bridge", f"{facts.bridge} has the address {facts.bridge_address}")
-    elif facts.problem:  # Docker creates the bridge when it starts
-        yield note("docker.bridge", f"the bridge {facts.bridge} was not checked: needs Docker")
-    elif facts.wants_dns:
+        told = around.docker.version()
+        yield ok(
+            "docker.answers", f"Docker Engine {told.get('Version', '?')}, API {told.get('ApiVersion', '?')}"
+        )
+    bridge = around.settings.docker_bridge
+    if address := find_dns_address(bridge):
+        names = (bridge, *(name for _, name in socket.if_nameindex()))
+        bridge = next((name for name in names if find_interface_address(name) == address), bridge)
+        yield ok("docker.bridge", f"{bridge} has the address {address}")
+    elif problem:  # Docker creates the bridge when it starts
+        yield note("docker.bridge", f"the bridge {bridge} was not checked: needs Docker")
+    elif around.report is None or "DNS" in around.report:
         yield failure(
             "docker.bridge",
-            f"the bridge {facts.bridge} has no address",
+            f"the bridge {bridge} has no address",
             why="weaveDNS listens on that address",
             mend="export DOCKER_BRIDGE=<Docker's bridge>, or weave launch --no-dns",
         )
     else:
-        yield note("docker.bridge", f"the bridge {facts.bridge} has no address; weaveDNS is off")
-    if facts.on_our_bridge is not None and facts.allocated is not None:
-        yield from _check_range(facts.on_our_bridge, facts.allocated)
+        yield note("docker.bridge", f"the bridge {bridge} has no address; weaveDNS is off")
+    if around.ipam and not problem:
+        yield from _check_range(around.docker, parse_cidr(around.ipam["Range"]))
 
 
-def _check_range(dockers: Cidr, ours: Cidr) -> Iterator[Finding]:
-    if dockers.network.overlaps(ours.network):
+def _check_range(client: Docker, ours: Cidr) -> Iterator[Finding]:
+    """With `dockerd --bridge=weave`, Docker gives out addresses on our bridge, too."""
+    facts = networks.inspect_network(client, "bridge") or {}
+    if (facts.get("Options") or {}).get("com.docker.network.bridge.name") != BRIDGE:
+        return
+    rows = (facts.get("IPAM") or {}).get("Config") or ()
+    ranges = (row.get("IPRange") or row.get("Subnet") or "" for row in rows)
+    dockers = next((parse_cidr(text) for text in ranges if "." in text), None)
+    if dockers is not None and dockers.network.overlaps(ours.network):
         yield warning(
             "docker.range",
             f"Docker gives out {dockers} on the bridge {BRIDGE}, which overlaps with weave's range {ours}",
@@ -66,11 +65,8 @@ def _check_range(dockers: Cidr, ours: Cidr) -> Iterator[Finding]:
         )
 
 
-def check_image(
-    state: Literal["missing", "stale", "aged", "current"], outdated: Sequence[str]
-) -> Iterator[Finding]:
-    """outdated: our running containers that use an older image."""
-    name = image_name()
+def check_image(around: Circumstances) -> Iterator[Finding]:
+    name, state = image_name(), find_image(around.docker)
     if state == "current":
         yield ok("image.current", f"{name} is of this installation")
     elif state == "missing":
@@ -86,11 +82,17 @@ def check_image(
             why="it is outdated; the next launch builds a new one, which takes a while",
             mend="weave setup",
         )
-    for container in outdated:
-        component = {PLUGIN_CONTAINER: "plugin", PROXY_CONTAINER: "proxy"}.get(container, "router")
+    current = lookup.find_image_id(around.docker, name)
+    for component, found in (("router", around.router), ("plugin", around.plugin), ("proxy", around.proxy)):
+        if (
+            not (found and found.is_ours and found.is_running)
+            or found.is_service
+            or found.image_id == current
+        ):
+            continue
         yield warning(
             "image.in-use",
-            f"container {container} runs an older image than {name}",
+            f"container {found.name} runs an older image than {name}",
             why="commands and daemons of different versions may be incompatible",
             mend=f"weave stop-{component}; weave launch-{component} (with the options of the last launch)",
         )

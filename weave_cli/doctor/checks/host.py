@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import pathlib
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import Cidr, format_address
+from weave_cli.addresses import Cidr, format_address, parse_cidr
+from weave_cli.api.sync import RouterClient
 from weave_cli.contracts.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
+from weave_cli.doctor.facts.circumstances import Circumstances, NeedsDocker, read_underlay
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.names import find_network_id
+from weave_cli.host.interfaces import find_interface_address
+from weave_cli.host.listeners import find_listener, find_owner
+from weave_cli.host.routes import list_routes
+from weave_cli.names import DEFAULT_RANGE, find_network_id
+from weave_cli.operations.preflight import list_needed_ports
 from weave_cli.settings import LOWEST_KERNEL, is_older
 
 _MODULES: Final = {"bridge": "bridge", "veth": "veth", "vxlan": "vxlan", "tap": "tun", "rules": "xt_addrtype"}
@@ -39,139 +45,108 @@ def check_kernel(release: str, refusals: Mapping[str, str | None]) -> Iterator[F
             )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PortFacts:
-    """owner: name and PID of the listening process, or None. instead: how to avoid the port."""
-
-    protocol: str
-    port: int
-    address: str | None
-    purpose: str
-    instead: str
-    owner: str | None
-    owner_pid: int | None = None
-    is_ours: bool = False
-    is_optional: bool = False
-    """The router can do without."""
-
-    @property
-    def place(self) -> str:
-        where = "" if self.address is None else f"{self.address}:"
-        return f"{where}{self.port}/{self.protocol}"
-
-
-def check_ports(ports: Iterable[PortFacts], *, router_runs: bool) -> Iterator[Finding]:
-    for one in ports:
+def check_ports(around: Circumstances) -> Iterator[Finding]:
+    """Those that a launch looks at, too."""
+    if around.client is None and around.router is None:
+        raise NeedsDocker  # containers can outlive Docker, which alone knows the router's processes
+    if around.report is None:
+        dns_address = find_interface_address(around.settings.docker_bridge)
+    else:
+        dns_address = around.report["DNS"]["Address"] if "DNS" in around.report else None
+    for one in list_needed_ports(
+        around.port, around.settings.http_address, dns_address, around.clear_sources
+    ):
         code = f"ports.{one.protocol}-{one.purpose.split()[-1].lower()}"
-        if one.owner is None and not router_runs:
-            yield ok(code, f"{one.place} ({one.purpose}) is free")
-        elif one.owner is None and one.is_optional:
+        where = "" if one.address is None else f"{one.address}:"
+        place, why = f"{where}{one.port}/{one.protocol} ({one.purpose})", f"{one.purpose} needs it"
+        process = find_owner(one.protocol, one.port, one.address)
+        owner = process or find_listener(one.protocol, one.port, one.address)
+        # The VXLAN device's socket is the kernel's own, which a stopped router leaves, and takes up again.
+        is_kernels = process is None and one.protocol == "udp"
+        if (owner is None or is_kernels) and not around.router_runs:
+            yield ok(code, f"{place} is free")
+        elif owner is None and one.is_optional:
             yield note(
                 code,
-                f"nobody listens on {one.place} ({one.purpose})",
+                f"nobody listens on {place}",
                 why="the router itself encrypts what containers send, several times slower",
                 mend="modprobe wireguard; docker restart weave",
             )
-        elif one.owner is None:
+        elif owner is None:
             yield failure(
                 code,
-                f"nobody listens on {one.place} ({one.purpose}) although the router runs",
-                why=_why(one),
+                f"nobody listens on {place} although the router runs",
+                why=why,
                 mend="docker logs weave; docker restart weave",
             )
-        elif one.is_ours:
-            yield ok(code, f"{one.place} ({one.purpose}) is the router's")
+        elif is_kernels or (process is not None and _is_of_router(process.pid, around)):
+            yield ok(code, f"{place} is the router's")
         else:
-            stop = "Stop that program" if one.owner_pid is None else f"kill {one.owner_pid}"
-            restart = "; then: docker restart weave" if router_runs else ""
+            stop = "Stop that program" if process is None else f"kill {process.pid}"
+            restart = "; then: docker restart weave" if around.router_runs else ""
             yield failure(
-                code,
-                f"{one.place} ({one.purpose}) is taken by {one.owner}",
-                why=_why(one),
-                mend=f"{stop}{restart}. Or {one.instead}.",
+                code, f"{place} is taken by {owner}", why=why, mend=f"{stop}{restart}. Or {one.instead}."
             )
 
 
-def _why(one: PortFacts) -> str:
-    return f"{one.purpose} needs it"
+def _is_of_router(pid: int, around: Circumstances) -> bool:
+    """Is it a process of the router's container? Control groups are named after containers."""
+    if around.router is None:
+        return False
+    try:
+        return around.router.id in pathlib.Path(f"/proc/{pid}/cgroup").read_text()
+    except OSError:
+        return False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RouteFacts:
-    """A route with its purpose and device; host: empty for this host."""
-
-    host: str
-    route: Cidr
-    device: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RangeFacts:
-    """wanted: the allocation range, or None without allocation; underlay: addresses of other hosts."""
-
-    wanted: Cidr | None
-    is_launched: bool
-    routes: tuple[RouteFacts, ...]
-    underlay: tuple[tuple[str, int], ...] = ()
-    asked: tuple[str, ...] = ()
-    """Other hosts that reported their routes."""
-    networks: tuple[tuple[str, Cidr], ...] = ()
-    """Those of `weave network`, with their subnets."""
+def check_ranges(around: Circumstances) -> Iterable[Finding]:
+    if around.router_runs and around.ipam is None:
+        return [
+            note("ranges.routes", "no addresses are allocated; fixed ones are compared when they are used")
+        ]
+    wanted = parse_cidr(around.ipam["Range"] if around.ipam else DEFAULT_RANGE)
+    asked = ", ".join(peer.nickname for peer in around.peers if peer.tells)
+    fine = f"the range {wanted} overlaps with no route of this host{f' and {asked}' if asked else ''}"
+    return list(_find_overlaps(around, wanted)) or [ok("ranges.routes", fine)]
 
 
-def check_ranges(facts: RangeFacts) -> Iterator[Finding]:
-    wanted = facts.wanted
-    if wanted is None:
-        yield note("ranges.routes", "no addresses are allocated; fixed ones are compared when they are used")
-        return
-    clashes = [one for one in facts.routes if one.route.network.overlaps(wanted.network)]
-    for one in clashes:
-        yield _clash(facts, wanted, one)
-    inside = [(name, address) for name, address in facts.underlay if address in wanted.network]
-    for name, address in inside:
-        yield failure(
-            "ranges.underlay",
-            f"{name} is reached at {format_address(address)}, which lies in the range {wanted}",
-            why="containers cannot reach that host, and weave expose would disconnect the mesh",
-            mend="weave reset; weave launch --ipalloc-range=<another range>, on all hosts",
-        )
-    surplus = list(_find_network_clashes(facts, wanted))
-    yield from surplus
-    if not clashes and not inside and not surplus:
-        others = f" and {', '.join(facts.asked)}" if facts.asked else ""
-        yield ok("ranges.routes", f"the range {wanted} overlaps with no route of this host{others}")
-
-
-def _find_network_clashes(facts: RangeFacts, wanted: Cidr) -> Iterator[Finding]:
-    """Of networks with a subnet outside the range. Its routes were free when the network was made."""
-    for name, subnet in facts.networks:
-        for one in facts.routes:
-            if subnet.network.overlaps(wanted.network) or not one.route.network.overlaps(subnet.network):
-                continue
-            whose = one.host or "this host"
-            network = find_network_id(one.device)
-            removal = f"docker network rm {network} (on {whose}); or " if network else ""
-            yield warning(
-                "ranges.routes",
-                f"network {name} ({subnet}) overlaps with the route {one.route} of {whose} ({one.device})",
-                why="its containers cannot reach the machines behind that route",
-                mend=f"{removal}remove its containers, then: weave network rm {name};"
-                f" weave network create {name}",
+def _find_overlaps(around: Circumstances, wanted: Cidr) -> Iterator[Finding]:
+    routes = [("this host", *one) for one in list_routes()]
+    routes += ((peer.nickname, *one) for peer in around.peers for one in peer.overlaps)
+    for host, route, device in routes:
+        if route.network.overlaps(wanted.network):
+            yield _explain_route(wanted, host, route, device, is_launched=around.is_launched)
+    for name, address in read_underlay(around):
+        if address in wanted.network:
+            yield failure(
+                "ranges.underlay",
+                f"{name} is reached at {format_address(address)}, which lies in the range {wanted}",
+                why="containers cannot reach that host, and weave expose would disconnect the mesh",
+                mend="weave reset; weave launch --ipalloc-range=<another range>, on all hosts",
             )
+    # Networks with a subnet outside the range. Its routes were free when the network was made.
+    for shared in RouterClient(around.settings.http_address).list_networks() if around.ipam else ():
+        name, subnet = shared.name, parse_cidr(shared.subnet)
+        for host, route, device in routes:
+            if route.network.overlaps(subnet.network) and not subnet.network.overlaps(wanted.network):
+                network = find_network_id(device)
+                removal = f"docker network rm {network} (on {host}); or " if network else ""
+                yield warning(
+                    "ranges.routes",
+                    f"network {name} ({subnet}) overlaps with the route {route} of {host} ({device})",
+                    why="its containers cannot reach the machines behind that route",
+                    mend=f"{removal}remove its containers, then: weave network rm {name};"
+                    f" weave network create {name}",
+                )
 
 
-def _clash(facts: RangeFacts, wanted: Cidr, one: RouteFacts) -> Finding:
-    whose = one.host or "this host"
-    seen = f"the range {wanted} overlaps with the route {one.route} of {whose} ({one.device})"
+def _explain_route(wanted: Cidr, host: str, route: Cidr, device: str, *, is_launched: bool) -> Finding:
+    seen = f"the range {wanted} overlaps with the route {route} of {host} ({device})"
     why = "containers there may be unable to reach the machines behind that route, and the host containers"
-    network = find_network_id(one.device)
-    removal = f"docker network rm {network}" if network else f"ip route del {one.route}"
-    if not facts.is_launched:
+    network = find_network_id(device)
+    removal = f"docker network rm {network}" if network else f"ip route del {route}"
+    if not is_launched:
         launch = "weave launch --ipalloc-range=<another range>, on all hosts"
         return failure("ranges.routes", seen, why=why, mend=f"{removal}; or {launch}" if network else launch)
-    return warning(
-        "ranges.routes",
-        seen,
-        why=why,
-        mend=f"{removal} (on {whose}); or weave reset, another --ipalloc-range, everywhere",
-    )
+    mend = f"{removal} (on {host}); or weave reset, another --ipalloc-range, everywhere"
+    return warning("ranges.routes", seen, why=why, mend=mend)

@@ -4,30 +4,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import Cidr
-from weave_cli.contracts.reports import NameConflict, Report
+from weave_cli.contracts.reports import Report
+from weave_cli.doctor.facts.circumstances import Circumstances
+from weave_cli.doctor.facts.peers import PeerFacts
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
 
 #: With a larger difference, peers refuse each other's DNS entries and connections.
 _REFUSED_S: Final = 900.0
 #: Smaller differences do no harm, and the measurement includes the round trip.
 _NOTICED_S: Final = 5.0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PeerFacts:
-    """Another host. skew_s: its clock minus ours; None if it does not report its clock."""
-
-    name: str
-    nickname: str
-    skew_s: float | None
-    overlaps: tuple[tuple[Cidr, str], ...] = ()
-    """Its routes that overlap with the allocation range, with their devices."""
-    tells: bool = False
-    """Whether it answers questions about itself."""
 
 
 def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> Iterator[Finding]:
@@ -53,20 +40,20 @@ def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> It
             yield ok("clocks.skew", f"the clock of {one.nickname} agrees with ours")
 
 
-def check_copies(conflicts: Iterable[NameConflict]) -> Iterator[Finding]:
-    for one in conflicts:
+def check_names(around: Circumstances) -> Iterator[Finding]:
+    if around.report is None:
+        return
+    router = around.report["Router"]
+    for copy in router.get("NameConflicts", ()):
         yield failure(
             "names.copy",
-            f"{one['Copy']} is a copy of {one['NickName']} ({one['Original']}): both have the peer name"
-            f" {one['Name']}",
+            f"{copy['Copy']} is a copy of {copy['NickName']} ({copy['Original']}): both have the peer name"
+            f" {copy['Name']}",
             why="addresses belong to a name, so both would give out the same ones; the copy has to wait",
-            mend=f"weave rejoin (on {one['Copy']})",
+            mend=f"weave rejoin (on {copy['Copy']})",
         )
-
-
-def check_names(us: PeerFacts, peers: Iterable[PeerFacts]) -> Iterator[Finding]:
-    owners: defaultdict[str, list[str]] = defaultdict(list)
-    for one in (us, *peers):
+    owners = defaultdict(list, {router["NickName"]: [router["Name"]]})
+    for one in around.peers:
         owners[one.nickname].append(one.name)
     twins = {nickname: names for nickname, names in owners.items() if len(names) > 1}
     for nickname, names in twins.items():

@@ -3,72 +3,64 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Literal
+from pathlib import Path
+from typing import Final
 
+from weave_cli.containers import networks
+from weave_cli.containers.recovery import list_disconnected
+from weave_cli.containers.specs import find_mesh_network_name
+from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.names import GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.operations.plugin_sockets import DIRECTORY, find_socket_state
 
-SocketState = Literal["answers", "silent", "dead"]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SocketFacts:
-    """A socket in Docker's plugin directory. silent: accepts connections, but does not answer."""
-
-    path: str
-    state: SocketState
-    is_ours: bool
+_OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PluginFacts:
-    """networks: those of our drivers; stale: their endpoints without a container."""
-
-    sockets: tuple[SocketFacts, ...]
-    runs: bool
-    networks: tuple[str, ...] = ()
-    stale: tuple[tuple[str, str], ...] = ()
-    missing: str = ""
-    """The default network, if it is missing."""
-    lost: tuple[tuple[str, str], ...] = ()
-    """Networks, and containers that were created with the id of a removed one of that name."""
-
-
-def check_plugin(facts: PluginFacts) -> Iterator[Finding]:
-    ours = [one for one in facts.sockets if one.is_ours]
-    for one in facts.sockets:
-        yield _check_socket(one, facts)
-    if facts.runs and not ours:
+def check_plugin(around: Circumstances) -> Iterator[Finding]:
+    client, plugin = around.docker, around.plugin
+    runs = plugin is not None and plugin.is_ours and plugin.is_running
+    states = {path: state for path in sorted(DIRECTORY.glob("*.sock")) if (state := find_socket_state(path))}
+    for path, state in states.items():
+        yield _check_socket(path, state, runs=runs)
+    if runs and not any(path.name in _OUR_SOCKETS for path in states):
         yield failure(
             "plugin.socket",
             "the plugin runs, but its socket is gone",
             why="Docker cannot call it: docker run on its networks fails after 15 s",
             mend="docker restart weaveplugin",
         )
-    if facts.networks and not facts.runs:
+    found = networks.list_our_networks(client)
+    names = ", ".join(one.name for one in found)
+    if found and not runs:
         yield failure(
             "plugin.networks",
-            f"Docker has networks of the plugin ({', '.join(facts.networks)}), but the plugin does not run",
+            f"Docker has networks of the plugin ({names}), but the plugin does not run",
             why="each Docker call that needs them takes 15 s or more, and so does Docker's start",
             mend="weave launch-plugin; or, if you do not need it: weave stop",
         )
-    elif facts.networks:
-        yield ok("plugin.networks", f"networks of the plugin: {', '.join(facts.networks)}")
-    if facts.missing:
+    elif found:
+        yield ok("plugin.networks", f"networks of the plugin: {names}")
+    default = find_mesh_network_name(plugin.command) if plugin and runs and around.ipam else ""
+    if default and not networks.inspect_network(client, default):
         yield warning(
             "plugin.default-network",
-            f"network {facts.missing} is missing",
-            why=f"it was removed; docker run --net={facts.missing} fails",
+            f"network {default} is missing",
+            why=f"it was removed; docker run --net={default} fails",
             mend="docker restart weaveplugin",
         )
-    for network, container in facts.lost:
+    lost = (
+        (net.name, one.name) for net in found for one in list_disconnected(client, net.name) if one.is_lost
+    )
+    for network, container in lost:
         yield warning(
             "plugin.lost-container",
             f"container {container} was created with the id of a network {network} that was removed",
             why="Docker cannot start it any more",
             mend=f"create it again with --network={network}",
         )
-    for network, endpoint in facts.stale:
+    stale = ((net.name, one.name) for net in found for one in net.attached if one.id.startswith("ep-"))
+    for network, endpoint in stale:
         yield warning(
             "plugin.endpoint",
             f"network {network} has an endpoint without a container: {endpoint}",
@@ -77,26 +69,26 @@ def check_plugin(facts: PluginFacts) -> Iterator[Finding]:
         )
 
 
-def _check_socket(one: SocketFacts, facts: PluginFacts) -> Finding:
-    if one.state == "answers":
-        return ok("plugin.socket", f"{one.path} answers")
-    if not one.is_ours:
+def _check_socket(path: Path, state: str, *, runs: bool) -> Finding:
+    if state == "answers":
+        return ok("plugin.socket", f"{path} answers")
+    if path.name not in _OUR_SOCKETS:
         return warning(
             "plugin.foreign-socket",
-            f"nobody answers on {one.path}, a plugin that is not ours",
+            f"nobody answers on {path}, a plugin that is not ours",
             why="commands such as docker volume ls wait 15 s for it",
-            mend=f"Start that plugin, or: rm {one.path}",
+            mend=f"Start that plugin, or: rm {path}",
         )
-    if one.state == "silent":
+    if state == "silent":
         return failure(
             "plugin.socket",
-            f"{one.path} accepts connections but does not answer",
+            f"{path} accepts connections but does not answer",
             why="docker run and docker inspect wait for it",
             mend="docker restart weaveplugin",
         )
     return failure(
         "plugin.socket",
-        f"nobody listens on {one.path}",
+        f"nobody listens on {path}",
         why="each Docker call that needs the plugin takes 15 s or more, and so does Docker's start",
-        mend="docker restart weaveplugin" if facts.runs else "weave launch-plugin",
+        mend="docker restart weaveplugin" if runs else "weave launch-plugin",
     )

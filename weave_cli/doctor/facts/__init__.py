@@ -1,1 +1,1 @@
-"""Collects the facts that the checks judge, one file per topic. Changes nothing."""
+"""Facts that several checks share, and those of the firewall."""

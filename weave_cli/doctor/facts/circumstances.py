@@ -9,10 +9,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from weave_cli.addresses import Cidr, parse_address, parse_trusted_subnets
-from weave_cli.api.sync import RouterClient, RouterUnreachable
-from weave_cli.contracts.reports import LocalConnection, Report
-from weave_cli.doctor.checks.peers import PeerFacts
-from weave_cli.doctor.facts.peers import read_peers
+from weave_cli.api.sync import RouterClient
+from weave_cli.contracts.reports import Ipam, LocalConnection, Report
+from weave_cli.doctor.facts.peers import PeerFacts, read_peers
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, UsageProblem
 from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.operations.services import find_service
@@ -22,6 +21,10 @@ if TYPE_CHECKING:
     from weave_cli.containers.client import Docker
     from weave_cli.containers.facts import OurContainer
     from weave_cli.containers.managed_spec import ManagedPlugin
+
+
+class NeedsDocker(Exception):
+    """Ends a check that cannot go on while Docker does not answer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +43,17 @@ class Circumstances:
     """Docker's managed plugin for swarms."""
     peers: tuple[PeerFacts, ...] = ()
     """Other hosts, with what they report about themselves."""
+
+    @property
+    def docker(self) -> Docker:
+        if self.client is None:
+            raise NeedsDocker
+        return self.client
+
+    @property
+    def ipam(self) -> Ipam | None:
+        """None without a router, or without its allocator."""
+        return None if self.report is None else self.report.get("IPAM")
 
     @property
     def router_runs(self) -> bool:
@@ -109,7 +123,7 @@ def _read_report(settings: Settings) -> Report | None:
         report: Report = json.loads(RouterClient(settings.http_address).get_report())
         # Another program may use the router's port.
         return report if "Router" in report else None
-    except (RouterUnreachable, RouterProblem, ValueError):
+    except (RouterProblem, ValueError):
         return None
 
 

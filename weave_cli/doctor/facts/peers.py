@@ -5,15 +5,28 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.api.sync import RouterClient
-from weave_cli.doctor.checks.peers import PeerFacts
 from weave_cli.errors import RouterProblem, UsageProblem
 from weave_cli.settings import Settings
 
 _DEVICE: Final = re.compile(r"[\w.@:-]{1,15}", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerFacts:
+    """Another host. skew_s: its clock minus ours; None if it does not report its clock."""
+
+    name: str
+    nickname: str
+    skew_s: float | None
+    overlaps: tuple[tuple[Cidr, str], ...] = ()
+    """Its routes that overlap with the allocation range, with their devices."""
+    tells: bool = False
+    """Whether it answers questions about itself."""
 
 
 def read_peers(settings: Settings) -> Iterator[PeerFacts]:
