@@ -151,3 +151,13 @@ def test_fast_commands_import_no_slow_modules(arguments: list[str]) -> None:
         [sys.executable, "-c", code], capture_output=True, text=True, env=environment, check=True
     )
     assert done.stdout.endswith("[]\n")
+
+
+def test_help_of_commands_imports_neither_libraries_nor_code_for_linux() -> None:
+    code = (
+        "import sys\n"
+        "from weave_cli.commands.root import run\n"
+        f"for name in {[*COMMANDS, *HIDDEN]!r}: run(['help', name])\n"
+        f"print([name for name in {(*_HEAVY, 'http.client', 'weave_cli.host')!r} if name in sys.modules])\n"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], text=True).endswith("[]\n")

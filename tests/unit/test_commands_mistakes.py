@@ -155,7 +155,9 @@ def test_expose_tells_of_a_name_that_gets_lost(
     api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setattr("weave_cli.operations.preflight.check_machine", lambda _: None)
-    monkeypatch.setattr("weave_cli.operations.expose.expose", lambda *_, **__: (parse_cidr("10.2.1.1/24"),))
+    monkeypatch.setattr(
+        "weave_cli.commands.expose.add_addresses", lambda *_, **__: (parse_cidr("10.2.1.1/24"),)
+    )
     api.answers["GET /domain"] = (200, "weave.local.")
     assert root.run(["expose", "10.2.1.1/24", "-h", "gate"]) == 0
     told = "gate is not in the domain weave.local., so weaveDNS ignores it.\n"

@@ -8,11 +8,12 @@ from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import serving
 from weave_cli.addresses import parse_cidr
 from weave_cli.api import dns_question
+from weave_cli.commands.dns import look_up_name
 from weave_cli.errors import HostProblem, RouterProblem, UsageProblem
 from weave_cli.host import routes
 from weave_cli.host.interfaces import find_interface_address
 from weave_cli.operations import preflight
-from weave_cli.operations.dns import look_up_name, make_dns_arguments
+from weave_cli.operations.dns import make_dns_arguments
 from weave_cli.settings import Settings, read_settings
 
 # As /proc/net/route has them: numbers in the byte order of the machine, here little-endian.

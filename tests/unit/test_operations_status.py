@@ -8,6 +8,7 @@ from tests.fakes.docker_client import FakeEngine, answer_quickly
 from tests.fakes.reporter import FakeReporter
 from weave_cli.addresses import parse_cidr
 from weave_cli.api.sync import RouterClient, RouterUnreachable
+from weave_cli.commands.ps import list_attached_interfaces
 from weave_cli.containers import fast_lookup
 from weave_cli.errors import DockerProblem, RouterProblem
 from weave_cli.host import netns
@@ -15,7 +16,7 @@ from weave_cli.host.interfaces import Interface
 from weave_cli.operations import router_call
 from weave_cli.operations import status as operation_status
 from weave_cli.operations.router_call import call_router, explain_unreachable
-from weave_cli.operations.status import list_attached_interfaces, list_versions
+from weave_cli.operations.status import list_versions
 from weave_cli.settings import read_settings
 
 _ETHWE = Interface(name="ethwe0", mac="7a:00:00:00:00:02", addresses=(parse_cidr("10.32.0.1/12"),))

@@ -6,12 +6,11 @@ from typing import Any
 
 import pytest
 
-from weave_cli.commands import root
+from weave_cli.commands import ps, root
+from weave_cli.commands.ps import AttachedInterface
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import RouterProblem
 from weave_cli.interrupts import Interrupted
-from weave_cli.operations import status as operation_status
-from weave_cli.operations.status import AttachedInterface
 from weave_cli.output.answer import Output
 
 Output_ = pytest.CaptureFixture[str]
@@ -59,7 +58,7 @@ def test_option_stands_before_the_command_or_behind(
     words: Sequence[str], monkeypatch: pytest.MonkeyPatch, capsys: Output_
 ) -> None:
     there = [AttachedInterface(owner="weave:expose", mac="7a:00:00:00:00:01", addresses=())]
-    monkeypatch.setattr(operation_status, "list_attached_interfaces", lambda names, _: there)
+    monkeypatch.setattr(ps, "list_attached_interfaces", lambda names, _: there)
     assert root.run(words) == 0
     found = _document(capsys)
     assert found["kind"] == "Interfaces" and found["error"] is None
@@ -105,7 +104,7 @@ def test_sudden_ends_are_a_document_too(
     def fail(*_: Any) -> None:
         raise raised
 
-    monkeypatch.setattr(operation_status, "list_attached_interfaces", fail)
+    monkeypatch.setattr(ps, "list_attached_interfaces", fail)
     assert root.run(["ps", "-o", "json"]) == status
     assert _document(capsys)["error"]["code"] == code
 

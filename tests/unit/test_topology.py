@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report, name_of
+from weave_cli.commands import status_json
 from weave_cli.contracts.reports import Report
-from weave_cli.output import status_data
 from weave_cli.output.drawing import ASCII, UNICODE, choose_characters, colorize, fit, plain, width_of
 from weave_cli.output.topology import LinkState, Topology, missing_links, read_topology
 from weave_cli.output.topology_text import draw_topology
@@ -53,7 +53,7 @@ def test_hosts_behind_others_are_counted_in_hops() -> None:
 
 
 def test_data_for_programs_has_the_whole_graph() -> None:
-    data = status_data.topology(_FIVE)
+    data = status_json.topology(_FIVE)
     assert data["self"] == name_of(1)
     assert [len(data[key]) for key in ("nodes", "links", "absent")] == [5, 9, 2]
     assert data["links"][1] == {

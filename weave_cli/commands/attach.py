@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 
 import click
 
@@ -25,7 +26,7 @@ from weave_cli.commands.session import docker_session
 @click.option("--or-die", is_flag=True, hidden=True, help="Kill the container if that fails")
 @click.option("--or-kill", is_flag=True, hidden=True, help="Kill its process instead")
 @addresses_and_container
-def attach(
+def attach_command(
     *,
     arguments: tuple[str, ...],
     rewrite_hosts: bool,
@@ -44,9 +45,7 @@ def attach(
     specs, container = split_container(arguments)
     with docker_session() as (docker, settings, progress):
         from weave_cli.containers.hosts_file import parse_extra_host
-        from weave_cli.operations.attach import AttachOptions, OnFailure
-        from weave_cli.operations.attach import attach as act
-        from weave_cli.operations.run import explaining_early_exit
+        from weave_cli.operations.attach import AttachOptions, OnFailure, attach
 
         options = AttachOptions(
             rewrites_hosts=rewrite_hosts,
@@ -57,14 +56,14 @@ def attach(
         )
         # 'weave run' on another machine has started it, and passes --or-die.
         with explaining_early_exit(container) if or_die else nullcontext():
-            cidrs = act(docker, settings, container, specs, options, progress)
+            cidrs = attach(docker, settings, container, specs, options, progress)
     answer_addresses(cidrs)
 
 
 @command("detach")
 @dry_run_option
 @addresses_and_container
-def detach(*, arguments: tuple[str, ...], dry_run: bool) -> None:
+def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
     """Remove weave addresses from a running container.
 
     Prints the addresses. Use the same ADDRESS as for 'weave attach'. Without any address left, the container
@@ -77,7 +76,20 @@ def detach(*, arguments: tuple[str, ...], dry_run: bool) -> None:
 
             print_dry_run(plan_detach(docker, settings, container, specs))
             return
-        from weave_cli.operations.attach import detach as act
+        from weave_cli.operations.attach import detach
 
-        cidrs = act(docker, settings, container, specs, progress)
+        cidrs = detach(docker, settings, container, specs, progress)
     answer_addresses(cidrs)
+
+
+@contextmanager
+def explaining_early_exit(name: str) -> Iterator[None]:
+    """Say that a container ended as soon as it was started; to start it again would not help."""
+    from weave_cli.containers.facts import NotRunning
+
+    try:
+        yield
+    except NotRunning as problem:
+        raise NotRunning(
+            f"{name} container ended as soon as it was started.", hint=f"See 'docker logs {name}'."
+        ) from problem

@@ -83,17 +83,6 @@ class WeaveCommand(click.Command):
         return RemoteCommand(arguments=ctx.meta[ARGUMENTS])
 
 
-class FileOutputCommand(WeaveCommand):
-    """A command whose option --svg names a local file."""
-
-    def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
-        arguments: Sequence[str] = ctx.meta[ARGUMENTS]
-        path = ctx.params.get("svg")
-        if path in (None, "-"):
-            return RemoteCommand(arguments=arguments)
-        return RemoteCommand(arguments=replace_file(arguments, "--svg"), output_path=path)
-
-
 def replace_file(arguments: Sequence[str], option: str) -> tuple[str, ...]:
     """Replace the files that an option names by one `-`, which is stdin or stdout."""
     result: list[str] = []

@@ -2,16 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
 import click
 
-from weave_cli.addresses import Address, split_addresses
+from weave_cli.addresses import Address, format_address, split_addresses
 from weave_cli.commands.command import command
 from weave_cli.commands.location import Needs
 from weave_cli.commands.output_options import get_output, report_no_effect
 from weave_cli.commands.suggestions import ips_then_container, known_names, one_of, whole_names
-from weave_cli.error_codes import ExitStatus, NoticeCode
+from weave_cli.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.names import DEFAULT_DOMAIN, EXTERN_OWNER
+from weave_cli.operations.router_call import RouterStopped, call_router
 from weave_cli.output.progress import Progress
-from weave_cli.settings import read_settings
+from weave_cli.settings import Settings, read_settings
+
+if TYPE_CHECKING:
+    from weave_cli.api.sync import RouterClient
+    from weave_cli.containers.facts import RunningContainer
+
+_LOOKUP_TIMEOUT_S: Final = 5.0
 
 
 @command(
@@ -49,24 +63,43 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
     The name points to each ADDRESS, or to CONTAINER's weave addresses if there is none. It is removed when
     the container stops; without CONTAINER, it stays until 'weave dns-remove'.
     """
-    addresses, container = _split_named(arguments, fqdn)
-    from weave_cli.operations.dns import NameNotAdded, add_names
+    from weave_cli.api.dns_question import BadName, make_question
 
-    with Progress(get_output().tell) as progress:
+    addresses, container = _split_named(arguments, fqdn)
+    api, domain = _get_router()
+    found = _find_container(container)
+    fqdn = found.fqdn if fqdn is None and found is not None else fqdn
+    suffix = (domain or DEFAULT_DOMAIN).strip(".")
+    if fqdn is None:
+        return report_no_effect(
+            f"the hostname of {container} has no domain, so no name was added.\nUse -h NAME.{suffix}."
+        )
+    if domain is not None and not _is_in_domain(fqdn, domain):
+        meant = f"{fqdn.partition('.')[0]}.{suffix}"
+        return report_no_effect(
+            f"{fqdn} is not in the domain {suffix}, so it was not added.\nUse -h {meant}."
+        )
+    try:
+        make_question(fqdn, 0)
+    except BadName as problem:
+        get_output().tell(f"WARNING: most programs cannot look up {fqdn}: {problem}.")
+    named = addresses or _list_addresses(found)
+    if not named:
+        return report_no_effect(f"{container} has no weave address, so the name was not added.")
+    owner, refusals = found.id if found else EXTERN_OWNER, []
+    for address in named:
         try:
-            add_names(read_settings(), addresses, container, fqdn, progress)
-        except NameNotAdded as problem:
-            return report_no_effect(problem.message)
+            api.add_name(owner, address, fqdn, check_alive=found is not None, keep=found is not None)
+        except RouterProblem as problem:
+            refusals.append(f"cannot add {fqdn} for {format_address(address)}: {problem.message}")
+    if refusals and domain is not None:  # a disabled weaveDNS was reported above
+        return report_no_effect("\n".join(refusals))
     return ExitStatus.SUCCESS
 
 
 @command("dns-remove")
 @click.option(
-    "-h",
-    "fqdn",
-    metavar="FQDN",
-    shell_complete=one_of(whole_names),
-    help="Name to remove (default: all)",
+    "-h", "fqdn", metavar="FQDN", shell_complete=one_of(whole_names), help="Name to remove (default: all)"
 )
 @_NAMED
 def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
@@ -75,20 +108,11 @@ def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
     Use the same arguments as for 'weave dns-add'.
     """
     addresses, container = _split_named(arguments, fqdn)
-    from weave_cli.operations.dns import remove_names
-
-    with Progress(get_output().tell) as progress:
-        remove_names(read_settings(), addresses, container, fqdn, progress)
-
-
-def _split_named(arguments: tuple[str, ...], fqdn: str | None) -> tuple[tuple[Address, ...], str | None]:
-    """Split into addresses and container; the container may be missing if there are addresses and a name."""
-    addresses, rest = split_addresses(arguments)
-    if len(rest) > 1:
-        raise click.UsageError(f"more than one container: {' '.join(rest)}", click.get_current_context())
-    if not rest and not (addresses and fqdn):
-        raise click.UsageError("missing container, or addresses and -h FQDN", click.get_current_context())
-    return addresses, rest[0] if rest else None
+    api, _ = _get_router()
+    found = _find_container(container)
+    for address in addresses or _list_addresses(found):
+        with suppress(RouterProblem):
+            api.remove_names(found.id if found else EXTERN_OWNER, address, fqdn=fqdn)
 
 
 @command("dns-lookup", needs=Needs.ROUTER)
@@ -98,8 +122,6 @@ def dns_lookup(*, name: str) -> None:
 
     Prints one address per line, nothing for an unknown name. The domain of weaveDNS may be left out.
     """
-    from weave_cli.operations.dns import look_up_name
-
     addresses = look_up_name(name, read_settings())
     if not addresses:
         get_output().tell(
@@ -107,3 +129,91 @@ def dns_lookup(*, name: str) -> None:
         )
     text = "".join(f"{address}\n" for address in addresses)
     get_output().answer("Lookup", {"name": name, "addresses": list(addresses)}, text=text)
+
+
+def look_up_name(name: str, settings: Settings) -> Sequence[str]:
+    """Addresses of a name. The domain may be left out, as `weave status dns` does."""
+    from weave_cli.api.answers import NoDns
+    from weave_cli.api.dns_question import BadAnswer, BadName, ask_addresses
+    from weave_cli.operations.dns import find_dns_server
+
+    domain = call_router(lambda api: api.find_domain(), settings)
+    if domain is None:
+        raise NoDns
+    server, port = find_dns_server(settings)
+    ask = partial(ask_addresses, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
+    try:
+        found = ask(name, server)
+        if not found and "." in name.strip(".") and not name.endswith("."):
+            # The router adds the domain only to names without a dot.
+            found = ask(f"{name}.{domain}", server)
+        return found
+    except BadName as problem:
+        raise UsageProblem(f"cannot look up {name!r}: {problem}") from problem
+    except (OSError, BadAnswer) as problem:
+        reason = f": {getattr(problem, 'strerror', None) or problem}"
+        raise RouterProblem(
+            f"weaveDNS does not answer at {server}{'' if isinstance(problem, TimeoutError) else reason}",
+            hint="See 'weave status', and 'docker logs weave'.",
+            code=Code.DNS_UNREACHABLE,
+        ) from problem
+
+
+def warn_if_not_added(fqdn: str) -> None:
+    """Say why weaveDNS does not answer to a name that `weave expose` gave it, if that is so."""
+    tell = partial(get_output().tell, code=NoticeCode.NOTHING_TO_DO)
+    try:
+        _, domain = _get_router()
+    except RouterProblem as problem:
+        tell(f"{fqdn} was not added to weaveDNS: {problem.message}")
+    else:
+        if domain is not None and not _is_in_domain(fqdn, domain):
+            tell(f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.")
+
+
+def _get_router() -> tuple[RouterClient, str | None]:
+    """The router and its DNS domain, None if weaveDNS is disabled; raises RouterProblem without answer."""
+    try:
+        api, domain = call_router(lambda api: (api, api.find_domain()), read_settings())
+    except RouterStopped as problem:
+        problem.exit_status = ExitStatus.NOT_RUNNING
+        raise
+    if domain is None:
+        get_output().tell("WARNING: weaveDNS is disabled, so the name has no effect.", NoticeCode.DNS_OFF)
+    return api, domain
+
+
+def _find_container(name: str | None) -> RunningContainer | None:
+    if name is None:
+        return None
+    from weave_cli.containers import fast_lookup
+
+    return fast_lookup.get_running(read_settings(), name)
+
+
+def _list_addresses(found: RunningContainer | None) -> list[int]:
+    """Weave addresses of a container, however it was attached."""
+    from weave_cli.host.netns import read_guest_addresses
+
+    if found is None or found.is_on_host:
+        return []
+    try:
+        return [cidr.address for cidr in read_guest_addresses(found.pid)]
+    except ProcessLookupError as problem:
+        raise HostProblem(
+            f"Container {found.name} died", hint=f"See 'docker logs {found.name}'.", code=Code.CONTAINER_DIED
+        ) from problem
+
+
+def _is_in_domain(fqdn: str, domain: str) -> bool:
+    return f".{fqdn.rstrip('.')}".lower().endswith(f".{domain.strip('.')}".lower())
+
+
+def _split_named(arguments: tuple[str, ...], fqdn: str | None) -> tuple[tuple[Address, ...], str | None]:
+    """Split into addresses and container; the container may be missing if there are addresses and a name."""
+    addresses, rest = split_addresses(arguments)
+    if len(rest) > 1:
+        raise click.UsageError(f"more than one container: {' '.join(rest)}")
+    if not rest and not (addresses and fqdn):
+        raise click.UsageError("missing container, or addresses and -h FQDN")
+    return addresses, rest[0] if rest else None

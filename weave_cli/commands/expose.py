@@ -1,13 +1,28 @@
-"""The commands expose and hide."""
+"""The commands expose and hide.
+
+The router does the work, and restores it after a reboot. If no router runs, these commands add and remove
+fixed addresses themselves, and the next router takes them over.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
 import click
 
+from weave_cli.addresses import AddressSpec, Cidr, FromSubnet
 from weave_cli.commands.command import command
 from weave_cli.commands.options import addresses_argument, split_addresses_only
 from weave_cli.commands.output_options import answer_addresses, dry_run_option, print_dry_run
 from weave_cli.commands.session import root_session
+from weave_cli.errors import HostProblem, RouterProblem
+from weave_cli.interrupts import FINISHED, unbroken, undone_by
+from weave_cli.names import EXPOSE_OWNER
+from weave_cli.operations.reporter import Reporter
+from weave_cli.operations.router_call import explain_unreachable, is_router_down
+from weave_cli.settings import Settings
 
 
 @command("expose")
@@ -23,12 +38,11 @@ def expose(*, arguments: tuple[str, ...], fqdn: str | None, without_masquerade: 
     """
     specs = split_addresses_only(arguments)
     with root_session() as (settings, progress):
-        from weave_cli.operations.dns import warn_if_not_added
-        from weave_cli.operations.expose import expose as act
+        cidrs = add_addresses(settings, specs, progress, fqdn=fqdn, masquerades=not without_masquerade)
+    if fqdn is not None:
+        from weave_cli.commands.dns import warn_if_not_added
 
-        cidrs = act(settings, specs, progress, fqdn=fqdn, masquerades=not without_masquerade)
-        if fqdn is not None:
-            warn_if_not_added(settings, fqdn, progress)
+        warn_if_not_added(fqdn)
     answer_addresses(cidrs)
 
 
@@ -47,7 +61,97 @@ def hide(*, arguments: tuple[str, ...], dry_run: bool) -> None:
 
             print_dry_run(plan_hide(settings, specs))
             return
-        from weave_cli.operations.expose import hide as act
-
-        cidrs = act(settings, specs, progress)
+        cidrs = remove_addresses(settings, specs, progress)
     answer_addresses(cidrs)
+
+
+def add_addresses(
+    settings: Settings,
+    specs: Sequence[AddressSpec],
+    reporter: Reporter,
+    *,
+    fqdn: str | None,
+    masquerades: bool,
+) -> tuple[Cidr, ...]:
+    """Give the host the addresses, and return them in the order of the specs."""
+    from weave_cli.api.sync import RouterClient, RouterUnreachable
+    from weave_cli.host.bridge import read_exposed
+    from weave_cli.operations import address_claims, lock
+
+    api = RouterClient(settings.http_address)
+
+    def undo(before: Sequence[Cidr]) -> None:
+        for cidr in address_claims.find_obtained(api, EXPOSE_OWNER, specs):
+            if cidr not in before:
+                with suppress(RouterProblem):
+                    api.hide(cidr)
+                with suppress(HostProblem):
+                    _hide_here(settings, cidr)
+                with suppress(RouterProblem):
+                    api.release(EXPOSE_OWNER, cidr.address)
+
+    with lock.owner_lock(EXPOSE_OWNER, reporter), undone_by(partial(undo, read_exposed() or ())):
+        cidrs = address_claims.claim_addresses(
+            api, EXPOSE_OWNER, specs, settings, reporter, check_alive=False
+        )
+        with lock.host_lock(reporter) as has_waited, unbroken():
+            if has_waited:
+                address_claims.check_still_owned(api, EXPOSE_OWNER, specs, cidrs, settings)
+            for spec, cidr in zip(specs, cidrs, strict=True):
+                try:
+                    api.expose(cidr, masquerades=masquerades)
+                except RouterUnreachable as problem:
+                    if isinstance(spec, FromSubnet) or not is_router_down(settings):
+                        raise explain_unreachable(problem, settings) from problem
+                    _expose_here(settings, cidr, reporter, masquerades=masquerades)
+                if fqdn is not None:
+                    with suppress(RouterProblem):
+                        api.add_name(EXPOSE_OWNER, cidr.address, fqdn, check_alive=False)
+    return cidrs
+
+
+def remove_addresses(
+    settings: Settings, specs: Sequence[AddressSpec], reporter: Reporter
+) -> tuple[Cidr, ...]:
+    """Returns those that the specs mean, whether the host had them or not."""
+    from weave_cli.api.sync import RouterClient, RouterUnreachable
+    from weave_cli.host.bridge import read_exposed
+    from weave_cli.operations import address_claims, lock
+
+    api = RouterClient(settings.http_address)
+    with lock.owner_lock(EXPOSE_OWNER, reporter):
+        allocated, cidrs = address_claims.find_addresses(api, EXPOSE_OWNER, specs, settings)
+        with lock.host_lock(reporter), unbroken(FINISHED):
+            had = (*allocated, *(read_exposed() or ()))
+            for cidr in cidrs:
+                try:
+                    api.hide(cidr)
+                except RouterUnreachable as problem:
+                    if not is_router_down(settings):
+                        raise explain_unreachable(problem, settings) from problem
+                    _hide_here(settings, cidr)
+                with suppress(RouterProblem):
+                    api.remove_names(EXPOSE_OWNER, cidr.address)
+            address_claims.release_all(api, EXPOSE_OWNER, allocated, cidrs)
+    address_claims.warn_of_missing_addresses("This host", EXPOSE_OWNER, cidrs, had, reporter)
+    return cidrs
+
+
+def _expose_here(settings: Settings, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
+    from weave_cli.host import bridge, iptables, rules
+    from weave_cli.operations.bridge import ensure_bridge, firewall_facts
+
+    ensure_bridge(settings, reporter)
+    others = [one for one in bridge.read_exposures() if one.cidr != cidr]
+    bridge.ensure_exposed([cidr])
+    exposures = (*others, rules.Exposure(cidr, masquerades))
+    iptables.ensure_rules_without_router(firewall_facts(settings, exposures))
+
+
+def _hide_here(settings: Settings, cidr: Cidr) -> None:
+    from weave_cli.host import bridge, iptables
+    from weave_cli.operations.bridge import firewall_facts
+
+    others = tuple(one for one in bridge.read_exposures() if one.cidr != cidr)
+    if bridge.remove_exposed(cidr):
+        iptables.ensure_rules_without_router(firewall_facts(settings, others))

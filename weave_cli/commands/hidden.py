@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+from typing import Final
+
 import click
 
 from weave_cli.commands.command import WeaveCommand, command
@@ -9,8 +12,14 @@ from weave_cli.commands.location import Needs
 from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import root_session
 from weave_cli.error_codes import Code, ExitStatus, NoticeCode
-from weave_cli.errors import UsageProblem
+from weave_cli.errors import HostProblem, UsageProblem
+from weave_cli.names import BRIDGE, JOINT_PREFIX, OTHER_JOINT_PREFIX
+from weave_cli.operations.router_call import call_router
 from weave_cli.settings import read_settings
+
+_DEVICES: Final = Path("/sys/class/net")
+_GO_DATAPATH: Final = "datapath"
+_LONGEST_NAME: Final = 15  # for network devices
 
 
 class RemovedCommand(WeaveCommand):
@@ -21,15 +30,31 @@ class RemovedCommand(WeaveCommand):
 
 
 @command("bridge-type", needs=Needs.ROUTER, hidden=True)
-@click.pass_context
-def bridge_type(context: click.Context) -> None:
+def bridge_type() -> int:
     """Print the type of the weave bridge; exit status 1 if there is none."""
-    from weave_cli.operations.bridge_commands import find_bridge_type
-
     found = find_bridge_type()
     text = "" if found is None else f"{found}\n"
-    get_output(context).answer("BridgeType", {"type": found}, text=text)
-    context.exit(ExitStatus.FAILURE if found is None else ExitStatus.SUCCESS)
+    get_output().answer("BridgeType", {"type": found}, text=text)
+    return ExitStatus.FAILURE if found is None else ExitStatus.SUCCESS
+
+
+def find_bridge_type(*, devices: Path = _DEVICES) -> str | None:
+    """`bridge`, or `fastdp` or `bridged_fastdp` left by Weave Net; None without a bridge.
+
+    Raises HostProblem if they are mixed.
+    """
+    is_bridge = (devices / BRIDGE / "bridge").is_dir()
+    if (devices / _GO_DATAPATH).exists():
+        if not is_bridge or (devices / _GO_DATAPATH / "bridge").is_dir():
+            raise HostProblem(
+                "Inconsistent bridge state detected. Please do 'weave reset' and try again.",
+                hint="Use the weave version that created the device 'datapath'.",
+                code=Code.BRIDGE_FOREIGN,
+            )
+        return "bridged_fastdp"
+    if not (devices / BRIDGE).exists():
+        return None
+    return "bridge" if is_bridge else "fastdp"
 
 
 @command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True)
@@ -46,9 +71,11 @@ def docker_bridge_ip() -> None:
 def create_bridge() -> None:
     """Create the weave bridge, as 'weave launch' and 'weave attach' do."""
     with root_session() as (settings, progress):
-        from weave_cli.operations.bridge_commands import create_bridge as act
+        from weave_cli.operations.bridge import ensure_bridge
+        from weave_cli.operations.lock import host_lock
 
-        act(settings, progress)
+        with host_lock(progress):
+            ensure_bridge(settings, progress)
 
 
 @command("attach-bridge", hidden=True)
@@ -56,18 +83,41 @@ def create_bridge() -> None:
 def attach_bridge(*, bridge: str | None) -> None:
     """Connect another bridge to the weave bridge (default: Docker's)."""
     with root_session() as (settings, progress):
-        from weave_cli.operations.bridge_commands import attach_bridge as act
+        from weave_cli.api.sync import RouterClient
+        from weave_cli.host.bridge import read_exposures
+        from weave_cli.host.iptables import ensure_rules_without_router
+        from weave_cli.host.veth import join_bridges
+        from weave_cli.operations.bridge import firewall_facts
+        from weave_cli.operations.lock import host_lock
 
-        act(settings, bridge, progress)
+        other = settings.docker_bridge if bridge is None else bridge
+        if len(JOINT_PREFIX + other) > _LONGEST_NAME:
+            raise UsageProblem(
+                f"the bridge's name is too long: {other}",
+                hint=f"No more than {_LONGEST_NAME - len(JOINT_PREFIX)} characters fit.",
+            )
+        with host_lock(progress):
+            if find_bridge_type() is None:
+                raise HostProblem(
+                    "Weave bridge not found. Please run 'weave launch' and try again",
+                    code=Code.BRIDGE_MISSING,
+                )
+            join_bridges(f"{JOINT_PREFIX}{other}", f"{OTHER_JOINT_PREFIX}{other}", other)
+            # A running router adds the rules itself when it next checks the firewall.
+            if not RouterClient(settings.http_address).is_ready():
+                ensure_rules_without_router(firewall_facts(settings, read_exposures()))
 
 
 @command("attach-router", hidden=True)
 def attach_router() -> None:
     """Register attached containers with the router again, as 'weave launch' does."""
     with root_session() as (settings, progress):
-        from weave_cli.operations.bridge_commands import attach_router as act
+        from weave_cli.api.sync import RouterClient
+        from weave_cli.containers.client import open_docker
+        from weave_cli.operations.router_restore import restore_router_state
 
-        act(settings, progress)
+        call_router(lambda api: api.get_status(), settings)
+        restore_router_state(open_docker(settings), RouterClient(settings.http_address), progress)
 
 
 @command("setup-cni", needs=Needs.NOTHING, hidden=True)

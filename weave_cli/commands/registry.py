@@ -35,9 +35,9 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
     },
     "Containers": {
         "run": Entry("run", "run", "Run a container in the background on the weave network"),
-        "attach": Entry("attach", "attach", "Attach a running container to the weave network"),
-        "detach": Entry("attach", "detach", "Remove weave addresses from a running container"),
-        "ps": Entry("status", "ps", "List containers with their weave addresses"),
+        "attach": Entry("attach", "attach_command", "Attach a running container to the weave network"),
+        "detach": Entry("attach", "detach_command", "Remove weave addresses from a running container"),
+        "ps": Entry("ps", "ps", "List containers with their weave addresses"),
         "start": Entry("run", "start", "Start a stopped container and attach it to the network"),
         "restart": Entry("run", "restart", "Restart a container and keep its addresses"),
         "network": Entry("network", "network", "Create, list or remove networks shared by all hosts"),
@@ -56,7 +56,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         "status": Entry("status", "status", "Show the state of the router, plugin and proxy"),
         "doctor": Entry("doctor", "doctor", "Find problems on this host and between hosts"),
         "connectivity": Entry("connectivity", "connectivity", "Test connections between containers"),
-        "report": Entry("status", "report", "Print the full state of the router as JSON"),
+        "report": Entry("report", "report", "Print the full state of the router as JSON"),
     },
     "Mesh": {
         "connect": Entry("peers", "connect", "Add peers to connect to"),

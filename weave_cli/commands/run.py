@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import TYPE_CHECKING
 
 import click
 
-from weave_cli.addresses import check_assignable, split_address_specs
+from weave_cli.addresses import Fixed, check_assignable, is_address_spec, split_address_specs
+from weave_cli.commands.attach import explaining_early_exit
 from weave_cli.commands.command import LOCAL, command
 from weave_cli.commands.location import Needs, runs_remotely
 from weave_cli.commands.options import addresses_and_stopped, multicast_option, split_container
@@ -14,7 +18,12 @@ from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import docker_session
 from weave_cli.commands.suggestions import docker_run_words, one_of, running_containers
 from weave_cli.error_codes import NoticeCode
+from weave_cli.interrupts import FINISHED, Interrupted, unbroken, undoing, undone_by
 from weave_cli.settings import Settings, read_settings
+
+if TYPE_CHECKING:
+    from weave_cli.containers.client import Docker
+    from weave_cli.containers.hosts_file import ExtraHost
 
 
 @command(
@@ -48,52 +57,81 @@ def run(
     """
     if with_dns:
         get_output().tell("Warning: --with-dns is deprecated; it is on by default", NoticeCode.DEPRECATED)
-    specs, docker_arguments = split_address_specs(arguments)
+    specs, words = split_address_specs(arguments)
     check_assignable(specs)
-    context = click.get_current_context()
-    if not docker_arguments:
-        raise click.UsageError("missing image", context)
+    if not words:
+        raise click.UsageError("missing image")
+    extra_hosts = tuple(_find_extra_hosts(words))
     settings = read_settings()
-    if not context.meta.get(LOCAL) and runs_remotely(Needs.HOST, settings):
-        addresses = arguments[: len(arguments) - len(docker_arguments)]
-        # Arguments for 'weave attach' on the Docker host. docker itself runs here, where its files are.
+    if not click.get_current_context().meta.get(LOCAL) and runs_remotely(Needs.HOST, settings):
         attaching = [
-            *addresses,
+            *arguments[: -len(words)],
             *([] if no_rewrite_hosts else ["--rewrite-hosts"]),
             *(["--no-multicast-route"] if no_multicast_route else []),
+            *(f"--add-host={one.name}:{one.address}" for one in extra_hosts),
         ]
-        _answer(_run_elsewhere(settings, docker_arguments, attaching, wants_resolver=not without_dns))
+        _answer(_run_elsewhere(settings, words, attaching, without_dns=without_dns))
         return
     with docker_session() as (docker, settings, progress):
-        from weave_cli.operations.attach import AttachOptions
-        from weave_cli.operations.run import run as act
+        from weave_cli.operations.attach import AttachOptions, OnFailure, attach
+        from weave_cli.operations.dns import make_dns_arguments
 
         options = AttachOptions(
-            rewrites_hosts=not no_rewrite_hosts, wants_multicast_route=not no_multicast_route
+            rewrites_hosts=not no_rewrite_hosts,
+            wants_multicast_route=not no_multicast_route,
+            extra_hosts=extra_hosts,
+            on_failure=OnFailure.KILL,
         )
-        container_id = act(
-            docker, settings, specs, docker_arguments, options, progress, wants_resolver=not without_dns
-        )
-    _answer(container_id)
+        dns = "" if without_dns else make_dns_arguments(words, settings, progress)
+        with _docker_run(docker, settings, [*dns.split(), *words]) as started, explaining_early_exit(started):
+            attach(docker, settings, started, specs, options, progress)
+    _answer(started)
 
 
 def _run_elsewhere(
-    settings: Settings, docker_arguments: Sequence[str], attaching: Sequence[str], *, wants_resolver: bool
+    settings: Settings, words: Sequence[str], attaching: Sequence[str], *, without_dns: bool
 ) -> str:
+    """docker runs here, where its files are, and `weave attach` on the Docker host."""
     from weave_cli.commands.remote import run_remotely
     from weave_cli.containers.client import open_docker
-    from weave_cli.operations.run import run_for_remote_docker
+    from weave_cli.containers.own_containers import kill_container
 
-    return run_for_remote_docker(
-        open_docker(settings),
-        settings,
-        docker_arguments,
-        attaching,
-        lambda needs_host, arguments: run_remotely(
-            settings, Needs.HOST if needs_host else Needs.ROUTER, arguments
-        ),
-        wants_resolver=wants_resolver,
-    )
+    docker = open_docker(settings)
+    dns = "" if without_dns else run_remotely(settings, Needs.ROUTER, ["dns-args", *words])
+    with _docker_run(docker, settings, [*dns.split(), *words]) as started:
+        # The remote command may not have run at all.
+        with undone_by(partial(kill_container, docker, started)):
+            run_remotely(settings, Needs.HOST, ["attach", *attaching, "--or-die", started])
+    return started
+
+
+@contextmanager
+def _docker_run(docker: Docker, settings: Settings, words: Sequence[str]) -> Iterator[str]:
+    """Run `docker run -d`, and yield the ID of the container. An interrupt removes it."""
+    from weave_cli.containers import docker_command
+
+    # WEAVE_CIDR=none tells the proxy to leave the container alone.
+    arguments, label = ["--env=WEAVE_CIDR=none", *words], docker_command.new_run_label()
+    with docker_command.removed_on_interrupt(docker, label):
+        try:
+            started = docker_command.run_detached(arguments, label=label, options=settings.client_arguments)
+        except docker_command.DockerCommandFailed as problem:
+            # Docker takes an address behind its options for the image, and says nothing of addresses.
+            if late := next(filter(is_address_spec, words), None):
+                problem.hint = f"Addresses for the container come first: weave run {late} ..."
+            raise
+        yield started
+
+
+def _find_extra_hosts(words: Sequence[str]) -> Iterator[ExtraHost]:
+    """Values of `--add-host` among arguments of `docker run`."""
+    from weave_cli.containers.hosts_file import parse_extra_host
+
+    rest = iter(words)
+    for word in rest:
+        option, equals, value = word.partition("=")
+        if option == "--add-host":
+            yield parse_extra_host(value if equals else next(rest, ""))
 
 
 @command("start")
@@ -106,9 +144,23 @@ def start(*, arguments: tuple[str, ...]) -> None:
     """
     specs, container = split_container(arguments)
     with docker_session() as (docker, settings, progress):
-        from weave_cli.operations.run import start as act
+        from weave_cli.containers import lookup, own_containers
+        from weave_cli.operations.attach import AttachOptions, attach
 
-        act(docker, settings, container, specs, progress)
+        check_assignable(specs)
+        container_id = lookup.get_container_id(docker, container)
+        was_running = lookup.find_running(docker, container_id) is not None
+        try:
+            with unbroken():
+                own_containers.start_container(docker, container_id, name=container)
+            with explaining_early_exit(container):
+                attach(docker, settings, container, specs, AttachOptions(), progress)
+        except BaseException as problem:
+            # Kill it, as the original script did, unless it ran before and the user interrupts us.
+            with undoing(problem):
+                if not (was_running and isinstance(problem, Interrupted)):
+                    own_containers.kill_container(docker, container_id)
+            raise
     _answer(container)
 
 
@@ -120,9 +172,20 @@ def restart(*, container: str) -> None:
     Prints the container's name.
     """
     with docker_session() as (docker, settings, progress):
-        from weave_cli.operations.run import restart as act
+        from weave_cli.containers import lookup, own_containers
+        from weave_cli.host.guest import read_guest
+        from weave_cli.host.netns import is_in_our_namespace
+        from weave_cli.operations.attach import AttachOptions, OnFailure, attach
 
-        act(docker, settings, container, progress)
+        pid = lookup.get_running(docker, container).pid
+        cidrs = None if is_in_our_namespace(pid) else read_guest(pid)
+        specs, options = tuple(map(Fixed, cidrs or ())), AttachOptions(on_failure=OnFailure.KILL)
+        check_assignable(specs)
+        with unbroken(FINISHED):
+            own_containers.restart_container(docker, container)
+            if specs:
+                with explaining_early_exit(container):
+                    attach(docker, settings, container, specs, options, progress)
     _answer(container)
 
 

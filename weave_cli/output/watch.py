@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
+import signal
 import sys
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from weave_cli.durations import format_duration
 from weave_cli.output.console import show
@@ -14,25 +14,16 @@ from weave_cli.output.console import show
 if TYPE_CHECKING:
     from rich.text import Text
 
-#: Width of a page that goes to a file or pipe, unless COLUMNS is set.
-_FILE_WIDTH = 100
 
-
-def is_terminal() -> bool:
-    return sys.stdout.isatty()
-
-
-def page_width() -> int:
-    return shutil.get_terminal_size((_FILE_WIDTH, 24)).columns
-
-
-def watch(read: Callable[[], str], *, title: str, every_s: float) -> None:
+def watch_page(read: Callable[[], str], *, title: str, every_s: float) -> None:
     """Print what `read` returns until Ctrl-C; exceptions of `read` end it as well.
 
     On a terminal the page fills the screen, and the last one stays when it ends.
     """
+    # These raise SystemExit, so that `finally` blocks restore the terminal.
+    before = {number: signal.signal(number, _exit) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
-        if is_terminal():
+        if sys.stdout.isatty():
             _watch_in_place(read, title, every_s)
         else:
             while True:
@@ -42,6 +33,13 @@ def watch(read: Callable[[], str], *, title: str, every_s: float) -> None:
                 time.sleep(every_s)
     except KeyboardInterrupt:
         pass
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, signal.SIG_DFL if handler is None else handler)
+
+
+def _exit(number: int, _: object) -> NoReturn:
+    raise SystemExit(128 + number)
 
 
 def _watch_in_place(read: Callable[[], str], title: str, every_s: float) -> None:

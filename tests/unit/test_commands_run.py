@@ -5,18 +5,18 @@ from contextlib import nullcontext
 
 import pytest
 
-from tests.fakes import guests as fake_guests
+from tests.documents import read_document
 from tests.fakes.docker_client import FakeEngine
 from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
 from weave_cli.addresses import AddressSpec, parse_cidr, split_address_specs
 from weave_cli.commands import root
+from weave_cli.containers import docker_command
 from weave_cli.containers.docker_command import DockerCommandFailed
 from weave_cli.containers.facts import NotRunning
 from weave_cli.containers.hosts_file import ExtraHost
 from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.operations import dns
-from weave_cli.operations import run as operation_run
 from weave_cli.operations.attach import AttachOptions, OnFailure
 from weave_cli.settings import read_settings
 
@@ -49,38 +49,36 @@ class Attached:
 @pytest.fixture
 def attached(monkeypatch: pytest.MonkeyPatch) -> Attached:
     made = Attached()
-    monkeypatch.setattr(operation_run, "attach", made.attach)
-    monkeypatch.setattr(operation_run, "run_detached", made.run_detached)
+    monkeypatch.setattr("weave_cli.operations.attach.attach", made.attach)
+    monkeypatch.setattr(docker_command, "run_detached", made.run_detached)
     return made
 
 
 @pytest.fixture
 def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
-    return fake_guests.install(monkeypatch, operation_run)
-
-
-@pytest.fixture
-def engine() -> FakeEngine:
-    made = FakeEngine()
-    made.add_container("box", status="running", pid=7)
+    made = FakeGuests()
+    monkeypatch.setattr("weave_cli.host.guest.read_guest", made.read)
+    monkeypatch.setattr("weave_cli.host.netns.is_in_our_namespace", made.shares_ours)
     return made
 
 
-def run(words: str, *, wants_resolver: bool = True) -> str:
-    specs, docker_words = split_address_specs(words.split())
-    return operation_run.run(
-        FakeEngine().client,
-        _SETTINGS,
-        specs,
-        docker_words,
-        AttachOptions(rewrites_hosts=True),
-        FakeReporter(),
-        wants_resolver=wants_resolver,
-    )
+@pytest.fixture(autouse=True)
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    made = FakeEngine()
+    made.add_container("box", status="running", pid=7)
+    session = nullcontext((made.client, _SETTINGS, FakeReporter()))
+    for name in ("attach", "run"):
+        monkeypatch.setattr(f"weave_cli.commands.{name}.docker_session", lambda: session)
+    return made
+
+
+def weave(line: str) -> None:
+    """Errors are raised, not printed."""
+    root.weave.main(["--local", *line.split()], standalone_mode=False)
 
 
 def test_run_passes_dns_options_and_attaches(attached: Attached) -> None:
-    assert run("10.2.1.1/24 --name web --add-host box:10.9.9.9 --add-host=six:fd00::1 busybox ls") == "4711"
+    weave("run 10.2.1.1/24 --name web --add-host box:10.9.9.9 --add-host=six:fd00::1 busybox ls")
     address = dns.get_dns_address(_SETTINGS)
     assert attached.docker == [
         "--env=WEAVE_CIDR=none",
@@ -99,13 +97,13 @@ def test_run_passes_dns_options_and_attaches(attached: Attached) -> None:
 
 
 def test_without_dns_passes_no_dns_options(attached: Attached) -> None:
-    run("--name web busybox", wants_resolver=False)
+    weave("run --without-dns --name web busybox")
     assert attached.docker == ["--env=WEAVE_CIDR=none", "--name", "web", "busybox"]
 
 
 def test_invalid_add_host_starts_nothing(attached: Attached) -> None:
     with pytest.raises(UsageProblem, match="add-host"):
-        run("--add-host busybox")
+        weave("run --add-host busybox")
     assert (attached.docker, attached.asked) == ([], [])
 
 
@@ -115,23 +113,23 @@ def test_address_behind_options_of_docker_gets_a_hint(
     def run_detached(*_: object, **__: object) -> str:
         raise DockerCommandFailed("run", 125)
 
-    monkeypatch.setattr(operation_run, "run_detached", run_detached)
+    monkeypatch.setattr(docker_command, "run_detached", run_detached)
     with pytest.raises(DockerCommandFailed) as caught:
-        run("--name web 10.2.1.1/24 busybox")
+        weave("run --name web 10.2.1.1/24 busybox")
     assert caught.value.hint == "Addresses for the container come first: weave run 10.2.1.1/24 ..."
     with pytest.raises(DockerCommandFailed) as caught:
-        run("10.2.1.1/24 --name web busybox")
+        weave("run 10.2.1.1/24 --name web busybox")
     assert caught.value.hint is None
 
 
 def test_start_attaches_the_container(attached: Attached, engine: FakeEngine) -> None:
     engine.add_container("idle")
     specs, _ = split_address_specs([])
-    operation_run.start(engine.client, _SETTINGS, "idle", specs, FakeReporter())
+    weave("start idle")
     assert engine.calls == ["start idle"]
     assert attached.asked == [("idle", specs, AttachOptions())]
     with pytest.raises(DockerProblem, match=r"^Error: No such container: nobody$"):
-        operation_run.start(engine.client, _SETTINGS, "nobody", specs, FakeReporter())
+        weave("start nobody")
 
 
 def test_a_container_that_ends_at_once_is_told_of(
@@ -140,21 +138,19 @@ def test_a_container_that_ends_at_once_is_told_of(
     def attach(*_: object) -> None:
         raise NotRunning("idle container is not running.", hint="Start it with 'docker start idle'.")
 
-    monkeypatch.setattr(operation_run, "attach", attach)
+    monkeypatch.setattr("weave_cli.operations.attach.attach", attach)
     engine.add_container("idle")
     with pytest.raises(NotRunning, match=r"^idle container ended") as caught:
-        operation_run.start(engine.client, _SETTINGS, "idle", split_address_specs([])[0], FakeReporter())
+        weave("start idle")
     assert caught.value.hint == "See 'docker logs idle'."
     with pytest.raises(NotRunning, match=r"^4711 container ended"):
-        run("busybox true")
+        weave("run busybox true")
 
 
 def test_a_container_that_ends_at_once_is_told_of_elsewhere(
-    engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    engine: FakeEngine, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine.add_container("idle")
-    session = nullcontext((engine.client, _SETTINGS, FakeReporter()))
-    monkeypatch.setattr("weave_cli.commands.attach.docker_session", lambda: session)
     assert root.run(["--local", "attach", "--or-die", "idle"]) == 2
     assert capsys.readouterr().err.startswith("idle container ended as soon as it was started.")
     assert root.run(["--local", "attach", "idle"]) == 2
@@ -163,7 +159,7 @@ def test_a_container_that_ends_at_once_is_told_of_elsewhere(
 
 def test_restart_keeps_addresses(attached: Attached, engine: FakeEngine, guests: FakeGuests) -> None:
     guests.attached[7] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.1/12"))
-    operation_run.restart(engine.client, _SETTINGS, "box", FakeReporter())
+    weave("restart box")
     assert engine.calls == ["restart box"]
     ((name, specs, options),) = attached.asked
     assert name == "box" and options.on_failure is OnFailure.KILL
@@ -173,10 +169,19 @@ def test_restart_keeps_addresses(attached: Attached, engine: FakeEngine, guests:
 def test_restart_without_addresses_attaches_nothing(
     attached: Attached, engine: FakeEngine, guests: FakeGuests
 ) -> None:
-    operation_run.restart(engine.client, _SETTINGS, "box", FakeReporter())
+    weave("restart box")
     guests.in_our_namespace.add(7)
-    operation_run.restart(engine.client, _SETTINGS, "box", FakeReporter())
+    weave("restart box")
     assert (engine.calls, attached.asked) == (["restart box"] * 2, [])
     engine.add_container("idle")
     with pytest.raises(NotRunning):
-        operation_run.restart(engine.client, _SETTINGS, "idle", FakeReporter())
+        weave("restart idle")
+
+
+@pytest.mark.parametrize(("line", "container"), [("run -d image -o x", "4711"), ("start box", "box")])
+def test_answer_is_the_container(
+    attached: Attached, capsys: pytest.CaptureFixture[str], line: str, container: str
+) -> None:
+    assert root.run(["--local", "-o", "json", *line.split()]) == 0
+    document = read_document(capsys.readouterr().out)
+    assert (document["kind"], document["data"]) == ("Container", {"container": container})

@@ -1,18 +1,17 @@
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import FakeRouterApi
 from weave_cli.addresses import Cidr, parse_cidr, split_address_specs
+from weave_cli.commands import expose as command
 from weave_cli.errors import RouterProblem, UsageProblem
 from weave_cli.host.rules import Exposure, FirewallFacts
-from weave_cli.operations import address_claims, preflight
-from weave_cli.operations import expose as operation_expose
+from weave_cli.operations import address_claims, lock, preflight
 from weave_cli.operations.router_call import is_router_down
 from weave_cli.settings import read_settings
 
@@ -44,24 +43,25 @@ class Bridge:
 @pytest.fixture
 def bridge(monkeypatch: pytest.MonkeyPatch) -> Bridge:
     made = Bridge()
-    monkeypatch.setattr(operation_expose, "owner_lock", lambda *_: nullcontext())
+    monkeypatch.setattr(lock, "owner_lock", lambda *_: nullcontext())
     monkeypatch.setattr(preflight, "find_overlap", lambda *_: None)
-    for each in (operation_expose, address_claims):
+    for each in (lock, address_claims):
         monkeypatch.setattr(each, "host_lock", lambda _: nullcontext())
+    for each in (command, address_claims):
         monkeypatch.setattr(each, "is_router_down", lambda _: True)
         monkeypatch.setattr(each, "explain_unreachable", lambda problem, _: problem)
-    monkeypatch.setattr(operation_expose, "ensure_bridge", lambda *_: None)
-    monkeypatch.setattr(operation_expose, "read_exposed", lambda: tuple(made.cidrs))
-    monkeypatch.setattr(operation_expose, "read_exposures", made.read_exposures)
-    monkeypatch.setattr(operation_expose, "ensure_exposed", made.cidrs.extend)
-    monkeypatch.setattr(operation_expose, "remove_exposed", made.remove)
-    monkeypatch.setattr(operation_expose, "ensure_rules_without_router", made.ensure_rules)
+    monkeypatch.setattr("weave_cli.operations.bridge.ensure_bridge", lambda *_: None)
+    monkeypatch.setattr("weave_cli.host.bridge.read_exposed", lambda: tuple(made.cidrs))
+    monkeypatch.setattr("weave_cli.host.bridge.read_exposures", made.read_exposures)
+    monkeypatch.setattr("weave_cli.host.bridge.ensure_exposed", made.cidrs.extend)
+    monkeypatch.setattr("weave_cli.host.bridge.remove_exposed", made.remove)
+    monkeypatch.setattr("weave_cli.host.iptables.ensure_rules_without_router", made.ensure_rules)
     return made
 
 
 @pytest.fixture
-def api() -> Iterator[FakeRouterApi]:
-    answers = {
+def api(api: FakeRouterApi) -> FakeRouterApi:
+    api.answers = {
         "POST /ip/weave:expose": (200, "10.32.0.1/12"),
         "GET /ip/weave:expose": (200, "10.32.0.1/12"),
         "DELETE /ip/weave:expose/10.32.0.1": (204, ""),
@@ -77,22 +77,21 @@ def api() -> Iterator[FakeRouterApi]:
             for address in ("10.32.0.1", "10.2.1.1")
         },
     }
-    with serving(answers) as served:
-        yield served
+    return api
 
 
 def expose(address: str, words: str = "", fqdn: str | None = None, *, masquerades: bool = True) -> list[str]:
     specs, _ = split_address_specs(words.split())
     settings = read_settings({"WEAVE_HTTP_ADDR": address})
     return list(
-        map(str, operation_expose.expose(settings, specs, FakeReporter(), fqdn=fqdn, masquerades=masquerades))
+        map(str, command.add_addresses(settings, specs, FakeReporter(), fqdn=fqdn, masquerades=masquerades))
     )
 
 
 def hide(address: str, words: str = "", reporter: FakeReporter | None = None) -> list[str]:
     specs, _ = split_address_specs(words.split())
     settings = read_settings({"WEAVE_HTTP_ADDR": address})
-    return list(map(str, operation_expose.hide(settings, specs, reporter or FakeReporter())))
+    return list(map(str, command.remove_addresses(settings, specs, reporter or FakeReporter())))
 
 
 def asked(api: FakeRouterApi) -> list[str]:

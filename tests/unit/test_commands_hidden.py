@@ -1,12 +1,14 @@
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from tests.fakes.reporter import FakeReporter
+from weave_cli.commands import hidden
+from weave_cli.commands.hidden import attach_bridge, find_bridge_type
 from weave_cli.errors import HostProblem, UsageProblem
-from weave_cli.operations.bridge_commands import attach_bridge, find_bridge_type
 from weave_cli.settings import read_settings
 
 
@@ -37,6 +39,7 @@ def test_mixed_bridges_are_an_error(tmp_path: Path, present: tuple[str, ...]) ->
         find_bridge_type(devices=tmp_path)
 
 
-def test_bridge_with_a_long_name_is_refused() -> None:
+def test_bridge_with_a_long_name_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(hidden, "root_session", lambda: nullcontext((read_settings({}), FakeReporter())))
     with pytest.raises(UsageProblem, match="br-0123456789ab"):
-        attach_bridge(read_settings({}), "br-0123456789ab", FakeReporter())
+        attach_bridge(["br-0123456789ab"], standalone_mode=False)
