@@ -5,8 +5,8 @@ Those that need containers or a kernel are in tests/lab/test_bad_input.py.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,7 @@ import click
 import pytest
 
 from tests.documents import read_document
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import FakeRouterApi
 from weave_cli.commands import root
 from weave_cli.commands.registry import COMMANDS, HIDDEN
 from weave_cli.commands.root import weave
@@ -43,7 +43,7 @@ _ASKING = {
     "dns-add box": 2,
 }
 
-#: Words that are refused before anything is asked or done; the first line on stderr begins so; the code.
+#: Words that are refused before anything is asked or done; how stderr begins, `…` for any text; the code.
 _WORDS = {
     # numbers of words
     "connect": ("connect needs at least one peer", "usage"),
@@ -53,7 +53,7 @@ _WORDS = {
     "attach": ("missing container", "usage"),
     "attach net:default": ("missing container", "usage"),
     "attach 10.2.1.1/24 box other": ("more than one container: box other", "usage"),
-    "attach 10.2.1.1 box": ("invalid address: 10.2.1.1\nIt has no prefix length", "usage"),
+    "attach 10.2.1.1 box": ("invalid address: 10.2.1.1\nIt has no prefix length…10.2.1.1/24", "usage"),
     "detach": ("missing container", "usage"),
     "start": ("missing container", "usage"),
     "start one two": ("more than one container: one two", "usage"),
@@ -76,7 +76,11 @@ _WORDS = {
     "prime x": ("Got unexpected extra argument (x)", "usage"),
     "launch-plugin x": ("Got unexpected extra argument (x)", "usage"),
     "bridge-type x": ("Got unexpected extra argument (x)", "usage"),
+    "network inspect": ("inspect takes the name of at least one network", "usage"),
+    "network rm a b": ("rm takes the name of one network", "usage"),
     # options without their value, and values that do not parse
+    "expose -h": ("Option '-h' requires an argument.\nUsage: weave expose [OPTIONS] [ADDRESS]...", "usage"),
+    "status --watch=soon": ("\u2026'soon' is no length of time", "usage"),
     "launch --password": ("Option '--password' requires an argument.", "usage"),
     "launch -password": ("WARNING: -password is deprecated; use --password instead.", "usage"),
     "launch --ipalloc-range": ("Option '--ipalloc-range' requires an argument.", "usage"),
@@ -115,8 +119,37 @@ _WORDS = {
     "expose net:10.2.1.5/24": ("invalid subnet - bits after", "bad-address"),
     "hide 10.2.1.1/33": ("invalid CIDR address: 10.2.1.1/33", "bad-address"),
     "run net:10.2.1.5/24 image": ("invalid subnet - bits after", "bad-address"),
+    "attach box 10.2.1.1/24": (
+        "address after the container: 10.2.1.1/24\n\u2026attach 10.2.1.1/24 box",
+        "usage",
+    ),
+    "detach box net:default": (
+        "address after the container: net:default\n\u2026detach net:default box",
+        "usage",
+    ),
+    "attach ip:10.2.1.1 box": ("invalid address: ip:10.2.1.1\n\u2026ip:10.2.1.1/24", "usage"),
+    "start net:defualt box": ("invalid address: net:defualt\n\u2026net:default", "usage"),
+    "expose 10.2.1.1": ("invalid address: 10.2.1.1\n\u202610.2.1.1/24", "usage"),
+    "hide net:": ("invalid address: net:\n\u2026net:default", "usage"),
+    "attach NET:10.2.1.0/24 box": ("invalid address: NET:10.2.1.0/24\n\u2026net:10.2.1.0/24", "usage"),
+    "attach 10.2.1.1/255.255.255.0 box": (
+        "invalid address: 10.2.1.1/255.255.255.0\n\u202610.2.1.1/24",
+        "usage",
+    ),
+    "attach fd00::1/64 box": ("invalid address: fd00::1/64\n\u202610.2.1.1/24", "usage"),
+    "expose 10.2.1.1/24,10.2.1.2/24": (
+        "invalid address: 10.2.1.1/24,10.2.1.2/24\n\u202610.2.1.1/24",
+        "usage",
+    ),
+    # options that do not go together
+    "status --dot": ("--svg and --dot are for 'weave status topology'", "usage"),
+    "status peers --svg x": ("--svg and --dot are for 'weave status topology'", "usage"),
+    "status topology --watch --dot": ("--watch shows text only", "usage"),
+    "status peers --web": ("--web takes no page", "usage"),
+    "network ls --internal": ("--subnet, --internal and --opt are for 'create'", "usage"),
     # commands
-    "lunch": ("unknown command: lunch\nDid you mean", "unknown-command"),
+    "status weather": ("unknown status page: weather", "unknown-page"),
+    "lunch": ("unknown command: lunch\nDid you mean 'weave launch'?\nRun 'weave --help'", "unknown-command"),
     "help lunch": ("unknown command: lunch", "unknown-command"),
     "setup-cni": ("There is no CNI plugin in this weave.", "retired"),
     "": ("Usage: weave", "usage"),
@@ -170,10 +203,26 @@ def test_invalid_arguments_are_refused(words: str, capsys: Written) -> None:
     assert root.run(words.split()) == 1
     output = capsys.readouterr()
     assert output.out == ""
-    assert output.err.startswith(begins)
+    assert re.match(".*".join(map(re.escape, begins.split("…"))), output.err)
     assert len(output.err.splitlines()) > 1 or code == "bad-address", "there is a hint"
+    assert code != "unknown-command" or "Usage" not in output.err
     assert "defect" not in output.err and "Traceback" not in output.err
     assert root.run(["-o", "json", *words.split()]) == 1
+    _has_code(capsys, code)
+
+
+@pytest.mark.parametrize(
+    ("words", "code"),
+    [
+        ("lunch -o json", "unknown-command"),
+        ("ps --nonsense -o json", "usage"),
+        ("-ojson attach", "usage"),
+        ("launch --name=x --output=json", "bad-peer-name"),
+        ("status --watch -o json", "usage"),
+    ],
+)
+def test_error_is_json_wherever_the_option_stands(words: str, code: str, capsys: Written) -> None:
+    assert root.run(words.split()) == 1
     _has_code(capsys, code)
 
 
@@ -227,7 +276,6 @@ def test_invalid_variables_are_named(
 
 
 _REFUSALS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
-    "status weather": ("GET /status/weather", (404, ""), "unknown status page: weather", "unknown-page"),
     "rmpeer host2": (
         "DELETE /peer/host2",
         (400, "host2 is in the mesh"),
@@ -239,13 +287,6 @@ _REFUSALS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
     "dns-lookup web": ("GET /domain", (404, ""), "weaveDNS is disabled", "dns-off"),
     "report -f {{": ("GET /report?format=%7B%7B", (400, "template: x"), "template: x\n", "router"),
 }
-
-
-@pytest.fixture
-def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeRouterApi]:
-    with serving({"GET /report": (200, json.dumps({"Ready": True}))}) as served:
-        monkeypatch.setenv("WEAVE_HTTP_ADDR", served.address)
-        yield served
 
 
 @pytest.mark.parametrize("words", _REFUSALS)

@@ -57,32 +57,11 @@ def test_suggested_commands_exist() -> None:
     assert not ALIASES.keys() & COMMANDS.keys()
 
 
-def test_unknown_command_prints_a_suggestion_and_no_usage(capsys: Output) -> None:
-    hint = "Did you mean 'weave status'?\nRun 'weave --help' for a list of commands."
-    for words in (["stauts", "peers"], ["help", "stauts"]):
-        assert root.run(words) == 1
-        assert capsys.readouterr() == ("", f"unknown command: stauts\n{hint}\n")
-    assert root.run(["stauts", "-o", "json"]) == 1
-    assert json.loads(capsys.readouterr().out)["error"] == {
-        "code": "unknown-command",
-        "message": "unknown command: stauts",
-        "hint": hint,
-    }
-
-
 @pytest.mark.parametrize("words", [["-h"], ["attach", "-h"], ["help", "-h"], ["launch-proxy", "-h"]])
 def test_short_h_shows_help(words: list[str], capsys: Output) -> None:
     assert root.run(words) == 0
     shown = capsys.readouterr().out
     assert shown.startswith("Usage: weave") and "  -h, --help " in shown
-
-
-def test_short_h_is_the_name_for_expose(capsys: Output) -> None:
-    assert root.run(["expose", "-h"]) == 1
-    assert capsys.readouterr().err == (
-        "Option '-h' requires an argument.\n"
-        "Usage: weave expose [OPTIONS] [ADDRESS]...\nTry 'weave expose --help'.\n"
-    )
 
 
 def test_version_option_shows_versions(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
@@ -104,29 +83,6 @@ def test_version_option_works_without_docker(
     assert root.run(["-o", "json", "--version"]) == 0
     assert json.loads(capsys.readouterr().out)["data"]["script"] == __version__
     assert root.run(["version"]) == 1
-
-
-@pytest.mark.parametrize(
-    ("words", "says", "advises"),
-    [
-        ("attach box 10.2.1.1/24", "address after the container: 10.2.1.1/24", "attach 10.2.1.1/24 box"),
-        ("detach box net:default", "address after the container: net:default", "detach net:default box"),
-        ("attach 10.2.1.1 box", "invalid address: 10.2.1.1", "10.2.1.1/24"),
-        ("attach ip:10.2.1.1 box", "invalid address: ip:10.2.1.1", "ip:10.2.1.1/24"),
-        ("start net:defualt box", "invalid address: net:defualt", "net:default"),
-        ("expose 10.2.1.1", "invalid address: 10.2.1.1", "10.2.1.1/24"),
-        ("hide net:", "invalid address: net:", "net:default"),
-        ("attach NET:10.2.1.0/24 box", "invalid address: NET:10.2.1.0/24", "net:10.2.1.0/24"),
-        ("attach 10.2.1.1/255.255.255.0 box", "invalid address: 10.2.1.1/255.255.255.0", "10.2.1.1/24"),
-        ("attach fd00::1/64 box", "invalid address: fd00::1/64", "10.2.1.1/24"),
-        ("expose 10.2.1.1/24,10.2.1.2/24", "invalid address: 10.2.1.1/24,10.2.1.2/24", "10.2.1.1/24"),
-    ],
-)
-def test_invalid_address_gets_a_hint(words: str, says: str, advises: str, capsys: Output) -> None:
-    assert root.run(words.split()) == 1
-    first, hint = capsys.readouterr().err.splitlines()
-    assert first == says
-    assert advises in hint
 
 
 def test_commands_without_effect_say_so(api: FakeRouterApi, capsys: Output) -> None:

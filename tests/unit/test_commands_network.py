@@ -41,7 +41,6 @@ def test_inspect_prints_json_and_fails_for_unknown_names(api: FakeRouterApi, cap
     assert json.loads(shown) == [_SHOP]
     assert told.startswith("no such shared network: nosuch\n")
     assert root.run(["network", "inspect", "shop"]) == 0
-    assert root.run(["network", "inspect"]) == 1
 
 
 class Engine:

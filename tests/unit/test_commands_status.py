@@ -88,26 +88,11 @@ def test_unwritable_file_is_reported(api: FakeRouterApi, capsys: Output, tmp_pat
     assert f"cannot write {path}: No such file or directory" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(
-    ("words", "reason"),
-    [
-        (["status", "--dot"], "are for 'weave status topology'"),
-        (["status", "peers", "--svg", "x"], "are for 'weave status topology'"),
-        (["status", "--watch", "-o", "json"], "shows text only"),
-        (["status", "topology", "--watch", "--dot"], "shows text only"),
-        (["status", "--watch=soon"], "'soon' is no length of time"),
-    ],
-)
-def test_conflicting_options_are_refused(words: list[str], reason: str, capsys: Output) -> None:
-    assert root.run(words) == 1
-    written = capsys.readouterr()
-    assert reason in written.err + written.out
-
-
-def test_unknown_page_is_refused_with_watch(api: FakeRouterApi, capsys: Output) -> None:
+def test_watch_restores_signal_handlers(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> None:
     before = [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)]
-    assert root.run(["status", "weather", "--watch"]) == 1
-    assert "unknown status page: weather" in capsys.readouterr().err
+    monkeypatch.setattr(time, "sleep", lambda _: signal.raise_signal(signal.SIGTERM))
+    with pytest.raises(SystemExit, match="143"):
+        root.run(["status", "connections", "--watch"])
     assert [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)] == before
 
 

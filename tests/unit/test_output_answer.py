@@ -73,24 +73,6 @@ def test_last_spelling_counts(capsys: Output_) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "code"),
-    [
-        (["-o", "json"], "usage"),
-        (["lunch", "-o", "json"], "unknown-command"),
-        (["-o", "json", "lunch"], "unknown-command"),
-        (["ps", "--nonsense", "-o", "json"], "usage"),
-        (["-ojson", "attach"], "usage"),
-        (["launch", "--name=x", "--output=json"], "bad-peer-name"),
-    ],
-)
-def test_wrong_words_are_a_document_too(words: Sequence[str], code: str, capsys: Output_) -> None:
-    assert root.run(words) == 1
-    found = _document(capsys)
-    assert (found["kind"], found["data"]) == ("Error", None)
-    assert found["error"]["code"] == code and found["error"]["message"]
-
-
-@pytest.mark.parametrize(
     ("raised", "status", "code"),
     [
         (KeyboardInterrupt(), 130, "interrupted"),
