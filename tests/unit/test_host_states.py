@@ -188,3 +188,12 @@ def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str
         (label, "refused"),
         ("host2", "ok"),
     ]
+
+
+def test_silent_host_does_not_get_the_refusal_of_another_behind_its_address() -> None:
+    report = troubled_report(8)
+    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.7", "Refusal": _SAME, "Seconds": 5}]
+    assert [one.seen for one in check_absent_hosts(report)] == [
+        "host7 has not responded for 40 s",
+        "10.0.0.7 has not been connected for 5 s: it has another password",
+    ]

@@ -204,7 +204,7 @@ def _add_addresses(router: Router, found: list[_Evidence]) -> None:
     def find(ip: str, label: str, *, is_refused: bool) -> _Evidence:
         one = by_ip.get(ip)
         # A new connection clears the refusal of its address. Both at once are two hosts behind one NAT.
-        if one is None or (is_refused and one.connection is not None and one.silent_s is None):
+        if one is None or (is_refused and one.connection is not None):
             one = by_ip[ip] = _Evidence(host=Host(key=label, label=label, address=ip))
             found.append(one)
         return one
