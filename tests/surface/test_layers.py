@@ -46,8 +46,6 @@ LAYERS: Mapping[str, int] = {
     "weave_cli.registration": 30,
     # checks: pure functions over facts, which use all adapters
     "weave_cli.doctor.findings": 10,
-    "weave_cli.doctor.checks": 11,
-    "weave_cli.doctor.facts": 31,
     "weave_cli.doctor": 32,
     # tests with containers of our own
     "weave_cli.connectivity.hosts": 10,
@@ -193,7 +191,6 @@ PURE = (
     "weave_cli.proxy.rewriting.proxied",
     "weave_cli.proxy.exchange",
     "weave_cli.doctor.findings",
-    "weave_cli.doctor.checks",
     "weave_cli.connectivity.hosts",
     "weave_cli.connectivity.results",
     "weave_cli.addresses",

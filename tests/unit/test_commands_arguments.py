@@ -9,16 +9,16 @@ import pytest
 from tests.fakes.router_http import FakeRouterApi
 from weave_cli.addresses import parse_cidr
 from weave_cli.commands import launch, root
+from weave_cli.commands.ps import AttachedInterface
 from weave_cli.contracts.launch_options import (
     Component,
     LaunchOptions,
     make_daemon,
 )
 from weave_cli.errors import RouterProblem
-from weave_cli.operations import bridge_commands, router_call
 from weave_cli.operations import launch as operation
+from weave_cli.operations import router_call
 from weave_cli.operations import status as operation_status
-from weave_cli.operations.status import AttachedInterface
 from weave_cli.settings import Settings, read_settings
 
 Output = pytest.CaptureFixture[str]
@@ -288,7 +288,7 @@ def test_report_tells_how_names_in_a_template_are_spelt(api: FakeRouterApi, caps
 def test_status_shows_router_then_plugin(
     api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output, has_plugin: bool, expected: str
 ) -> None:
-    monkeypatch.setattr(operation_status, "is_plugin_listening", lambda: has_plugin)
+    monkeypatch.setattr("weave_cli.operations.plugin_sockets.is_plugin_listening", lambda: has_plugin)
     api.answers["GET /status"] = (200, "        Version: 1\n")
     assert root.run(["status"]) == 0
     assert capsys.readouterr() == (expected, "")
@@ -297,7 +297,7 @@ def test_status_shows_router_then_plugin(
 def test_status_of_a_router_that_is_not_ready_goes_to_stderr(
     api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    monkeypatch.setattr(operation_status, "is_plugin_listening", lambda: False)
+    monkeypatch.setattr("weave_cli.operations.plugin_sockets.is_plugin_listening", lambda: False)
     api.answers["GET /status"] = (503, "        Version: 1\n")
     assert root.run(["status"]) == 1
     assert capsys.readouterr() == ("\n\n", "        Version: 1\n")
@@ -305,7 +305,7 @@ def test_status_of_a_router_that_is_not_ready_goes_to_stderr(
 
 def test_status_shows_the_plugin_without_a_router(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
-    monkeypatch.setattr(operation_status, "is_plugin_listening", lambda: True)
+    monkeypatch.setattr("weave_cli.operations.plugin_sockets.is_plugin_listening", lambda: True)
     monkeypatch.setattr(
         router_call, "explain_unreachable", lambda *_: RouterProblem("weave container is not present.")
     )
@@ -343,7 +343,7 @@ def test_ps_prints_owner_mac_and_addresses(monkeypatch: pytest.MonkeyPatch, caps
             addresses=(parse_cidr("10.32.0.1/12"), parse_cidr("10.2.0.1/16")),
         ),
     ]
-    monkeypatch.setattr(operation_status, "list_attached_interfaces", lambda names, _: found)
+    monkeypatch.setattr("weave_cli.commands.ps.list_attached_interfaces", lambda names, _: found)
     assert root.run(["ps"]) == 0
     assert capsys.readouterr().out == (
         "weave:expose 7a:00:00:00:00:01\nabc 7a:00:00:00:00:02 10.32.0.1/12 10.2.0.1/16\n"
@@ -459,7 +459,7 @@ def test_docker_bridge_ip_prints_no_final_newline(monkeypatch: pytest.MonkeyPatc
 def test_bridge_type_exits_with_status_1_without_bridge(
     monkeypatch: pytest.MonkeyPatch, capsys: Output, found: str | None, status: int, shown: str
 ) -> None:
-    monkeypatch.setattr(bridge_commands, "find_bridge_type", lambda: found)
+    monkeypatch.setattr("weave_cli.commands.hidden.find_bridge_type", lambda: found)
     assert root.run(["bridge-type"]) == status
     assert capsys.readouterr() == (shown, "")
 

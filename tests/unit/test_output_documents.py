@@ -13,15 +13,13 @@ from tests.documents import read_document
 from tests.fakes.router_http import FakeRouterApi
 from tests.vectors.load import load
 from weave_cli.addresses import parse_cidr
-from weave_cli.commands import attach, expose, launch, root, run, setup
+from weave_cli.commands import attach, expose, launch, root, setup
+from weave_cli.commands.ps import AttachedInterface
 from weave_cli.errors import RouterProblem
 from weave_cli.operations import attach as operation_attach
-from weave_cli.operations import bridge_commands, dns, supervisors
-from weave_cli.operations import expose as operation_expose
+from weave_cli.operations import dns, supervisors
 from weave_cli.operations import launch as operation_launch
-from weave_cli.operations import run as operation_run
 from weave_cli.operations import status as operation_status
-from weave_cli.operations.status import AttachedInterface
 from weave_cli.settings import read_settings
 
 Written = pytest.CaptureFixture[str]
@@ -46,7 +44,7 @@ def report() -> dict[str, Any]:
 @pytest.fixture
 def api(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str, Any]) -> FakeRouterApi:
     api.answers["GET /report"] = (200, json.dumps(report))
-    monkeypatch.setattr(operation_status, "is_plugin_listening", lambda: True)
+    monkeypatch.setattr("weave_cli.operations.plugin_sockets.is_plugin_listening", lambda: True)
     return api
 
 
@@ -64,7 +62,6 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
 
     for room, name in (
         (attach, "docker_session"),
-        (run, "docker_session"),
         (launch, "exclusive_session"),
     ):
         monkeypatch.setattr(room, name, any_docker_session)
@@ -73,12 +70,10 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
     for operation, name in (
         (operation_attach, "attach"),
         (operation_attach, "detach"),
-        (operation_expose, "expose"),
-        (operation_expose, "hide"),
+        (expose, "add_addresses"),
+        (expose, "remove_addresses"),
     ):
         monkeypatch.setattr(operation, name, lambda *_, **__: _CIDRS)
-    monkeypatch.setattr(operation_run, "run", lambda *_, **__: "f00d")
-    monkeypatch.setattr(operation_run, "start", lambda *_: None)
     monkeypatch.setattr(supervisors, "ensure_image", lambda *_: None)
     ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
     monkeypatch.setattr(operation_launch, "launch", lambda *given: ids[given[-1]])
@@ -95,8 +90,6 @@ def _answer(words: list[str], written: Written, *, status: int = 0) -> dict[str,
 @pytest.mark.parametrize(
     ("words", "kind", "data"),
     [
-        (["run", "-d", "image", "-o", "x"], "Container", {"container": "f00d"}),
-        (["start", "box"], "Container", {"container": "box"}),
         (
             ["launch"],
             "Launched",
@@ -236,7 +229,7 @@ def test_takeovers_are_told_one_by_one(api: FakeRouterApi, capsys: Written) -> N
 
 def test_names_and_arguments(monkeypatch: pytest.MonkeyPatch, capsys: Written) -> None:
     monkeypatch.setattr(dns, "make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
-    monkeypatch.setattr(dns, "look_up_name", lambda *_: ["10.32.0.1"])
+    monkeypatch.setattr("weave_cli.commands.dns.look_up_name", lambda *_: ["10.32.0.1"])
     monkeypatch.setenv("DOCKER_BRIDGE", "lo")
     assert _answer(["dns-args"], capsys)["data"]["arguments"] == ["--dns=1.2.3.4", "--dns-search=."]
     assert _answer(["dns-lookup", "web"], capsys)["data"] == {"name": "web", "addresses": ["10.32.0.1"]}
@@ -245,7 +238,7 @@ def test_names_and_arguments(monkeypatch: pytest.MonkeyPatch, capsys: Written) -
 
 def test_interfaces(monkeypatch: pytest.MonkeyPatch, capsys: Written) -> None:
     found = [AttachedInterface(owner="abc", mac="7a:00:00:00:00:02", addresses=_CIDRS)]
-    monkeypatch.setattr(operation_status, "list_attached_interfaces", lambda *_: found)
+    monkeypatch.setattr("weave_cli.commands.ps.list_attached_interfaces", lambda *_: found)
     assert _answer(["ps"], capsys)["data"]["interfaces"] == [
         {"owner": "abc", "mac": "7a:00:00:00:00:02", "addresses": ["10.32.0.1/12", "10.2.1.1/24"]}
     ]
@@ -255,7 +248,7 @@ def test_interfaces(monkeypatch: pytest.MonkeyPatch, capsys: Written) -> None:
 def test_bridge_type(
     monkeypatch: pytest.MonkeyPatch, found: str | None, status: int, capsys: Written
 ) -> None:
-    monkeypatch.setattr(bridge_commands, "find_bridge_type", lambda: found)
+    monkeypatch.setattr("weave_cli.commands.hidden.find_bridge_type", lambda: found)
     assert _answer(["bridge-type"], capsys, status=status)["data"] == {"type": found}
 
 
