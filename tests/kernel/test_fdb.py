@@ -9,11 +9,18 @@ from contextlib import ExitStack
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding
 from weave_cli.host.bridge import ensure_bridge
-from weave_cli.host.fdb import forget_hosts, read_fdb, reconcile_fdb
-from weave_cli.host.fdb_events import RemovedEntry, is_running, open_fdb_events, read_removed
-from weave_cli.host.fdb_removal import forget_learned
-from weave_cli.router.overlay.forwarding import FLOOD_MAC, FdbEntry, Forwarding
+from weave_cli.host.fdb import (
+    RemovedEntry,
+    forget_hosts,
+    forget_learned,
+    open_fdb_events,
+    read_fdb,
+    read_removed,
+    reconcile_fdb,
+)
+from weave_cli.host.interfaces import is_running
 
 MAC = bytes.fromhex("020000000007")
 OTHER_MAC = bytes.fromhex("020000000008")

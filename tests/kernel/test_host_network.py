@@ -20,7 +20,6 @@ from weave_cli.host import veth
 from weave_cli.host.bridge import ensure_bridge
 from weave_cli.host.iptables import DEFAULT, list_rules
 from weave_cli.host.isolated_networks import ensure_isolated_network
-from weave_cli.host.netlink import list_names
 from weave_cli.host.network import (
     HostNetwork,
     HostNetworkConfig,
@@ -29,8 +28,7 @@ from weave_cli.host.network import (
     tear_down,
 )
 from weave_cli.host.rules import NAT, FirewallFacts
-from weave_cli.host.veth import create_endpoint_veth, delete_link, join_bridges, list_links
-from weave_cli.host.veth_request import encode_pair
+from weave_cli.host.veth import create_endpoint_veth, delete_link, encode_pair, join_bridges, list_links
 from weave_cli.host.wireguard import TunnelSettings
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.device_macs import isolated_device_macs
@@ -278,7 +276,7 @@ def test_devices_of_an_earlier_run_leave_the_port_that_wireguard_gets(underlay: 
     tunnel = TunnelSettings(address="240.0.0.1", udp_port=6784)
 
     def devices() -> set[str]:
-        return set(list_names().values()) & {"weave-vxlan", shop.vxlan}
+        return set(list_links("weave")) & {"weave-vxlan", shop.vxlan}
 
     def relaunch() -> tuple[set[str], set[str]]:
         ensure_network(CONFIG)

@@ -16,7 +16,7 @@ import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.planes import Plane, join
-from weave_cli.router.overlay.forwarding import FLOOD_MAC
+from weave_cli.contracts.overlays import FLOOD_MAC
 from weave_cli.router.overlay.vxlan import PROOF_TIMEOUT_S, SILENCE_TIMEOUT_S
 
 Launch = Callable[[Host], Plane]

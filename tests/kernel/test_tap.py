@@ -15,9 +15,9 @@ import pytest
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge
+from weave_cli.host.fdb import TapEntries
 from weave_cli.host.network import tear_down
 from weave_cli.host.tap import ensure_tap_port, is_tun_present, open_tap
-from weave_cli.host.tap_entries import TapEntries
 
 MACS = [bytes.fromhex(f"0a000000000{number}") for number in range(3)]
 

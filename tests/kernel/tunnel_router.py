@@ -13,10 +13,10 @@ import runpy
 from collections.abc import Mapping
 from pathlib import Path
 
+from weave_cli.contracts.overlays import TunnelPeer
 from weave_cli.host import wireguard
 from weave_cli.host.netlink import get_link, open_netlink
 from weave_cli.names import TUNNEL_DEVICE
-from weave_cli.router.overlay.wireguard import TunnelPeer
 
 #: Of neighbour entries that nobody has to ask for.
 _NUD_PERMANENT = 0x80
@@ -27,10 +27,10 @@ _PEERS = Path(os.environ["TUNNEL_PEERS"])
 
 def ensure_tunnel(wanted: wireguard.TunnelSettings, mtu: int) -> wireguard.Tunnel:
     with open_netlink() as netlink:
-        link = get_link(netlink, TUNNEL_DEVICE)
+        link = get_link(TUNNEL_DEVICE)
         if not link.is_up:  # another MAC address would cost it its neighbours
             netlink.link("set", index=link.index, address=_mac(wanted.address), mtu=mtu, state="up")
-        wireguard._ensure_address(netlink, link.index, wanted.address)
+        wireguard._ensure_address(link, wanted.address)
         wireguard._ensure_routes(netlink, link.index, wanted)
         return wireguard.Tunnel(link.index, hashlib.sha256(wanted.address.encode()).digest())
 
@@ -47,7 +47,7 @@ def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
         if peer is not None or address in before
     }
     with open_netlink() as netlink:
-        index = get_link(netlink, TUNNEL_DEVICE).index
+        index = get_link(TUNNEL_DEVICE).index
         for address in before.keys() - after.keys():
             netlink.neigh("del", dst=address, ifindex=index)
         for address in after:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.until import until
+from weave_cli.contracts.overlays import TunnelPeer
 from weave_cli.host.network import HostNetwork
 from weave_cli.host.wireguard import Tunnel
 from weave_cli.names import PeerName
@@ -18,13 +19,7 @@ from weave_cli.router.dataplane.dataplane import DataPlane
 from weave_cli.router.dataplane.settings import DataPlaneSettings
 from weave_cli.router.dataplane.vxlan_paths import PathProbe
 from weave_cli.router.overlay.interface import Held, Neighbour
-from weave_cli.router.overlay.wireguard import (
-    SUB_TAG_KEY,
-    KeyOffer,
-    TunnelPeer,
-    derive_preshared_key,
-    encode_offer,
-)
+from weave_cli.router.overlay.wireguard import SUB_TAG_KEY, KeyOffer, derive_preshared_key, encode_offer
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
 

@@ -6,9 +6,8 @@ import pytest
 from pyroute2.netlink.exceptions import NetlinkDumpInterrupted
 
 from weave_cli.errors import HostProblem
-from weave_cli.host.interfaces import GETLINK, dump_objects
 from weave_cli.host.netlink import dump, explained
-from weave_cli.host.netlink_layout import HEADER
+from weave_cli.host.netlink_socket import GETLINK, HEADER, dump_objects
 
 
 def test_inconsistent_dump_is_repeated() -> None:

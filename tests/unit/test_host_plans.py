@@ -8,13 +8,14 @@ from pathlib import Path
 import pytest
 from pyroute2.netlink.exceptions import NetlinkError
 
+from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
 from weave_cli.host.fdb import FdbChange, PresentEntry, plan_changes
 from weave_cli.host.identity import choose_peer_name, derive_peer_name
 from weave_cli.host.netlink import explained
 from weave_cli.names import format_peer_name
-from weave_cli.router.overlay.forwarding import FLOOD_MAC, RELAY_MAC, FdbEntry, Forwarding
+from weave_cli.router.overlay.forwarding import RELAY_MAC
 
 FLOOD_2 = FdbEntry(FLOOD_MAC, "10.0.0.2")
 FLOOD_3 = FdbEntry(FLOOD_MAC, "10.0.0.3")

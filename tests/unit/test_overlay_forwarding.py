@@ -4,9 +4,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.device_macs import bridge_mac, heartbeat_mac, overlay_mac
-from weave_cli.router.overlay.forwarding import FLOOD_MAC, RELAY_MAC, FdbEntry, Forwarding, ForwardingPlan
+from weave_cli.router.overlay.forwarding import RELAY_MAC, ForwardingPlan
 from weave_cli.router.overlay.heartbeat import (
     Heartbeat,
     HeartbeatKind,

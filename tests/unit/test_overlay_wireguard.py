@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.contracts.kernel_ports import choose_ports
+from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, TunnelPeer
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.device_macs import overlay_mac
-from weave_cli.router.overlay.forwarding import FLOOD_MAC, FdbEntry, ForwardingPlan
+from weave_cli.router.overlay.forwarding import ForwardingPlan
 from weave_cli.router.overlay.interface import Neighbour, negotiate
 from weave_cli.router.overlay.wireguard import (
     KeyOffer,
-    TunnelPeer,
     decode_offer,
     derive_preshared_key,
     encode_offer,

@@ -7,13 +7,14 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
 from weave_cli.addresses import format_address
-from weave_cli.host.netlink import explained, open_netlink
-from weave_cli.host.tap_entries import TapEntries
+from weave_cli.host.fdb import NDA_DST, TapEntries
+from weave_cli.host.netlink import explained, pack_mac
+from weave_cli.host.netlink_socket import DELNEIGH, NEIGHBOUR, encode_attributes, request
 
 _ETHERTYPE_ARP: Final = 0x0806
 _BROADCAST: Final = b"\xff" * 6
@@ -24,7 +25,7 @@ _ARP_CACHE: Final = "/proc/thread-self/net/arp"
 
 def announce(device: str, mac: str, addresses: Iterable[int]) -> None:
     """Send the frames through a device, which must be up."""
-    source = bytes.fromhex(mac.replace(":", ""))
+    source = pack_mac(mac)
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as opened:
         opened.bind((device, _ETHERTYPE_ARP))
         for one in addresses:
@@ -42,13 +43,9 @@ def announce_endpoint(mac: str, address: int, *, bridge: str, uplinks: Iterable[
     Raises HostProblem or OSError.
     """
     for name in uplinks:
-        with suppress(OSError):  # there is no TAP device without a router
-            index = socket.if_nametoindex(name)
-            entries = TapEntries(index)
-            try:
-                entries.drop([bytes.fromhex(mac.replace(":", ""))])
-            finally:
-                entries.close()
+        # There is no TAP device without a router.
+        with suppress(OSError), closing(TapEntries(socket.if_nametoindex(name))) as entries:
+            entries.drop([pack_mac(mac)])
     _forget_neighbour(bridge, address, mac)
     announce(bridge, mac, [address])
 
@@ -58,5 +55,6 @@ def _forget_neighbour(device: str, address: int, mac: str) -> None:
     text = format_address(address)
     rows = (line.split() for line in Path(_ARP_CACHE).read_text().splitlines()[1:])
     if any(row[0] == text and row[5] == device and row[3] != mac for row in rows):
-        with open_netlink() as netlink, explained(f"forget the ARP entry of {text}"):
-            netlink.neigh("del", dst=text, ifindex=socket.if_nametoindex(device))
+        entry = NEIGHBOUR.pack(socket.AF_INET, socket.if_nametoindex(device), 0, 0, 0)
+        with explained(f"forget the ARP entry of {text}"):
+            request(DELNEIGH, entry + encode_attributes({NDA_DST: socket.inet_aton(text)}))

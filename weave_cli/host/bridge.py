@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.addresses import Cidr
 from weave_cli.error_codes import Code
@@ -16,19 +17,15 @@ from weave_cli.host.iptables import find_backend, list_rules
 from weave_cli.host.netlink import (
     Link,
     add_address,
-    explained,
+    changing,
     find_link,
     get_link,
     list_addresses,
-    list_names,
-    open_netlink,
     remove_address,
+    set_link,
 )
 from weave_cli.host.rules import NAT, Exposure, is_masqueraded
 from weave_cli.names import BRIDGE
-
-if TYPE_CHECKING:
-    from pyroute2 import IPRoute
 
 #: Lines of address, index, prefix length, scope, flags (hexadecimal) and device.
 _IPV6_ADDRESSES: Final = Path("/proc/thread-self/net/if_inet6")
@@ -48,62 +45,44 @@ def ensure_bridge(mac: str, mtu: int, *, name: str = BRIDGE) -> Link:
 
     Raises HostProblem if another device has its name, or if devices of Weave Net exist.
     """
-    with open_netlink() as netlink:
-        present = find_link(netlink, name)
-        if present is not None and present.kind != "bridge":
-            kind = present.kind or "physical"
-            raise HostProblem(
-                f"network device {name} is there, but it is no bridge ({kind})",
-                hint=_RESET_HINT,
-                code=Code.BRIDGE_FOREIGN,
-            )
-        _refuse_foreign(list_names().values())
-        if present is None:
-            _create(netlink, name, mac, mtu)
-        bridge = get_link(netlink, name)
-        with explained(f"set up the bridge {name}"):
-            if bridge.mac != mac:
-                netlink.link("set", index=bridge.index, address=mac)
-            if bridge.mtu != mtu:
-                netlink.link("set", index=bridge.index, mtu=mtu)
-            if not bridge.is_up:
-                netlink.link("set", index=bridge.index, state="up")
-        return get_link(netlink, name)
+    present = find_link(name)
+    if present is not None and present.kind != "bridge":
+        raise _in_the_way(f"{name} is there, but it is no bridge ({present.kind or 'physical'})")
+    for _, other in socket.if_nameindex():
+        if other == _GO_DATAPATH or other.startswith(_GO_PREFIX):
+            raise _in_the_way(f"{other} belongs to another weave router")
+    if present is None:
+        # With MAC address and MTU at once: a container that starts now takes its MTU from it. The MTU is one
+        # byte less than wanted, which harms nobody, so that setting it afterwards is a change: only then does
+        # the kernel keep it. Otherwise it follows the ports, and is 1500 without any.
+        with changing(f"create the bridge {name}") as netlink:
+            netlink.link("add", ifname=name, kind="bridge", address=mac, mtu=mtu - 1)
+    set_link(get_link(name), f"set up the bridge {name}", address=mac, mtu=mtu, state="up")
+    return get_link(name)
 
 
-def _create(netlink: IPRoute, name: str, mac: str, mtu: int) -> None:
-    """Create the bridge with MAC address and MTU at once: a container that starts now takes its MTU from it.
-
-    The MTU is one byte less than wanted, which harms nobody, so that setting it afterwards is a change: only
-    then does the kernel keep it. Otherwise it follows the ports, and is 1500 without any.
-    """
-    with explained(f"create the bridge {name}"):
-        netlink.link("add", ifname=name, kind="bridge", address=mac, mtu=mtu - 1)
+def _in_the_way(what: str) -> HostProblem:
+    return HostProblem(f"network device {what}", hint=_RESET_HINT, code=Code.BRIDGE_FOREIGN)
 
 
-def remove_link_local(name: str = BRIDGE) -> None:
+def remove_link_local() -> None:
     """Remove the IPv6 address that the kernel gave the bridge; an operator's own ones stay."""
-    from pyroute2.netlink.exceptions import NetlinkError
 
     try:
         lines = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
     except OSError:  # IPv6 is off
         return
-    for address, _, prefix_len, scope, _, device in lines:
-        if device == name and scope == _LINK_LOCAL:
-            with open_netlink() as netlink, suppress(NetlinkError):  # somebody else removed it
-                netlink.addr(
-                    "del",
-                    index=get_link(netlink, name).index,
-                    address=str(ip_address(bytes.fromhex(address))),
-                    prefixlen=int(prefix_len, 16),
-                )
+    for address, index, prefix_len, scope, _, device in lines:
+        if device == BRIDGE and scope == _LINK_LOCAL:
+            text = str(ip_address(bytes.fromhex(address)))
+            with suppress(HostProblem), changing(f"remove {text}") as netlink:  # somebody else removed it
+                netlink.addr("del", index=int(index, 16), address=text, prefixlen=int(prefix_len, 16))
 
 
-def get_bridge(netlink: IPRoute, name: str = BRIDGE) -> Link:
+def get_bridge(name: str) -> Link:
     """Raises BridgeAbsent if it does not exist."""
-    bridge = find_link(netlink, name)
-    if bridge is None or bridge.kind != "bridge":
+    bridge = read_bridge(name)
+    if bridge is None:
         raise absence(name)
     return bridge
 
@@ -121,50 +100,33 @@ def absence(name: str) -> BridgeAbsent:
 
 def read_bridge(name: str = BRIDGE) -> Link | None:
     """The bridge, or None."""
-    with open_netlink() as netlink:
-        bridge = find_link(netlink, name)
-        return bridge if bridge is not None and bridge.kind == "bridge" else None
+    bridge = find_link(name)
+    return bridge if bridge is not None and bridge.kind == "bridge" else None
 
 
-def _refuse_foreign(names: Iterable[str]) -> None:
-    for name in names:
-        if name == _GO_DATAPATH or name.startswith(_GO_PREFIX):
-            raise HostProblem(
-                f"network device {name} belongs to another weave router",
-                hint=_RESET_HINT,
-                code=Code.BRIDGE_FOREIGN,
-            )
-
-
-def read_exposed(bridge: str = BRIDGE) -> tuple[Cidr, ...] | None:
+def read_exposed() -> tuple[Cidr, ...] | None:
     """Addresses on the bridge; None without a bridge."""
-    with open_netlink() as netlink:
-        link = find_link(netlink, bridge)
-        return None if link is None else tuple(list_addresses(netlink, link))
+    link = find_link(BRIDGE)
+    return None if link is None else tuple(list_addresses(link))
 
 
-def read_exposures(bridge: str = BRIDGE) -> tuple[Exposure, ...]:
+def read_exposures() -> tuple[Exposure, ...]:
     """The same, with their masquerading rules."""
-    cidrs = read_exposed(bridge)
+    cidrs = read_exposed()
     if not cidrs:
         return ()
     rules = list_rules(find_backend(), NAT)
     return tuple(Exposure(cidr, is_masqueraded(Exposure(cidr).subnet, rules)) for cidr in cidrs)
 
 
-def ensure_exposed(cidrs: Iterable[Cidr], bridge: str = BRIDGE) -> None:
+def ensure_exposed(cidrs: Iterable[Cidr]) -> None:
     """Add missing addresses to the bridge and announce them."""
-    wanted = tuple(cidrs)
-    if not wanted:
-        return
-    with open_netlink() as netlink:
-        link = get_link(netlink, bridge)
-        added = [cidr.address for cidr in wanted if add_address(netlink, link, cidr)]
-    announce(bridge, link.mac, added)
+    if wanted := tuple(cidrs):
+        link = get_link(BRIDGE)
+        announce(BRIDGE, link.mac, [cidr.address for cidr in wanted if add_address(link, cidr)])
 
 
-def remove_exposed(cidr: Cidr, bridge: str = BRIDGE) -> bool:
+def remove_exposed(cidr: Cidr) -> bool:
     """Returns False if the bridge does not have it."""
-    with open_netlink() as netlink:
-        link = find_link(netlink, bridge)
-        return link is not None and remove_address(netlink, link, cidr)
+    link = find_link(BRIDGE)
+    return link is not None and remove_address(link, cidr)

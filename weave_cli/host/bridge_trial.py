@@ -11,7 +11,7 @@ from typing import Final
 
 from weave_cli.addresses import Cidr, format_address
 from weave_cli.contracts.firewall_advice import BridgeTrial
-from weave_cli.host.netlink import add_address, explained, get_link, open_netlink
+from weave_cli.host.netlink import add_address, changing, explained, get_link, open_netlink
 from weave_cli.host.netns import call_in_opened, open_new_namespace
 from weave_cli.host.packet_trace import find_dropper, tracing
 from weave_cli.host.veth import create_endpoint_veth, delete_link
@@ -58,8 +58,8 @@ def _endpoint(number: int, cidr: Cidr, bridge: str) -> Iterator[_Endpoint]:
     with open_new_namespace() as namespace:
         try:
             mac = create_endpoint_veth(host_end, guest_end, bridge=bridge).mac
-            with open_netlink() as netlink, explained(f"move {guest_end} into a network namespace"):
-                netlink.link("set", index=get_link(netlink, guest_end).index, net_ns_fd=namespace)
+            with changing(f"move {guest_end} into a network namespace") as netlink:
+                netlink.link("set", index=get_link(guest_end).index, net_ns_fd=namespace)
             call_in_opened(namespace, lambda: _set_up(guest_end, cidr))
             yield _Endpoint(format_address(cidr.address), mac, namespace, guest_end)
         finally:
@@ -68,8 +68,8 @@ def _endpoint(number: int, cidr: Cidr, bridge: str) -> Iterator[_Endpoint]:
 
 def _set_up(name: str, cidr: Cidr) -> None:
     with open_netlink() as netlink:
-        link = get_link(netlink, name)
-        add_address(netlink, link, cidr)
+        link = get_link(name)
+        add_address(link, cidr)
         with explained(f"bring up {name}"):
             netlink.link("set", index=link.index, state="up")
 
@@ -78,8 +78,8 @@ def _introduce(here: _Endpoint, there: _Endpoint) -> None:
     """No ARP request goes to all hosts of the network."""
 
     def add_neighbour() -> None:
-        with open_netlink() as netlink, explained(f"add a neighbour to {here.link}"):
-            index = get_link(netlink, here.link).index
+        with changing(f"add a neighbour to {here.link}") as netlink:
+            index = get_link(here.link).index
             netlink.neigh("replace", dst=there.address, lladdr=there.mac, ifindex=index, state="permanent")
 
     call_in_opened(here.namespace, add_neighbour)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Final
 
-from weave_cli.host.netlink_events import open_netlink_events
+from weave_cli.host.netlink_socket import open_events
 from weave_cli.host.nftables import DOCKER_BRIDGE_CHAIN
 
 _RTNLGRP_IPV4_RULE: Final = 8
@@ -37,7 +37,7 @@ def open_netfilter_socket(group: int) -> AbstractContextManager[socket.socket]:
 
     It tells of this network namespace, and the socket never blocks. Raises OSError.
     """
-    return open_netlink_events(_NETLINK_NETFILTER, group)
+    return open_events(group, _NETLINK_NETFILTER)
 
 
 def open_firewall_events() -> AbstractContextManager[socket.socket]:
@@ -47,7 +47,7 @@ def open_firewall_events() -> AbstractContextManager[socket.socket]:
 
 def open_routing_events() -> AbstractContextManager[socket.socket]:
     """A socket that gets a message for each change of a routing rule. Raises OSError."""
-    return open_netlink_events(socket.NETLINK_ROUTE, _RTNLGRP_IPV4_RULE)
+    return open_events(_RTNLGRP_IPV4_RULE)
 
 
 async def wait_for_routing_change(events: socket.socket) -> None:

@@ -6,15 +6,17 @@ Names and settings are those of Weave Net. Does not use Docker or the router.
 from __future__ import annotations
 
 import errno
+import socket
 import time
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from contextlib import suppress
+from typing import Final
 
 from weave_cli.addresses import Cidr
 from weave_cli.host.arp import announce
 from weave_cli.host.netlink import (
     add_address,
-    delete_link,
+    changing,
     dump,
     explained,
     find_link,
@@ -23,19 +25,19 @@ from weave_cli.host.netlink import (
     open_netlink,
     remove_address,
     remove_link,
+    set_link,
 )
+from weave_cli.host.netlink_socket import read_attributes
 from weave_cli.host.netns import call_in_namespace, read_interfaces
 from weave_cli.host.sysctls import ensure_interface_sysctls, read_sysctl, set_sysctls
 from weave_cli.host.veth import create_endpoint_veth
-from weave_cli.names import BRIDGE, GO_SYSCTL, GUEST_LINK, HOST_LINK_PREFIX, MOVING_LINK_PREFIX
+from weave_cli.names import GO_SYSCTL, GUEST_LINK, HOST_LINK_PREFIX, MOVING_LINK_PREFIX
 
 _CARRIER_LIMIT_S: Final = 1.0
 _CARRIER_POLL_S: Final = 0.001
-_FORWARDING: Final = 3  # state of a bridge port, from if_bridge.h
+_IFLA_BRPORT_STATE, _FORWARDING = 1, b"\3"  # from linux/if_link.h and if_bridge.h
 
-_AF_INET: Final = 2
-_MULTICAST: Final = "224.0.0.0"
-_MULTICAST_LEN: Final = 4
+_MULTICAST: Final = "224.0.0.0/4"
 
 
 def read_guest(pid: int) -> tuple[Cidr, ...] | None:
@@ -55,15 +57,13 @@ def read_guest_of_docker(pid: int) -> tuple[Cidr, ...]:
     )
 
 
-def attach_guest(
-    pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, bridge: str = BRIDGE
-) -> None:
+def attach_guest(pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool) -> None:
     """Add addresses to the container, and create its interface if necessary.
 
     Raises HostProblem, or ProcessLookupError if the container has died; `restore_guest` then undoes the rest.
     """
     if read_guest(pid) is None:
-        _connect(pid, bridge)
+        _connect(pid)
     added = call_in_namespace(pid, lambda: _set_up(cidrs))
     _wait_for_carrier(f"{HOST_LINK_PREFIX}{pid}")
 
@@ -96,109 +96,74 @@ def detach_guest(pid: int, cidrs: Iterable[Cidr]) -> None:
 
 def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
     """Restore the state that `read_guest` returned, after an attach failed. Ignores dead containers."""
-    try:
+    with suppress(ProcessLookupError):
         if before is None:
-            call_in_namespace(pid, _delete_interface)
+            call_in_namespace(pid, lambda: remove_link(GUEST_LINK))
         else:
             call_in_namespace(pid, lambda: _remove_all_but(before))
-    except ProcessLookupError:
-        pass
     if before is None:
         # Remove a pair that never reached the container's namespace.
-        delete_link(f"{HOST_LINK_PREFIX}{pid}")
+        remove_link(f"{HOST_LINK_PREFIX}{pid}")
 
 
-def _connect(pid: int, bridge: str) -> None:
+def _connect(pid: int) -> None:
     host_end, guest_end = f"{HOST_LINK_PREFIX}{pid}", f"{MOVING_LINK_PREFIX}{pid}"
-    create_endpoint_veth(host_end, guest_end, bridge=bridge)
+    create_endpoint_veth(host_end, guest_end)
     with open_netlink() as netlink:
-        guest = get_link(netlink, guest_end)
+        guest = get_link(guest_end)
         with explained(f"move {guest_end} into the network namespace of process {pid}"):
             netlink.link("set", index=guest.index, net_ns_pid=pid, ifname=GUEST_LINK)
         with explained(f"set up {host_end}"):
             # Hairpin mode: lets a container reach itself through an address that the host translates.
-            netlink.brport("set", index=get_link(netlink, host_end).index, mode=1)
+            netlink.brport("set", index=get_link(host_end).index, mode=1)
 
 
 def _set_up(cidrs: Sequence[Cidr]) -> list[Cidr]:
     """Add addresses and bring the interface up; returns the new addresses."""
     ensure_interface_sysctls(GUEST_LINK)
-    with open_netlink() as netlink:
-        link = get_link(netlink, GUEST_LINK)
-        added = [cidr for cidr in cidrs if add_address(netlink, link, cidr)]
-        if not link.is_up:
-            with explained(f"bring up {GUEST_LINK}"):
-                netlink.link("set", index=link.index, state="up")
+    link = get_link(GUEST_LINK)
+    added = [cidr for cidr in cidrs if add_address(link, cidr)]
+    set_link(link, f"bring up {GUEST_LINK}", state="up")
     return added
 
 
 def _announce(cidrs: Sequence[Cidr]) -> None:
     if cidrs:
         _wait_for_carrier(GUEST_LINK)
-        with open_netlink() as netlink:
-            mac = get_link(netlink, GUEST_LINK).mac
-        announce(GUEST_LINK, mac, (cidr.address for cidr in cidrs))
+        announce(GUEST_LINK, get_link(GUEST_LINK).mac, (cidr.address for cidr in cidrs))
 
 
 def _wait_for_carrier(name: str) -> None:
     """The kernel drops frames until it has noticed that both ends are up."""
     deadline = time.monotonic() + _CARRIER_LIMIT_S
-    with open_netlink() as netlink:
-        link = find_link(netlink, name)
-        while link is not None and time.monotonic() < deadline:
-            with explained(f"read network device {name}"):
-                (message,) = netlink.link("get", index=link.index)
-            if message.get_attr("IFLA_OPERSTATE") == "UP" and _port_state(message) in (None, _FORWARDING):
-                return
-            time.sleep(_CARRIER_POLL_S)
-
-
-def _port_state(message: Any) -> int | None:
-    """State of a bridge port; None for other devices."""
-    info = message.get_attr("IFLA_LINKINFO")
-    data = info.get_attr("IFLA_INFO_SLAVE_DATA") if info is not None else None
-    return data.get_attr("IFLA_BRPORT_STATE") if data is not None else None
+    while (link := find_link(name)) is not None and time.monotonic() < deadline:
+        port_state = read_attributes(link.port_options).get(_IFLA_BRPORT_STATE)
+        if link.has_carrier and port_state in (None, _FORWARDING):
+            return
+        time.sleep(_CARRIER_POLL_S)
 
 
 def _ensure_multicast_route() -> None:
     """Add the route unless another device has one."""
-    from pyroute2.netlink.exceptions import NetlinkError
-
-    with open_netlink() as netlink:
-        with explained("read the routes"):
-            routes = dump(lambda: netlink.route("dump", family=_AF_INET))
-        if any(
-            route["dst_len"] == _MULTICAST_LEN and route.get_attr("RTA_DST") == _MULTICAST for route in routes
-        ):
-            return
-        with explained(f"add the multicast route through {GUEST_LINK}"):
-            try:
-                index = get_link(netlink, GUEST_LINK).index
-                netlink.route("add", dst=f"{_MULTICAST}/{_MULTICAST_LEN}", oif=index, scope="link")
-            except NetlinkError as error:
-                if error.code != errno.EEXIST:
-                    raise
+    with changing(f"add the multicast route through {GUEST_LINK}", {errno.EEXIST: None}) as netlink:
+        routes = dump(lambda: netlink.route("dump", family=socket.AF_INET))
+        if all(f"{route.get_attr('RTA_DST')}/{route['dst_len']}" != _MULTICAST for route in routes):
+            netlink.route("add", dst=_MULTICAST, oif=get_link(GUEST_LINK).index, scope="link")
 
 
 def _remove(cidrs: Iterable[Cidr]) -> None:
-    with open_netlink() as netlink:
-        link = find_link(netlink, GUEST_LINK)
-        if link is None:
-            return
-        for cidr in cidrs:
-            remove_address(netlink, link, cidr)
-        if not list_addresses(netlink, link):
-            remove_link(netlink, link)
+    link = find_link(GUEST_LINK)
+    if link is None:
+        return
+    for cidr in cidrs:
+        remove_address(link, cidr)
+    if not list_addresses(link):
+        remove_link(link.name)
 
 
 def _remove_all_but(kept: tuple[Cidr, ...]) -> None:
-    with open_netlink() as netlink:
-        link = find_link(netlink, GUEST_LINK)
-        if link is not None:
-            for cidr in list_addresses(netlink, link):
-                if cidr not in kept:
-                    remove_address(netlink, link, cidr)
-
-
-def _delete_interface() -> None:
-    delete_link(GUEST_LINK)
+    link = find_link(GUEST_LINK)
+    if link is not None:
+        for cidr in list_addresses(link):
+            if cidr not in kept:
+                remove_address(link, cidr)

@@ -6,23 +6,22 @@ before the MTU went down have such interfaces, and those that others plug into o
 
 from __future__ import annotations
 
-import fcntl
 import os
 import socket
-import struct
-from dataclasses import dataclass
+from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import NamedTuple
 
 from weave_cli.host.bridge_ports import list_larger_guests
-from weave_cli.host.namespace_ids import map_namespaces
+from weave_cli.host.interfaces import set_mtu
+from weave_cli.host.netlink_socket import encode_attributes, read_attributes, read_number, request
 from weave_cli.host.netns import call_in_namespace
 
-_SIOCSIFMTU: Final = 0x8922
+# From linux/rtnetlink.h and net_namespace.h.
+_GETNSID, _NETNSA_NSID, _NETNSA_PID = 90, 1, 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LargerMtu:
+class LargerMtu(NamedTuple):
     """An interface of a container, and its port of the bridge; process: any in the container's namespace."""
 
     process: int
@@ -42,20 +41,14 @@ class LargerMtu:
 def find_larger_mtus() -> list[LargerMtu]:
     """Those of all containers, not only of our own. Raises HostProblem without root, and OSError."""
     larger = list_larger_guests()
-    processes = map_namespaces() if larger else {}
+    processes = _map_namespaces() if larger else {}
     found = []
     for port, bridge in larger:
         process = None if port.namespace is None else processes.get(port.namespace)
         if process is not None:
-            try:
+            with suppress(OSError):  # the container has ended
                 name = call_in_namespace(process, partial(socket.if_indextoname, port.peer))
-            except OSError:  # the container has ended
-                continue
-            found.append(
-                LargerMtu(
-                    process=process, interface=name, port=port.name, mtu=port.mtu, bridge_mtu=bridge.mtu
-                )
-            )
+                found.append(LargerMtu(process, name, port.name, port.mtu, bridge.mtu))
     return found
 
 
@@ -65,8 +58,17 @@ def lower_mtu(found: LargerMtu) -> None:
     set_mtu(found.port, found.bridge_mtu)
 
 
-def set_mtu(interface: str, mtu: int) -> None:
-    """Raises OSError."""
-    request = struct.pack("=16si20x", interface.encode(), mtu)  # struct ifreq
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as opened:
-        fcntl.ioctl(opened.fileno(), _SIOCSIFMTU, request)
+def _map_namespaces() -> dict[int, int]:
+    """A process in each namespace, by the number that `ip netns list-id` shows."""
+    found: dict[int, int] = {}
+    seen: set[int] = set()
+    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
+        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is hidden
+            inode = os.stat(f"/proc/{pid}/ns/net").st_ino
+            if inode not in seen:
+                # Attributes follow a struct rtgenmsg of 4 bytes.
+                answer = request(_GETNSID, bytes(4) + encode_attributes({_NETNSA_PID: pid}))
+                found[read_number(read_attributes(answer[4:])[_NETNSA_NSID])] = pid
+                seen.add(inode)
+    found.pop(-1, None)  # has no number
+    return found

@@ -13,7 +13,7 @@ from weave_cli.contracts.isolated_networks import IsolatedNetwork, parse_bridge_
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge
 from weave_cli.host.bridge_ports import find_port_mtu
-from weave_cli.host.netlink import explained, find_link, list_links, open_netlink, remove_link
+from weave_cli.host.netlink import changing, find_link, list_links, remove_link
 from weave_cli.host.sysctls import set_sysctls
 from weave_cli.host.vxlan import ensure_vxlan
 from weave_cli.host.wireguard import TunnelSettings
@@ -39,9 +39,8 @@ def ensure_isolated_network(
     macs: those of bridge and VXLAN device. tunnel: as for ensure_vxlan. Raises HostProblem if another network
     has the same number here.
     """
-    with open_netlink() as netlink:
-        bridge = find_link(netlink, network.bridge)
-        had_device = find_link(netlink, network.vxlan) is not None
+    bridge = find_link(network.bridge)
+    had_device = find_link(network.vxlan) is not None
     key = "" if bridge is None else bridge.alias
     if key not in ("", network.key):
         raise HostProblem(
@@ -50,7 +49,7 @@ def ensure_isolated_network(
         )
     index = ensure_bridge(macs[0], mtu, name=network.bridge).index
     if key != network.key:
-        with open_netlink() as netlink, explained(f"name the bridge {network.bridge}"):
+        with changing(f"name the bridge {network.bridge}") as netlink:
             netlink.link("set", index=index, ifalias=network.key)
     ensure_vxlan(
         macs[1],
@@ -67,8 +66,7 @@ def ensure_isolated_network(
 
 def list_isolated_networks() -> list[PresentNetwork]:
     """Isolated networks of this host, by number; ignores incomplete ones, which have no key yet."""
-    with open_netlink() as netlink:
-        links = list_links(netlink)
+    links = list_links()
     found = []
     for link in links:
         vni = parse_bridge_name(link.name) if link.kind == "bridge" else None
@@ -80,16 +78,15 @@ def list_isolated_networks() -> list[PresentNetwork]:
 
 def remove_isolated_network(network: IsolatedNetwork) -> bool:
     """Remove the devices; returns False if containers use the bridge, or if there are none."""
-    with open_netlink() as netlink:
-        bridge = find_link(netlink, network.bridge)
-        if bridge is None:
-            return False
-        if any(link.master == bridge.index and link.kind == "veth" for link in list_links(netlink)):
-            return False
-        vxlan = find_link(netlink, network.vxlan)
-        if vxlan is not None:
-            remove_link(netlink, vxlan)
-        return remove_link(netlink, bridge)
+    bridge = find_link(network.bridge)
+    if bridge is None:
+        return False
+    if any(link.master == bridge.index and link.kind == "veth" for link in list_links()):
+        return False
+    vxlan = find_link(network.vxlan)
+    if vxlan is not None:
+        remove_link(vxlan.name)
+    return remove_link(bridge.name)
 
 
 def ensure_isolated_sysctls(network: IsolatedNetwork, *, root: Path | None = None) -> list[str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
@@ -20,7 +21,7 @@ _LOCAL, _STATE, _INODE = 1, 3, 9
 _WAITING: Final = {"tcp": "0A", "udp": "07"}
 
 _ANY_V6: Final = "0" * 32
-_V4_MAPPED: Final = "0000000000000000FFFF0000"
+V4_MAPPED: Final = "0000000000000000FFFF0000"
 
 
 def find_listener(
@@ -55,19 +56,19 @@ def find_owner(
     return find_socket_owner(set(_listening_inodes(protocol, port, address, proc)), proc)
 
 
-def _listening_inodes(protocol: str, port: int, address: str | None, proc: Path) -> Iterator[str]:
+def read_sockets(protocol: str, proc: Path) -> Iterator[list[str]]:
+    """The columns of each socket, of IPv4 and IPv6."""
     for table in (protocol, f"{protocol}6"):
-        try:
-            lines = (proc / "thread-self" / "net" / table).read_text().splitlines()[1:]
-        except OSError:  # IPv6 is off
-            continue
-        for line in lines:
-            columns = line.split()
-            local, _, local_port = columns[_LOCAL].partition(":")
-            if columns[_STATE] != _WAITING[protocol] or int(local_port, 16) != port:
-                continue
-            if address is None or _is_in_the_way(local, address):
-                yield columns[_INODE]
+        with suppress(OSError):  # IPv6 is off
+            yield from map(str.split, (proc / "thread-self" / "net" / table).read_text().splitlines()[1:])
+
+
+def _listening_inodes(protocol: str, port: int, address: str | None, proc: Path) -> Iterator[str]:
+    for columns in read_sockets(protocol, proc):
+        local, _, local_port = columns[_LOCAL].partition(":")
+        is_listening = columns[_STATE] == _WAITING[protocol] and int(local_port, 16) == port
+        if is_listening and (address is None or _is_in_the_way(local, address)):
+            yield columns[_INODE]
 
 
 def _is_in_the_way(local: str, address: str) -> bool:
@@ -75,9 +76,9 @@ def _is_in_the_way(local: str, address: str) -> bool:
     if address == "0.0.0.0" or local == _ANY_V6:
         return True
     if len(local) == 32:
-        if not local.startswith(_V4_MAPPED):
+        if not local.startswith(V4_MAPPED):
             return False
-        local = local[len(_V4_MAPPED) :]
+        local = local[len(V4_MAPPED) :]
     # The kernel prints the address as one number in native byte order.
     data = int(local, 16).to_bytes(4, sys.byteorder)
     return data in (b"\0\0\0\0", socket.inet_aton(address))

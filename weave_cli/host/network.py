@@ -12,13 +12,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX, TAP_PREFIX, VXLAN_PREFIX
+from weave_cli.contracts.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_link_local
 from weave_cli.host.bridge_ports import find_port_mtu
 from weave_cli.host.identity import choose_peer_name
 from weave_cli.host.iptables import ensure_rules, ensure_rules_without_router, remove_rules
-from weave_cli.host.netlink import Link, list_links, open_netlink, remove_link
+from weave_cli.host.netlink import Link, list_links, remove_link
 from weave_cli.host.rules import FirewallFacts
 from weave_cli.host.sysctls import ensure_sysctls, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
@@ -27,10 +28,7 @@ from weave_cli.host.veth import is_link_present
 from weave_cli.host.vxlan import ensure_vxlan, remove_vxlan_devices
 from weave_cli.host.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.wireguard import Tunnel, TunnelSettings, ensure_tunnel, read_tunnel_port, remove_tunnel
-from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
-from weave_cli.router.overlay.device_macs import bridge_mac
-from weave_cli.router.overlay.vxlan import VXLAN_OVERHEAD
-from weave_cli.router.overlay.wireguard import WIREGUARD_OVERHEAD
+from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE, format_peer_name
 
 log = logging.getLogger(__name__)
 
@@ -168,7 +166,7 @@ def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
     """Create a bridge to attach containers to before the first launch; the router completes it later."""
     if read_bridge() is None:
         name = choose_peer_name(random.SystemRandom())
-        ensure_bridge(bridge_mac(name), _choose_mtu(mtu, read_underlay_mtu(), VXLAN_OVERHEAD))
+        ensure_bridge(format_peer_name(name), _choose_mtu(mtu, read_underlay_mtu(), VXLAN_OVERHEAD))
         ensure_sysctls()
         ensure_rules_without_router(firewall)
 
@@ -187,9 +185,8 @@ def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
 def tear_down() -> list[str]:
     """Remove everything, with the veth pairs of containers; returns the names of removed devices."""
     tunnels = [TUNNEL_DEVICE] if remove_tunnel() else []
-    with open_netlink() as netlink:
-        ours = [link for link in list_links(netlink) if _is_ours(link)]
-        removed = [link.name for link in ours if remove_link(netlink, link)]
+    ours = [link for link in list_links() if _is_ours(link)]
+    removed = [link.name for link in ours if remove_link(link.name)]
     remove_rules()  # only now: they guard the devices
     with suppress(OSError):  # a kernel without IPsec has no policies
         remove_guard()
@@ -198,8 +195,7 @@ def tear_down() -> list[str]:
 
 def list_our_devices() -> list[str]:
     """Devices that `tear_down` would remove."""
-    with open_netlink() as netlink:
-        return [link.name for link in list_links(netlink) if _is_ours(link)]
+    return [link.name for link in list_links() if _is_ours(link)]
 
 
 def _is_ours(link: Link) -> bool:

@@ -16,7 +16,7 @@ from weave_cli.addresses import Cidr, parse_address
 from weave_cli.contracts.firewall_advice import BlockedPort, Dropper, Port, PortTrial
 from weave_cli.errors import HostProblem
 from weave_cli.host.firewall_copy import copy_firewall, make_copy
-from weave_cli.host.netlink import add_address, explained, get_link, open_netlink
+from weave_cli.host.netlink import add_address, changing, explained, get_link, open_netlink
 from weave_cli.host.netns import call_in_new_namespace, call_in_opened, open_new_namespace
 from weave_cli.host.packet_trace import find_dropper, tracing
 
@@ -66,16 +66,16 @@ def _joined(path: Path, devices: frozenset[str]) -> Iterator[int]:
             netlink.link("add", ifname=name, kind="bridge")
         peer: dict[str, Any] = {"ifname": _OTHER_HOST, "net_ns_fd": there}
         netlink.link("add", ifname=path.device, kind="veth", peer=peer)
-        netlink.link("set", index=get_link(netlink, "lo").index, state="up")
+        netlink.link("set", index=get_link("lo").index, state="up")
         _set_up(path.device, path.own, path.other)
         call_in_opened(there, lambda: _set_up(_OTHER_HOST, path.other, path.own))
         yield there
 
 
 def _set_up(device: str, own: str, other: str) -> None:
-    with open_netlink() as netlink, explained(f"set up {device}"):
-        link = get_link(netlink, device)
-        add_address(netlink, link, Cidr(parse_address(own), 32))
+    with changing(f"set up {device}") as netlink:
+        link = get_link(device)
+        add_address(link, Cidr(parse_address(own), 32))
         netlink.link("set", index=link.index, state="up")
         netlink.route("add", dst=f"{other}/32", oif=link.index)
 

@@ -15,6 +15,7 @@ from typing import Final
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
 from weave_cli.contracts.kernel_ports import choose_ports
+from weave_cli.contracts.overlays import TUNNEL_SUBNET
 from weave_cli.names import (
     BRIDGE,
     DOCKER_BRIDGE,
@@ -23,7 +24,6 @@ from weave_cli.names import (
     MESH_PORT,
     TUNNEL_DEVICE,
 )
-from weave_cli.router.overlay.wireguard import TUNNEL_SUBNET
 
 DNS_PORT: Final = 53
 

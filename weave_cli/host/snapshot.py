@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.host.interfaces import list_objects
 from weave_cli.host.iptables import has_br_netfilter
+from weave_cli.host.netlink_socket import list_objects
 from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
 
 _DEVICES: Final = Path("/sys/class/net")

@@ -1,7 +1,7 @@
 """The TAP device `weave-tap`: a port of the weave bridge whose frames the sleeve process reads and writes.
 
 It exists only while a process has it open. The bridge must not learn from it, because frames from all peers
-arrive there; tap_entries.py maintains its forwarding entries. The bridge floods frames for unknown addresses
+arrive there; fdb.py maintains its forwarding entries. The bridge floods frames for unknown addresses
 to it.
 """
 
@@ -13,17 +13,14 @@ import os
 import struct
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import get_bridge
-from weave_cli.host.isolated_ports import isolate_port
-from weave_cli.host.netlink import Link, explained, find_link, open_netlink
+from weave_cli.host.bridge_ports import isolate_port
+from weave_cli.host.netlink import NEEDS_ROOT, Link, find_link, set_link
 from weave_cli.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
-
-if TYPE_CHECKING:
-    from pyroute2 import IPRoute
 
 # From linux/if_tun.h.
 _TUNSETIFF: Final = 0x400454CA
@@ -68,27 +65,14 @@ def ensure_tap_port(
 
     leads_to_peers: otherwise it is a normal port, like that of a container.
     """
-    with open_netlink() as netlink:
-        device = find_link(netlink, name)
-        if device is None:
-            return None
-        master = get_bridge(netlink, bridge)
-        with explained(f"set up the TAP device {name}"):
-            if device.mtu != mtu:
-                netlink.link("set", index=device.index, mtu=mtu)
-            if device.master != master.index:
-                netlink.link("set", index=device.index, master=master.index)
-            if leads_to_peers:
-                _ensure_port(netlink, device)
-            if not device.is_up:
-                netlink.link("set", index=device.index, state="up")
-        return find_link(netlink, name)
-
-
-def _ensure_port(netlink: IPRoute, device: Link) -> None:
-    # Isolated from the VXLAN device, so that frames of a peer are not sent on to others by the second
-    # overlay.
-    isolate_port(netlink, device, learning=0, unicast_flood=1)
+    device = find_link(name)
+    if device is None:
+        return None
+    set_link(device, f"set up the TAP device {name}", mtu=mtu, master=get_bridge(bridge).index)
+    if leads_to_peers:
+        isolate_port(device, learning=0, unicast_flood=1)
+    set_link(device, f"set up the TAP device {name}", state="up")
+    return find_link(name)
 
 
 def _claim(descriptor: int, request: bytes) -> None:
@@ -119,7 +103,7 @@ def _claim_hint(name: str, error: OSError) -> str | None:
     if error.errno == errno.EINVAL:
         return f"Something else has that name: remove it with `ip link del {name}`."
     if error.errno == errno.EPERM:
-        return "This needs the capability NET_ADMIN in the host's network: run it as root."
+        return NEEDS_ROOT
     return None
 
 

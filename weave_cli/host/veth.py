@@ -1,38 +1,47 @@
 """Veth pairs between the weave bridge and a container; the caller moves the guest end into the container.
 
-Creating a pair delays a container's start, so it takes one request without a library (veth_request.py). All
-other functions need a thread without a running event loop.
+A container's start waits for its pair, so that takes one request without pyroute2. `join_bridges` needs a
+thread without a running event loop.
 """
 
 from __future__ import annotations
 
-import errno
-import itertools
 import os
 import socket
-from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host import netlink as links
 from weave_cli.host.bridge import absence
 from weave_cli.host.interfaces import read_mtu
-from weave_cli.host.netlink import explained, find_link, get_link, open_netlink, refusal
-from weave_cli.host.veth_request import decode_acknowledgement, encode_pair
+from weave_cli.host.netlink import (
+    IFF_UP,
+    IFLA_ADDRESS,
+    IFLA_IFALIAS,
+    IFLA_IFNAME,
+    IFLA_INFO_DATA,
+    IFLA_INFO_KIND,
+    IFLA_LINKINFO,
+    IFLA_MASTER,
+    IFLA_MTU,
+    encode_link,
+    explained,
+    find_link,
+    get_link,
+    pack_mac,
+    remove_link,
+    set_link,
+)
+from weave_cli.host.netlink_socket import CREATE, EXCLUSIVE, NESTED, NEWLINK, encode_attributes, request
 from weave_cli.names import BRIDGE, GUEST_LINK
 
-_ANSWER_BYTES: Final = 65_536
-_ANSWER_TIMEOUT_S: Final = 5.0
+_VETH_INFO_PEER: Final = 1  # from linux/veth.h
 #: The router may be making the bridge, or changing its MTU, while a pair is created.
 _MOST_ATTEMPTS: Final = 5
 
-_sequences = itertools.count(1)
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class VethInfo:
+class VethInfo(NamedTuple):
     """Guest end of a new pair: MAC address, and MTU in bytes."""
 
     mac: str
@@ -52,80 +61,77 @@ def create_endpoint_veth(
     Replaces existing pairs of these names. mac: of the guest end, None for a random one. most_mtu: limits the
     MTU if the bridge's is larger. Raises HostProblem, and then leaves nothing behind.
     """
-    data = _random_mac() if mac is None else bytes.fromhex(mac.replace(":", ""))
+    data = _random_mac() if mac is None else pack_mac(mac)
     for _ in range(_MOST_ATTEMPTS):
         found = master, bridge_mtu = _read_bridge(bridge)
         mtu = min(bridge_mtu, most_mtu or bridge_mtu)
-        _create_pair(host_name, guest_name, master=master, mtu=mtu, mac=data)
+        pair = encode_pair(host_name, guest_name, master=master, mtu=mtu, mac=data)
+        with explained(f"create the veth pair {host_name} and {guest_name}"):
+            try:
+                request(NEWLINK, pair, CREATE | EXCLUSIVE)
+            except FileExistsError:
+                remove_link(host_name)
+                remove_link(guest_name)
+                request(NEWLINK, pair, CREATE | EXCLUSIVE)
         try:
             if _read_bridge(bridge) == found:
                 break
         except HostProblem:
-            delete_link(host_name)
+            remove_link(host_name)
             raise
     return VethInfo(mac=data.hex(":"), mtu=mtu)
 
 
-def _create_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: bytes) -> None:
-    def ask() -> int:
-        return _ask(
-            lambda number: encode_pair(
-                host_name, guest_name, master=master, mtu=mtu, mac=mac, sequence=number
-            )
-        )
-
-    code = ask()
-    if code == errno.EEXIST:
-        for name in (host_name, guest_name):
-            delete_link(name)
-        code = ask()
-    if code:
-        raise refusal(f"create the veth pair {host_name} and {guest_name}", code)
+def encode_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: bytes) -> bytes:
+    """`ip link add HOST mtu MTU master MASTER up type veth peer name GUEST mtu MTU address MAC`"""
+    guest = encode_link({IFLA_IFNAME: guest_name, IFLA_MTU: mtu, IFLA_ADDRESS: mac})
+    peer = encode_attributes({_VETH_INFO_PEER | NESTED: guest})
+    info = encode_attributes({IFLA_INFO_KIND: "veth", IFLA_INFO_DATA | NESTED: peer})
+    return encode_link(
+        {IFLA_IFNAME: host_name, IFLA_MTU: mtu, IFLA_MASTER: master, IFLA_LINKINFO | NESTED: info}, IFF_UP
+    )
 
 
-def join_bridges(host_name: str, guest_name: str, other: str, *, bridge: str = BRIDGE) -> bool:
+def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
     """Connect another bridge to ours; returns False if they are already connected. Raises HostProblem.
 
     The pair takes what its containers send: see bridge_ports.py.
     """
-    with open_netlink() as netlink:
-        there = find_link(netlink, other)
-        if there is None or there.kind != "bridge":
-            raise HostProblem(
-                f"there is no bridge {other}",
-                hint="'ip link show type bridge' lists them.",
-                code=Code.BRIDGE_MISSING,
-            )
-        if find_link(netlink, host_name) is not None:
-            return False
-        try:
-            create_endpoint_veth(host_name, guest_name, bridge=bridge)
-            host, guest = get_link(netlink, host_name), get_link(netlink, guest_name)
-            mtu = max(guest.mtu, there.mtu)
-            with explained(f"put {guest_name} into {other}"):
-                netlink.link("set", index=host.index, mtu=mtu)
-                netlink.link("set", index=guest.index, mtu=mtu, master=there.index, state="up")
-        except BaseException:
-            delete_link(host_name)
-            raise
+    there = find_link(other)
+    if there is None or there.kind != "bridge":
+        raise HostProblem(
+            f"there is no bridge {other}",
+            hint="'ip link show type bridge' lists them.",
+            code=Code.BRIDGE_MISSING,
+        )
+    if find_link(host_name) is not None:
+        return False
+    try:
+        create_endpoint_veth(host_name, guest_name)
+        host, guest = get_link(host_name), get_link(guest_name)
+        mtu = max(guest.mtu, there.mtu)
+        set_link(host, f"set up {host_name}", mtu=mtu)
+        set_link(guest, f"put {guest_name} into {other}", mtu=mtu, master=there.index, state="up")
+    except BaseException:
+        remove_link(host_name)
+        raise
     return True
 
 
 def mark_guest(name: str) -> None:
     """Mark the guest end as ours, for containers where it gets a name that the user chose."""
-    with open_netlink() as netlink, explained(f"set the alias of {name}"):
-        netlink.link("set", index=get_link(netlink, name).index, ifalias=GUEST_LINK)
+    with explained(f"set the alias of {name}"):
+        request(NEWLINK, encode_link({IFLA_IFNAME: name, IFLA_IFALIAS: GUEST_LINK}))
 
 
 def delete_link(name: str) -> bool:
     """Delete a pair by the name of one end; returns False if there is none."""
-    return links.delete_link(name)
+    return remove_link(name)
 
 
 def list_links(prefix: str) -> list[str]:
     """Sorted names of devices that begin with `prefix`."""
-    with open_netlink() as netlink:
-        return sorted(link.name for link in links.list_links(netlink) if link.name.startswith(prefix))
+    return sorted(link.name for link in links.list_links() if link.name.startswith(prefix))
 
 
 def is_link_present(name: str) -> bool:
@@ -149,22 +155,3 @@ def _random_mac() -> bytes:
     """A locally administered unicast address."""
     first, *rest = os.urandom(6)
     return bytes(((first & 0xFC) | 0x02, *rest))
-
-
-def _ask(encode: Callable[[int], bytes]) -> int:
-    """Send a request and return the errno of the answer, 0 for success; encode: makes it from a sequence
-    number.
-    """
-    sequence = next(_sequences)
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
-        asked.settimeout(_ANSWER_TIMEOUT_S)
-        try:
-            asked.send(encode(sequence))
-            while True:
-                code = decode_acknowledgement(asked.recv(_ANSWER_BYTES), sequence)
-                if code is not None:
-                    return code
-        except OSError as problem:
-            raise HostProblem(
-                f"cannot ask the kernel for a veth pair: {problem}", code=Code.KERNEL
-            ) from problem

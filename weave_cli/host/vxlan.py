@@ -4,19 +4,24 @@ fdb.py.
 
 from __future__ import annotations
 
-import errno
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.contracts.isolated_networks import SHARED_VNI, VXLAN_PREFIX
-from weave_cli.error_codes import Code
-from weave_cli.errors import HostProblem
+from weave_cli.contracts.overlays import WIREGUARD_OVERHEAD
 from weave_cli.host.bridge import get_bridge
-from weave_cli.host.isolated_ports import isolate_port
-from weave_cli.host.netlink import Link, explained, find_link, get_link, list_names, open_netlink, remove_link
+from weave_cli.host.bridge_ports import isolate_port
+from weave_cli.host.netlink import (
+    Link,
+    bring_up_on_port,
+    changing,
+    find_link,
+    get_link,
+    list_links,
+    remove_link,
+    set_link,
+)
 from weave_cli.host.wireguard import TunnelSettings
 from weave_cli.names import BRIDGE, VXLAN_DEVICE
-from weave_cli.router.overlay.wireguard import WIREGUARD_OVERHEAD
 
 #: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
 #: peers, like those for unknown addresses.
@@ -27,12 +32,8 @@ _PRIVILEGED_PORTS: Final = (768, 1024)
 #: The kernel chooses.
 _ANY_PORTS: Final = (0, 0)
 
-if TYPE_CHECKING:
-    from pyroute2 import IPRoute
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Config:
+class _Config(NamedTuple):
     """What a device is created with."""
 
     vni: int
@@ -64,45 +65,30 @@ def ensure_vxlan(
         # Containers that run since before there was a password send larger packets: the kernel tells them so,
         # or cuts them. A smaller device would drop them.
         mtu += WIREGUARD_OVERHEAD
-    with open_netlink() as netlink:
-        master = get_bridge(netlink, bridge)
-        old = find_link(netlink, name)
-        if old is not None and (old.kind != "vxlan" or _read_config(netlink, old) != wanted):
-            remove_link(netlink, old)
-            old = None
-        if old is None:
-            _create(netlink, name, mac, mtu, wanted)
-        device = get_link(netlink, name)
-        with explained(f"set up the VXLAN device {name}"):
-            if device.mac != mac:
-                netlink.link("set", index=device.index, address=mac)
-            if device.mtu != mtu:
-                netlink.link("set", index=device.index, mtu=mtu)
-            if device.master != master.index:
-                netlink.link("set", index=device.index, master=master.index)
-            # Isolated, so that frames of a peer are not sent on to others by the second overlay.
-            isolate_port(netlink, device)
-        if not device.is_up:
-            _bring_up(netlink, device, udp_port)
-        return get_link(netlink, name)
+    master = get_bridge(bridge)
+    old = find_link(name)
+    if old is not None and (old.kind != "vxlan" or _read_config(old) != wanted):
+        remove_link(old.name)
+        old = None
+    if old is None:
+        _create(name, mac, mtu, wanted)
+    device = get_link(name)
+    set_link(device, f"set up the VXLAN device {name}", address=mac, mtu=mtu, master=master.index)
+    isolate_port(device)
+    bring_up_on_port(device, f"the VXLAN device {name}", udp_port)
+    return get_link(name)
 
 
 def remove_vxlan_devices(*, except_port: int) -> None:
     """Remove ours that use another UDP port. Raises HostProblem."""
-    names = [name for name in list_names().values() if name.startswith((VXLAN_DEVICE, VXLAN_PREFIX))]
-    with open_netlink() as netlink:
-        for name in names:
-            link = find_link(netlink, name)
-            if (
-                link is not None
-                and link.kind == "vxlan"
-                and _read_config(netlink, link).udp_port != except_port
-            ):
-                remove_link(netlink, link)
+    for link in list_links():
+        is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX))
+        if is_ours and _read_config(link).udp_port != except_port:
+            remove_link(link.name)
 
 
-def _read_config(netlink: IPRoute, link: Link) -> _Config:
-    with explained(f"read the VXLAN device {link.name}"):
+def _read_config(link: Link) -> _Config:
+    with changing(f"read the VXLAN device {link.name}") as netlink:
         (message,) = netlink.link("get", index=link.index)
     data: Any = message.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
     ports = data.get_attr("IFLA_VXLAN_PORT_RANGE")
@@ -115,8 +101,8 @@ def _read_config(netlink: IPRoute, link: Link) -> _Config:
     )
 
 
-def _create(netlink: IPRoute, name: str, mac: str, mtu: int, config: _Config) -> None:
-    with explained(f"create the VXLAN device {name} on UDP port {config.udp_port}"):
+def _create(name: str, mac: str, mtu: int, config: _Config) -> None:
+    with changing(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
         netlink.link(
             "add",
             ifname=name,
@@ -130,20 +116,3 @@ def _create(netlink: IPRoute, name: str, mac: str, mtu: int, config: _Config) ->
             vxlan_limit=_MOST_ENTRIES,
             **({} if config.local is None else {"vxlan_local": config.local}),
         )
-
-
-def _bring_up(netlink: IPRoute, device: Link, udp_port: int) -> None:
-    """Bringing the device up opens its UDP port, and fails if that is in use."""
-    from pyroute2.netlink.exceptions import NetlinkError
-
-    with explained(f"bring up the VXLAN device {device.name}"):
-        try:
-            netlink.link("set", index=device.index, state="up")
-        except NetlinkError as error:
-            if error.code != errno.EADDRINUSE:
-                raise
-            raise HostProblem(
-                f"UDP port {udp_port} is taken: the VXLAN device {device.name} cannot use it",
-                hint=f"See who has it with `ss -lunp sport = {udp_port}`; stop that, or choose another port.",
-                code=Code.KERNEL,
-            ) from error

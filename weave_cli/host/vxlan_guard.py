@@ -12,25 +12,21 @@ have lower numbers, and so come first. pyroute2 does not speak this protocol; se
 
 from __future__ import annotations
 
-import os
 import socket
 import struct
 from collections.abc import Iterable, Mapping
 from typing import Final
 
 from weave_cli.addresses import Cidr
-from weave_cli.host.interfaces import dump_objects
-from weave_cli.host.netlink_layout import ERROR_CODE, HEADER
+from weave_cli.host.netlink_socket import list_objects, request
 
 _NETLINK_XFRM: Final = 6
 _NEW, _DELETE, _GET = 0x13, 0x14, 0x15
-_REQUEST_WITH_ACK: Final = 5
 _INBOUND: Final = 0
 _ALLOW, _BLOCK = 0, 1
 #: By action. They also tell our policies from those of others.
 _PRIORITIES: Final = (2147476783, 2147476784)
 _UNLIMITED: Final = b"\xff" * 32
-_TIMEOUT_S: Final = 5.0
 
 #: xfrm_selector: source, destination port and its mask, family, length of the source's prefix, protocol.
 _SELECTOR: Final = struct.Struct("=16x4s12x2sH4xHxBB11x")
@@ -58,18 +54,11 @@ def _select(udp_port: int, source: Cidr) -> bytes:
 
 def _reconcile(wanted: Mapping[bytes, int]) -> None:
     """wanted: actions by selector."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_XFRM) as kernel:
-        kernel.settimeout(_TIMEOUT_S)
-        listed = map(_POLICY.unpack_from, dump_objects(kernel, _GET, bytes(_POLICY_ID.size)))
-        present = {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
-        for selector, _ in present.items() - wanted.items():
-            _request(kernel, _DELETE, _POLICY_ID.pack(selector, _INBOUND))
-        # Those that allow first, so that trusted hosts lose no packet.
-        for selector, action in sorted(wanted.items() - present.items(), key=lambda policy: policy[1]):
-            _request(kernel, _NEW, _POLICY.pack(selector, _UNLIMITED, _PRIORITIES[action], _INBOUND, action))
-
-
-def _request(kernel: socket.socket, kind: int, body: bytes) -> None:
-    kernel.send(HEADER.pack(HEADER.size + len(body), kind, _REQUEST_WITH_ACK, 0, 0) + body)
-    if code := -ERROR_CODE.unpack_from(kernel.recv(4096), HEADER.size)[0]:
-        raise OSError(code, os.strerror(code))
+    listed = map(_POLICY.unpack_from, list_objects(_GET, bytes(_POLICY_ID.size), _NETLINK_XFRM))
+    present = {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
+    for selector, _ in present.items() - wanted.items():
+        request(_DELETE, _POLICY_ID.pack(selector, _INBOUND), protocol=_NETLINK_XFRM)
+    # Those that allow first, so that trusted hosts lose no packet.
+    for selector, action in sorted(wanted.items() - present.items(), key=lambda policy: policy[1]):
+        added = _POLICY.pack(selector, _UNLIMITED, _PRIORITIES[action], _INBOUND, action)
+        request(_NEW, added, protocol=_NETLINK_XFRM)

@@ -16,12 +16,26 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from weave_cli.addresses import format_address
+from weave_cli.addresses import Cidr, format_address, parse_address
+from weave_cli.contracts.overlays import TUNNEL_SUBNET, TunnelPeer
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
-from weave_cli.host.netlink import dump, explained, find_link, get_link, open_netlink, remove_link
+from weave_cli.host.netlink import (
+    Link,
+    add_address,
+    bring_up_on_port,
+    changing,
+    dump,
+    explained,
+    find_link,
+    get_link,
+    list_addresses,
+    open_netlink,
+    remove_address,
+    remove_link,
+    set_link,
+)
 from weave_cli.names import TUNNEL_DEVICE
-from weave_cli.router.overlay.wireguard import TUNNEL_SUBNET, TunnelPeer
 
 if TYPE_CHECKING:
     from pyroute2 import IPRoute, WireGuard
@@ -69,24 +83,20 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
 
     Raises HostProblem if the kernel has no WireGuard, or another program uses the port.
     """
+    if find_link(TUNNEL_DEVICE) is None:
+        _create()
     with open_netlink() as netlink:
-        link = find_link(netlink, TUNNEL_DEVICE)
-        if link is None:
-            _create(netlink)
-        link = get_link(netlink, TUNNEL_DEVICE)
+        link = get_link(TUNNEL_DEVICE)
         if link.kind != "wireguard":
             raise HostProblem(
                 f"network device {TUNNEL_DEVICE} is there, but it is not of WireGuard",
                 hint=f"Remove it: ip link del {TUNNEL_DEVICE}",
                 code=Code.KERNEL,
             )
-        with explained(f"set up {TUNNEL_DEVICE}"):
-            if link.mtu != mtu:
-                netlink.link("set", index=link.index, mtu=mtu)
-            _ensure_address(netlink, link.index, wanted.address)
+        set_link(link, f"set up {TUNNEL_DEVICE}", mtu=mtu)
+        _ensure_address(link, wanted.address)
         public_key = _configure(wanted.udp_port)
-        if not link.is_up:
-            _bring_up(netlink, link.index, wanted.udp_port)
+        bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)
         with explained(f"route through {TUNNEL_DEVICE}"):
             _ensure_routes(netlink, link.index, wanted)
         return Tunnel(link.index, public_key)
@@ -106,8 +116,8 @@ def remove_tunnel() -> bool:
             for rule in list(_our_rules(_list_rules(netlink))):
                 netlink.rule("del", **rule)
                 dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
-        link = find_link(netlink, TUNNEL_DEVICE)
-        return link is not None and link.kind == "wireguard" and remove_link(netlink, link)
+        link = find_link(TUNNEL_DEVICE)
+        return link is not None and link.kind == "wireguard" and remove_link(link.name)
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
@@ -161,49 +171,19 @@ def _admit(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _Prese
     wireguard.set(TUNNEL_DEVICE, peer=wanted)
 
 
-def _create(netlink: IPRoute) -> None:
-    from pyroute2.netlink.exceptions import NetlinkError
-
-    with explained(f"create the WireGuard device {TUNNEL_DEVICE}"):
-        try:
-            netlink.link("add", ifname=TUNNEL_DEVICE, kind="wireguard")
-        except NetlinkError as error:
-            if error.code != errno.EOPNOTSUPP:
-                raise
-            raise HostProblem(
-                "this kernel has no WireGuard",
-                hint="Load its module with `modprobe wireguard`, or use Linux 5.6 or later.",
-                code=Code.KERNEL,
-            ) from error
+def _create() -> None:
+    hint = "Load its module with `modprobe wireguard`, or use Linux 5.6 or later."
+    missing = HostProblem("this kernel has no WireGuard", hint=hint, code=Code.KERNEL)
+    with changing(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}) as netlink:
+        netlink.link("add", ifname=TUNNEL_DEVICE, kind="wireguard")
 
 
-def _bring_up(netlink: IPRoute, index: int, udp_port: int) -> None:
-    """Up it opens its UDP port."""
-    from pyroute2.netlink.exceptions import NetlinkError
-
-    with explained(f"bring up {TUNNEL_DEVICE}"):
-        try:
-            netlink.link("set", index=index, state="up")
-        except NetlinkError as error:
-            if error.code != errno.EADDRINUSE:
-                raise
-            raise HostProblem(
-                f"UDP port {udp_port} is taken: {TUNNEL_DEVICE} cannot use it",
-                hint=f"See who has it with `ss -lunp sport = {udp_port}`; stop that, or choose another port.",
-                code=Code.KERNEL,
-            ) from error
-
-
-def _ensure_address(netlink: IPRoute, index: int, address: str) -> None:
-    present = {
-        message.get_attr("IFA_LOCAL")
-        for message in dump(lambda: netlink.addr("dump", family=_AF_INET, index=index))
-        if message["index"] == index
-    }
-    for other in present - {address}:
-        netlink.addr("del", index=index, address=other, prefixlen=32)
-    if address not in present:
-        netlink.addr("add", index=index, address=address, prefixlen=32)
+def _ensure_address(link: Link, address: str) -> None:
+    wanted, present = Cidr(parse_address(address), 32), list_addresses(link)
+    for other in set(present) - {wanted}:
+        remove_address(link, other)
+    if wanted not in present:
+        add_address(link, wanted)
 
 
 def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None:
@@ -211,13 +191,8 @@ def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None
     if not wanted.is_sole_way:
         # VXLAN devices that send in clear, too, have no address of their own: the destination decides, for
         # what this host itself sends.
-        rules.append(
-            {
-                "dst": format_address(TUNNEL_SUBNET.address),
-                "dst_len": TUNNEL_SUBNET.prefix_len,
-                "iifname": "lo",
-            }
-        )
+        subnet = format_address(TUNNEL_SUBNET.address)
+        rules.append({"dst": subnet, "dst_len": TUNNEL_SUBNET.prefix_len, "iifname": "lo"})
     listed = list(_list_rules(netlink))
     present = list(_our_rules(listed))
     priority = _choose_priority(listed)

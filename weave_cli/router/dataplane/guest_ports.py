@@ -14,9 +14,9 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.contracts.isolated_networks import TAP_PREFIX, VXLAN_PREFIX, parse_bridge_name
-from weave_cli.host.bridge_ports import Device, open_device_events, read_changed
-from weave_cli.host.guest_mtu import set_mtu
-from weave_cli.host.interfaces import read_mtu
+from weave_cli.host.bridge_ports import largest_packet, open_device_events, read_changed
+from weave_cli.host.interfaces import read_mtu, set_mtu
+from weave_cli.host.netlink import Link
 from weave_cli.names import BRIDGE, TAP_DEVICE, VXLAN_DEVICE
 
 log = logging.getLogger(__name__)
@@ -33,7 +33,7 @@ async def follow_guests(mtu: Callable[[], int]) -> None:
                     _handle(device, mtu())
 
 
-async def _receive(events: socket.socket) -> list[Device]:
+async def _receive(events: socket.socket) -> list[Link]:
     try:
         return read_changed(await asyncio.get_running_loop().sock_recv(events, _LONGEST_EVENT))
     except OSError as error:
@@ -42,14 +42,14 @@ async def _receive(events: socket.socket) -> list[Device]:
         return []
 
 
-def _handle(device: Device, mtu: int) -> None:
+def _handle(device: Link, mtu: int) -> None:
     if device.name == BRIDGE and device.mtu != mtu:
         # Engines from 26 on set the MTU of the bridge that they are given; new containers would get it.
         set_mtu(BRIDGE, mtu)
-    elif device.is_guest:
+    elif device.master and device.is_guest:
         for port in _list_ports_to_peers(socket.if_indextoname(device.master)):
-            if read_mtu(port) < device.largest_packet:
-                set_mtu(port, device.largest_packet)
+            if read_mtu(port) < largest_packet(device):
+                set_mtu(port, largest_packet(device))
 
 
 def _list_ports_to_peers(bridge: str) -> Iterator[str]:

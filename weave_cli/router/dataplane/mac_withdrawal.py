@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from weave_cli.contracts.isolated_networks import SHARED_VNI, parse_bridge_name
-from weave_cli.host.fdb_events import RemovedEntry, is_running, open_fdb_events, read_removed
+from weave_cli.host.fdb import RemovedEntry, open_fdb_events, read_removed
+from weave_cli.host.interfaces import is_running
 from weave_cli.names import BRIDGE, PeerName
 from weave_cli.router.networks.withdrawals import MacsByVni, WithdrawalChannel
 from weave_cli.router.tasks import Tasks

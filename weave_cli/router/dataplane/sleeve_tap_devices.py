@@ -12,9 +12,9 @@ from weave_cli.contracts.isolated_networks import IsolatedNetwork
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import absence
 from weave_cli.host.bridge_ports import find_port_mtu
+from weave_cli.host.fdb import TapEntries
 from weave_cli.host.netlink import Link
 from weave_cli.host.tap import ensure_tap_port, open_tap
-from weave_cli.host.tap_entries import TapEntries
 from weave_cli.host.veth import is_link_present
 from weave_cli.names import BRIDGE, TAP_DEVICE, PeerName
 from weave_cli.router.dataplane.sleeve_process import SleeveProcess

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from weave_cli.contracts.overlays import TunnelPeer
 from weave_cli.host.wireguard import Tunnel
 from weave_cli.names import format_peer_name
 from weave_cli.router.dataplane.connection import Connection
@@ -14,7 +15,6 @@ from weave_cli.router.overlay.wireguard import (
     SUB_TAG_KEY,
     WIREGUARD,
     KeyOffer,
-    TunnelPeer,
     decode_offer,
     derive_preshared_key,
     encode_offer,

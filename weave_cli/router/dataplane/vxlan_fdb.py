@@ -15,14 +15,13 @@ from functools import partial
 from typing import Final
 
 from weave_cli.contracts.isolated_networks import SHARED_VNI, VXLAN_PREFIX
+from weave_cli.contracts.overlays import Forwarding, TunnelPeer
 from weave_cli.errors import HostProblem
-from weave_cli.host.fdb import forget_hosts, read_fdb, reconcile_fdb
-from weave_cli.host.fdb_removal import forget_learned
+from weave_cli.host.fdb import forget_hosts, forget_learned, read_fdb, reconcile_fdb
 from weave_cli.host.wireguard import read_endpoints, reconcile_peers
 from weave_cli.names import VXLAN_DEVICE, PeerName
-from weave_cli.router.overlay.forwarding import Forwarding, ForwardingPlan
+from weave_cli.router.overlay.forwarding import ForwardingPlan
 from weave_cli.router.overlay.interface import Neighbour, VxlanMode
-from weave_cli.router.overlay.wireguard import TunnelPeer
 from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)

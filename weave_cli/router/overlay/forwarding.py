@@ -12,38 +12,16 @@ them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding, TunnelPeer
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.device_macs import heartbeat_mac, overlay_mac
 from weave_cli.router.overlay.interface import Neighbour, VxlanMode
-from weave_cli.router.overlay.wireguard import TunnelPeer, is_tunnel_address
+from weave_cli.router.overlay.wireguard import is_tunnel_address
 
-FLOOD_MAC: Final = "00:00:00:00:00:00"
 RELAY_MAC: Final = "03:77:65:76:65:72"
 _MARKS: Final = (FLOOD_MAC, RELAY_MAC)
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class FdbEntry:
-    """Frames for this MAC address are sent to the host with this IPv4 address."""
-
-    mac: str
-    address: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Forwarding:
-    """What the device should have.
-
-    `entries` are the ones that we add. The kernel may keep what it learned about `carried` host addresses,
-    and about the MAC addresses `heard` anywhere; anything else it learned is wrong and removed.
-    """
-
-    entries: frozenset[FdbEntry] = frozenset()
-    carried: frozenset[str] = frozenset()
-    heard: frozenset[str] = frozenset()
 
 
 class ForwardingPlan:

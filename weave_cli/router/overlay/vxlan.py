@@ -24,6 +24,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.contracts.overlays import VXLAN_OVERHEAD as VXLAN_OVERHEAD
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.heartbeat import (
     ETHERNET_HEADER_LEN,
@@ -47,8 +48,6 @@ log = logging.getLogger(__name__)
 
 VXLAN: Final = "vxlan"
 
-#: Outer IPv4, UDP and VXLAN headers, and the inner Ethernet header, in bytes.
-VXLAN_OVERHEAD: Final = 50
 
 SUB_TAG_ACKNOWLEDGED: Final = 0
 SUB_TAG_LOSES_LARGE: Final = 1

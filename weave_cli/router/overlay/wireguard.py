@@ -10,22 +10,19 @@ from __future__ import annotations
 import hashlib
 import hmac
 import struct
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import format_address, parse_address, parse_subnet
+from weave_cli.addresses import format_address, parse_address
+from weave_cli.contracts.overlays import TUNNEL_SUBNET
 from weave_cli.names import PeerName, pack_peer_name
 
 WIREGUARD: Final = "wireguard"
 
-#: Outer IPv4 and UDP headers, WireGuard's header and its authentication tag, in bytes.
-WIREGUARD_OVERHEAD: Final = 60
 
 #: The control message with our public key. Lower ones are those of overlay `vxlan`.
 SUB_TAG_KEY: Final = 2
 
-#: Reserved addresses, which no network uses. They never leave a host: they exist inside WireGuard only.
-TUNNEL_SUBNET: Final = parse_subnet("240.0.0.0/4")
 
 KEY_SIZE: Final = 32
 _OFFER: Final = struct.Struct(f">H{KEY_SIZE}s")
@@ -37,15 +34,6 @@ class KeyOffer:
 
     udp_port: int
     public_key: bytes
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TunnelPeer:
-    """Another host as the WireGuard device needs to know it; `endpoint` is where we guess that it listens."""
-
-    public_key: bytes
-    preshared_key: bytes = field(repr=False)
-    endpoint: tuple[str, int]
 
 
 def tunnel_address(name: PeerName) -> str:

@@ -1,0 +1,141 @@
+"""Netlink without a library, for what must be quick: pyroute2 takes 0.15 s to import, and 0.7 ms a message.
+
+All of it works in the calling thread's network namespace, and raises OSError. Messages are laid out as in
+linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
+
+    nlmsghdr      length u32, type u16, flags u16, sequence u32, port u32; then one of the next four
+    nlmsgerr      negated errno i32, 0 for success
+    ifinfomsg     family u8, pad u8, type u16, index i32, flags u32, change u32
+    ifaddrmsg     family u8, prefix length u8, flags u8, scope u8, index u32
+    ndmsg         family u8, pad u8 and u16, index i32, state u16, flags u8, type u8
+    attributes    length u16, type u16, value, padding to 4 bytes; some contain attributes
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
+
+HEADER: Final = struct.Struct("=IHHII")
+LINK: Final = struct.Struct("=BxHiII")
+ADDRESS: Final = struct.Struct("=BBBBI")
+NEIGHBOUR: Final = struct.Struct("=BxxxiHBB")
+_ATTRIBUTE: Final = struct.Struct("=HH")
+
+# Types of messages, and their flags.
+_ERROR, _DONE = 2, 3
+NEWLINK, DELLINK, GETLINK, GETADDR, NEWNEIGH, DELNEIGH, GETNEIGH = 16, 17, 18, 22, 28, 29, 30
+_REQUEST, _ACKNOWLEDGE, _DUMP_INTERRUPTED, _DUMP = 0x1, 0x4, 0x10, 0x300
+REPLACE, EXCLUSIVE, CREATE, APPEND = 0x100, 0x200, 0x400, 0x800
+# In the type of an attribute.
+NESTED, _TYPE_MASK = 0x8000, 0x3FFF
+# Socket options.
+_SOL_NETLINK, _ADD_MEMBERSHIP, _GET_STRICT_CHK = 270, 1, 12
+
+LARGEST_DATAGRAM: Final = 1 << 16
+#: Rather an old list than none, on a host where devices come and go all the time.
+MOST_DUMPS: Final = 20
+_TIMEOUT_S: Final = 10.0
+
+
+def open_socket(protocol: int = socket.NETLINK_ROUTE) -> socket.socket:
+    opened = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
+    opened.settimeout(_TIMEOUT_S)
+    return opened
+
+
+@contextmanager
+def open_events(group: int, protocol: int = socket.NETLINK_ROUTE) -> Iterator[socket.socket]:
+    """A socket for the kernel's events that never blocks; group: its number, not its bit."""
+    with open_socket(protocol) as events:
+        events.setblocking(False)
+        events.bind((0, 0))
+        events.setsockopt(_SOL_NETLINK, _ADD_MEMBERSHIP, group)
+        yield events
+
+
+def request(kind: int, body: bytes, flags: int = 0, protocol: int = socket.NETLINK_ROUTE) -> bytes:
+    """Change or get one object; returns the body of the answer."""
+    with open_socket(protocol) as kernel:
+        kernel.send(encode_request(kind, body, flags | _ACKNOWLEDGE))
+        answered, _, answer = next(split_messages(kernel.recv(LARGEST_DATAGRAM)))
+    _raise_error(answered, answer)
+    return answer
+
+
+def list_objects(
+    kind: int, body: bytes, protocol: int = socket.NETLINK_ROUTE, *, is_strict: bool = False
+) -> list[bytes]:
+    """The bodies of all objects of a kind. Without is_strict the kernel ignores most filters in `body`."""
+    with open_socket(protocol) as kernel:
+        if is_strict:
+            kernel.setsockopt(_SOL_NETLINK, _GET_STRICT_CHK, 1)
+        return dump_objects(kernel, kind, body)
+
+
+def dump_objects(kernel: socket.socket, kind: int, body: bytes) -> list[bytes]:
+    """Asks again if objects changed while the kernel listed them, as some may be missing then."""
+    for _ in range(MOST_DUMPS):
+        kernel.send(encode_request(kind, body, _DUMP))
+        messages: list[tuple[int, int, bytes]] = []
+        while not messages or messages[-1][0] != _DONE:
+            messages += split_messages(kernel.recv(LARGEST_DATAGRAM))
+            _raise_error(messages[-1][0], messages[-1][2])
+        if not any(flags & _DUMP_INTERRUPTED for _, flags, _ in messages):
+            break
+    return [found for _, _, found in messages[:-1]]
+
+
+def _raise_error(kind: int, body: bytes) -> None:
+    if kind == _ERROR and (code := -read_number(body)):
+        raise OSError(code, os.strerror(code))
+
+
+def encode_request(kind: int, body: bytes, flags: int) -> bytes:
+    return HEADER.pack(HEADER.size + len(body), kind, flags | _REQUEST, 0, 0) + body
+
+
+def encode_attributes(values: Mapping[int, bytes | str | int]) -> bytes:
+    """Values by type; numbers have 32 bits."""
+    encoded = b""
+    for kind, value in values.items():
+        if isinstance(value, str):
+            value = value.encode() + b"\0"
+        elif isinstance(value, int):
+            value = struct.pack("=i", value)
+        encoded += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value + bytes(-len(value) % 4)
+    return encoded
+
+
+def split_messages(datagram: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """Type, flags and body of each message."""
+    start = 0
+    while start + HEADER.size <= len(datagram):
+        length, kind, flags, *_ = HEADER.unpack_from(datagram, start)
+        yield kind, flags, datagram[start + HEADER.size : start + length]
+        start += max(length + -length % 4, HEADER.size)
+
+
+def read_attributes(data: bytes) -> dict[int, bytes]:
+    """Values by type."""
+    found: dict[int, bytes] = {}
+    start = 0
+    while start + _ATTRIBUTE.size <= len(data):
+        length, kind = _ATTRIBUTE.unpack_from(data, start)
+        found[kind & _TYPE_MASK] = data[start + _ATTRIBUTE.size : start + length]
+        start += max(length + -length % 4, _ATTRIBUTE.size)
+    return found
+
+
+def read_number(data: bytes | None) -> int:
+    """The number of up to 32 bits that data begins with; 0 for a missing attribute."""
+    return int.from_bytes((data or b"")[:4], sys.byteorder, signed=True)
+
+
+def read_text(data: bytes | None) -> str:
+    return (data or b"").rstrip(b"\0").decode(errors="replace")
