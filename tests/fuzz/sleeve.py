@@ -91,7 +91,7 @@ def _receive(frames: list[PeerFrame]) -> None:
         pass
     while switch.next_event():
         pass
-    switch.on_wake(10_000.0)
+    switch.macs.on_wake(10_000.0)
 
 
 def _check_too_big(frame: bytes) -> None:

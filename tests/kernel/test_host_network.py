@@ -19,19 +19,17 @@ from weave_cli.errors import HostProblem
 from weave_cli.host import veth
 from weave_cli.host.bridge import ensure_bridge
 from weave_cli.host.iptables import DEFAULT, list_rules
-from weave_cli.host.isolated_networks import ensure_isolated_network
 from weave_cli.host.network import (
     HostNetwork,
     HostNetworkConfig,
     ensure_network,
+    ensure_ports,
     release_ports,
     tear_down,
 )
 from weave_cli.host.rules import NAT, FirewallFacts
 from weave_cli.host.veth import create_endpoint_veth, delete_link, encode_pair, join_bridges, list_links
 from weave_cli.host.wireguard import TunnelSettings
-from weave_cli.names import PeerName
-from weave_cli.router.overlay.device_macs import isolated_device_macs
 
 CONFIG = HostNetworkConfig(
     bridge_mac="7a:00:00:00:00:01",
@@ -280,7 +278,8 @@ def test_devices_of_an_earlier_run_leave_the_port_that_wireguard_gets(underlay: 
 
     def relaunch() -> tuple[set[str], set[str]]:
         ensure_network(CONFIG)
-        ensure_isolated_network(shop, isolated_device_macs(PeerName(1), shop.vni), 1400, 6784)
+        ensure_bridge(CONFIG.bridge_mac, 1400, shop)
+        ensure_ports(shop, CONFIG.vxlan_mac, 1400, 6784, None)
         release_ports(CONFIG)
         before = devices()
         release_ports(replace(CONFIG, udp_port=6785, tunnel=tunnel))

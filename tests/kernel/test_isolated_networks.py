@@ -17,7 +17,7 @@ from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
-from weave_cli.contracts.isolated_networks import IsolatedNetwork, derive_isolated_network
+from weave_cli.contracts.isolated_networks import Network, derive_isolated_network
 from weave_cli.host.veth import is_link_present
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
@@ -303,7 +303,7 @@ def test_a_network_is_not_removed_while_the_next_router_takes_it_over(underlay: 
         await before.ensure(RED.key)
         removals: list[asyncio.Task[bool]] = []
 
-        async def follow(networks: frozenset[IsolatedNetwork]) -> None:
+        async def follow(networks: frozenset[Network]) -> None:
             if not removals:
                 removals.append(asyncio.create_task(manager.drop(RED.key)))
                 await asyncio.sleep(0.3)
@@ -317,5 +317,5 @@ def test_a_network_is_not_removed_while_the_next_router_takes_it_over(underlay: 
     call_in(host.namespace, lambda: asyncio.run(live()))
 
 
-async def _follow(_isolated_networks: frozenset[IsolatedNetwork]) -> None:
+async def _follow(_isolated_networks: frozenset[Network]) -> None:
     """Nobody carries frames here."""

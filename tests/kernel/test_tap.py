@@ -46,7 +46,7 @@ def entries(host: Host, tap: int) -> Iterator[TapEntries]:
     made.close()
 
 
-def homes(host: Host) -> dict[str, str]:
+def port_by_mac(host: Host) -> dict[str, str]:
     """Devices of the bridge's entries for our MAC addresses."""
     listed = json.loads(host.run("bridge -j fdb show br weave"))
     return {one["mac"]: one["ifname"] for one in listed if one["mac"].startswith("0a:00:00:00:00")}
@@ -101,19 +101,19 @@ def test_reset_removes_it_even_while_it_is_open(host: Host, tap: int) -> None:
 def test_entries_come_and_go_and_may_do_so_twice(host: Host, entries: TapEntries) -> None:
     for _ in range(2):
         entries.put(MACS)
-        assert homes(host) == {mac.hex(":"): "weave-tap" for mac in MACS}
+        assert port_by_mac(host) == {mac.hex(":"): "weave-tap" for mac in MACS}
     for _ in range(2):
         entries.drop(MACS[:2])
-        assert homes(host) == {MACS[2].hex(":"): "weave-tap"}
+        assert port_by_mac(host) == {MACS[2].hex(":"): "weave-tap"}
 
 
 def test_hundreds_at_once_are_no_trouble_even_when_all_are_refused(host: Host, entries: TapEntries) -> None:
     many = [number.to_bytes(6, "big") for number in range(0x0A0000000000, 0x0A0000000000 + 1000)]
     entries.put(many)
-    assert len(homes(host)) == 256  # those that begin with 0a:00:00:00:00
+    assert len(port_by_mac(host)) == 256  # those that begin with 0a:00:00:00:00
     for _ in range(2):
         entries.drop(many)
-    assert homes(host) == {}
+    assert port_by_mac(host) == {}
 
 
 def test_a_container_that_moves_here_takes_its_entry_over(host: Host, entries: TapEntries) -> None:
@@ -124,13 +124,13 @@ def test_a_container_that_moves_here_takes_its_entry_over(host: Host, entries: T
         sender.bind(("eth0", 0))
         sender.send(frame)
         deadline = time.monotonic() + 10
-        while homes(host)[MACS[0].hex(":")] != "vethwl1":
+        while port_by_mac(host)[MACS[0].hex(":")] != "vethwl1":
             assert time.monotonic() < deadline
             time.sleep(0.01)
     entries.drop(MACS)
-    assert homes(host) == {MACS[0].hex(":"): "vethwl1"}, "what another port has is not ours to drop"
+    assert port_by_mac(host) == {MACS[0].hex(":"): "vethwl1"}, "what another port has is not ours to drop"
     entries.put(MACS[:1])
-    assert homes(host) == {MACS[0].hex(":"): "weave-tap"}, "it moved away again"
+    assert port_by_mac(host) == {MACS[0].hex(":"): "weave-tap"}, "it moved away again"
 
 
 def test_refusals_are_told(host: Host, entries: TapEntries) -> None:
@@ -142,4 +142,4 @@ def test_refusals_are_told(host: Host, entries: TapEntries) -> None:
 def test_frames_from_the_tap_teach_the_bridge_nothing(host: Host, tap: int, entries: TapEntries) -> None:
     no_offload = bytes(10)
     os.write(tap, no_offload + b"\xff" * 6 + MACS[0] + b"\x88\xb5" + bytes(50))
-    assert homes(host) == {}
+    assert port_by_mac(host) == {}

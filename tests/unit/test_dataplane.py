@@ -92,7 +92,7 @@ def on_plane(scenario: Callable[[Plane], Any]) -> None:
 
 @pytest.fixture(autouse=True)
 def refusing_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(wanted: Any) -> None:
+    def refuse(wanted: Any, device: str) -> None:
         raise OSError(24, "Too many open files")
 
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", refuse)
@@ -149,7 +149,7 @@ def test_what_is_not_tried_is_told(
 def test_both_ends_tell_their_keys_to_who_has_the_password(monkeypatch: pytest.MonkeyPatch) -> None:
     """The end that dialled tells its own first; the other one admits it before it answers."""
     admitted: list[Mapping[str, TunnelPeer | None]] = []
-    monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted: None)
+    monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
     monkeypatch.setattr(vxlan_fdb, "reconcile_peers", admitted.append)
     # nothing here has the address in the tunnel
     monkeypatch.setattr(vxlan_paths, "PathProbe", lambda address, port, source: PathProbe(address, port))
@@ -189,7 +189,7 @@ def test_both_ends_tell_their_keys_to_who_has_the_password(monkeypatch: pytest.M
 def test_host_that_moved_keeps_its_endpoint_when_others_come(monkeypatch: pytest.MonkeyPatch) -> None:
     """WireGuard follows it; the address that its connection began with is old then."""
     told: list[Mapping[str, TunnelPeer | None]] = []
-    monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted: None)
+    monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
     monkeypatch.setattr(vxlan_fdb, "reconcile_peers", told.append)
     peers = {
         f"240.0.0.{number}": TunnelPeer(

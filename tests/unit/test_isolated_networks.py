@@ -2,7 +2,13 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.contracts.isolated_networks import SHARED_VNI, derive_isolated_network, parse_bridge_name
+from weave_cli.contracts.isolated_networks import (
+    AUTOMATIC,
+    SHARED_VNI,
+    Network,
+    derive_isolated_network,
+    find_network,
+)
 from weave_cli.errors import UsageProblem
 
 
@@ -18,12 +24,14 @@ def test_devices_have_names_that_the_kernel_takes() -> None:
     network = derive_isolated_network("f" * 64)
     for name in (network.bridge, network.vxlan, network.tap):
         assert len(name) <= 15
-    assert parse_bridge_name(network.bridge) == network.vni
+    assert find_network(network.bridge) == Network(network.vni)
+    assert find_network("weave") == AUTOMATIC
+    assert (AUTOMATIC.vxlan, AUTOMATIC.tap) == ("weave-vxlan", "weave-tap")
 
 
-@pytest.mark.parametrize("name", ["weave", "weavebr-", "weavebr-12345", "weavebr-12345G", "weavevx-123456"])
-def test_other_bridges_are_no_isolated_networks(name: str) -> None:
-    assert parse_bridge_name(name) is None
+@pytest.mark.parametrize("name", ["weave0", "weavebr-", "weavebr-12345", "weavebr-12345G", "weavevx-123456"])
+def test_other_bridges_are_of_no_network(name: str) -> None:
+    assert find_network(name) is None
 
 
 @pytest.mark.parametrize("key", ["", "two words", "schön", "k" * 129, "a\n"])

@@ -60,6 +60,8 @@ def arp(source: int, destination: bytes = ALL) -> bytes:
 class Bridge:
     """Frames that wait to be read, and those that were written."""
 
+    fd = 100
+
     def __init__(self) -> None:
         self.waiting: deque[bytes | Captured] = deque()
         self.written: list[bytes] = []
@@ -160,7 +162,7 @@ class Host:
 
     def capture(self, *frames: bytes | Captured) -> None:
         self.bridge.waiting.extend(frames)
-        self.carrier.capture(self.now)
+        self.carrier.capture(self.bridge.fd, self.now)
         self.carrier.flush(self.now)
 
     def receive(self, *packets: bytes, size: int = 0, address: UdpAddress = ADDRESS_A) -> None:

@@ -29,15 +29,19 @@ from tests.unit.test_sleeve_forwarder import (
     neighbour,
     packet,
 )
+from weave_cli.contracts.isolated_networks import SHARED_VNI
 from weave_cli.router.overlay.checksum_offload import Captured
 from weave_cli.router.overlay.interface import VxlanMode
-from weave_cli.router.overlay.vni_header import mark_frame, mark_of, unmark_frame, vni_of
+from weave_cli.router.overlay.vni_header import mark_frame, mark_of, unmark_frame
 from weave_cli.router.sleeve.messages import (
     ForgetIsolatedNetwork,
     MacForgotten,
     MacLearned,
     MacWithdrawn,
+    SetBroadcast,
     SetIsolatedNetwork,
+    SetRoutes,
+    SpecialReceived,
 )
 
 RED, BLUE = 0xAA0001, 0xBB0002
@@ -54,7 +58,7 @@ class IsolatedHost(Host):
 
     def captured_in(self, fd: int, *frames: bytes) -> None:
         self.isolated_networks[fd].waiting.extend(frames)
-        self.carrier.isolated_networks.capture(fd, self.now)
+        self.carrier.capture(fd, self.now)
         self.carrier.flush(self.now)
 
     def injected(self) -> dict[str, list[bytes]]:
@@ -148,7 +152,7 @@ def test_a_frame_too_big_with_its_mark_is_answered_in_its_isolated_network(host:
     ((address, _, (back,)),) = host.sent()
     unmarked = unmark_frame(back.frame)
     assert (address, back.source, back.destination) == (ADDRESS_B, A, C)
-    assert unmarked is not None and vni_of(unmarked[0]) == RED and unmarked[1][:6] == mac(9)
+    assert unmarked is not None and unmarked[0] == mark_of(RED) and unmarked[1][:6] == mac(9)
 
 
 def test_members_come_and_go(host: IsolatedHost) -> None:
@@ -162,9 +166,9 @@ def test_members_come_and_go(host: IsolatedHost) -> None:
 def test_an_isolated_network_that_is_gone_or_made_anew_lets_its_device_go(host: IsolatedHost) -> None:
     before = host.isolated_networks[RED_FD]
     host.carrier.handle_message(SetIsolatedNetwork(vni=RED, members=frozenset({A})), NOW, 103)
-    assert not before.is_open and set(host.carrier.isolated_networks.descriptors) == {103, BLUE_FD}
+    assert not before.is_open and host.carrier.ports.keys() - {host.bridge.fd} == {103, BLUE_FD}
     host.tell(ForgetIsolatedNetwork(vni=RED), ForgetIsolatedNetwork(vni=RED))
-    assert not host.isolated_networks[103].is_open and set(host.carrier.isolated_networks.descriptors) == {
+    assert not host.isolated_networks[103].is_open and host.carrier.ports.keys() - {host.bridge.fd} == {
         BLUE_FD
     }
     host.receive(packet(A, PeerFrame(A, US, red(arp(8)))))
@@ -176,11 +180,11 @@ def test_a_device_that_somebody_removed_ends_its_isolated_network_only(host: Iso
         def read(self) -> Captured:
             raise OSError(77, "File descriptor in bad state")
 
-    door = Gone(104)
-    host.carrier.isolated_networks._open_port = lambda fd: cast(Any, door)
+    gone = Gone(104)
+    host.carrier._open_port = lambda fd: cast(Any, gone)
     host.carrier.handle_message(SetIsolatedNetwork(vni=RED, members=frozenset({A})), NOW, 104)
-    host.carrier.isolated_networks.capture(104, NOW)
-    assert not door.is_open
+    host.carrier.capture(104, NOW)
+    assert not gone.is_open
     host.captured_in(BLUE_FD, arp(1))
     assert len(host.sent()) == 1
 
@@ -206,3 +210,37 @@ def test_marked_garbage_does_no_harm(tail: bytes) -> None:
     host = IsolatedHost()
     host.receive(packet(A, PeerFrame(A, US, ALL + mac(1) + b"\x88\xb6" + tail)))
     assert host.injected()["shared"] == []
+
+
+def test_no_mark_leads_into_the_automatic_network(host: IsolatedHost) -> None:
+    mark = mark_of(RED)[:3] + SHARED_VNI.to_bytes(3, "big")
+    host.receive(packet(A, PeerFrame(A, US, mark_frame(arp(7), mark))))
+    assert not any(host.injected().values())
+
+
+def test_a_marked_frame_is_no_message_of_a_router(host: IsolatedHost) -> None:
+    host.receive(packet(A, PeerFrame(A, US, red(bytes(22)))))
+    assert not any(isinstance(one, SpecialReceived) for one in host.router.heard)
+
+
+def test_the_same_frame_is_refused_once_its_peer_has_left(host: IsolatedHost) -> None:
+    for members in ({A}, {C}):
+        host.tell(SetIsolatedNetwork(vni=RED, members=frozenset(members)))
+        host.receive(packet(A, PeerFrame(A, US, red(arp(7)))))
+    assert host.injected()["red"] == [arp(7)]
+
+
+def test_broadcasts_are_not_relayed(host: IsolatedHost) -> None:
+    host.tell(SetBroadcast(source=A, next_hops=(B,)))
+    host.receive(packet(A, PeerFrame(A, US, red(arp(7)))))
+    host.tell(SetRoutes(unicast={A: A, B: B, C: B}, broadcast=(A, B)))
+    assert host.sent() == []
+
+
+def test_a_frame_too_large_for_the_bridge_is_answered_with_the_mark(host: IsolatedHost) -> None:
+    host.captured_in(RED_FD, arp(1))
+    host.sent()
+    host.receive(packet(A, PeerFrame(A, US, red(ip_frame(bytes(2000), flags=DF, macs=mac(1) + mac(7))))))
+    ((address, _, (answer,)),) = host.sent()
+    assert (address, answer.frame[:18]) == (ADDRESS_A, mac(7) + mac(1) + mark_of(RED))
+    assert not any(host.injected().values())

@@ -10,7 +10,6 @@ from weave_cli.names import PeerName
 from weave_cli.router.dataplane.sleeve_paths import SleevePaths
 from weave_cli.router.overlay.interface import Failed, Neighbour, VxlanMode
 from weave_cli.router.overlay.sleeve import sleeve_features
-from weave_cli.router.overlay.tap_fdb import TapFdb
 from weave_cli.router.sleeve.messages import MacWithdrawn, Message
 
 US, THEM = PeerName(1), PeerName(2)
@@ -21,15 +20,13 @@ class Paths(SleevePaths):
     """With an address of a container that is at the other peer; `asked` is what connections wanted."""
 
     def __init__(self) -> None:
-        self.homes = TapFdb()
         self.asked: list[tuple[int, Any]] = []
         super().__init__(
             US,
             udp_port=6783,
-            homes=self.homes,
             act=lambda conn_id, event: self.asked.append((conn_id, event)),
         )
-        self.homes.learned(MAC, THEM, 0)
+        self.taps.automatic.fdb.learned(MAC, THEM, 0)
 
     def meet(self, conn_id: int, session_key: bytes | None = None) -> None:
         neighbour = Neighbour(
@@ -44,7 +41,7 @@ class Paths(SleevePaths):
         )
 
     def puts_behind_tap(self) -> bool:
-        return self.homes.wanted() == (MAC,)
+        return self.taps.automatic.fdb.wanted() == (MAC,)
 
     def _note(self, conn_id: int, event: Any) -> None:
         self.asked.append((conn_id, event))
@@ -82,7 +79,7 @@ async def test_addresses_at_peers_that_do_not_respond_are_withdrawn(monkeypatch:
     paths = Paths()
     sent: list[Message] = []
     monkeypatch.setattr(paths.process, "send", sent.append)
-    paths.forget_all_macs({PeerName(3)})
+    paths.taps.forget_all_macs({PeerName(3)})
     assert not sent
-    paths.forget_all_macs({THEM})
-    assert sent == [MacWithdrawn(mac=MAC, peer=THEM, vni=0)]
+    paths.taps.forget_all_macs({THEM})
+    assert sent == [MacWithdrawn(mac=MAC, peer=THEM)]

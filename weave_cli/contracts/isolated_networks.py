@@ -1,20 +1,20 @@
-"""Isolated networks beside the one that all containers share. Values and names only.
+"""The networks that containers are in: the automatic one, and isolated ones. Values and names only.
 
-An isolated network is a bridge of its own on each host that has containers in it, and a VXLAN network of its
-own between the hosts. Its VXLAN network identifier (VNI) follows from its key, which all hosts know: so they
-agree on it without asking each other. Two keys may lead to one number, once in 16 million pairs; a host that
-has both refuses the second.
+Each is a bridge on every host that has containers in it, with a VXLAN device and a TAP device as its ports to
+other hosts. The VXLAN network identifier (VNI) of an isolated network follows from its key, which all hosts
+know: so they agree on it without asking each other. Two keys may lead to one number, once in 16 million
+pairs; a host that has both refuses the second.
 """
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from weave_cli.errors import UsageProblem
+from weave_cli.names import BRIDGE, TAP_DEVICE, VXLAN_DEVICE
 
-#: The VXLAN network that all containers share: "wev" in ASCII.
+#: Of the automatic network: "wev" in ASCII.
 SHARED_VNI: Final = 0x776576
 
 #: What the devices of an isolated network are called, the number in hexadecimal behind.
@@ -23,30 +23,43 @@ VXLAN_PREFIX: Final = "weavevx-"
 TAP_PREFIX: Final = "weavetp-"
 
 _KEY = re.compile(r"[\x21-\x7e]{1,128}", re.ASCII)
-_VNI = re.compile(r"[0-9a-f]{6}", re.ASCII)
+_BRIDGE = re.compile(BRIDGE_PREFIX + "([0-9a-f]{6})")
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class IsolatedNetwork:
-    """`key`: the id of the Docker network, or a word that was given to networks of several hosts."""
+class Network(NamedTuple):
+    """`key`, of an isolated one: the id of the Docker network, or a word that several hosts were given."""
 
     vni: int
-    key: str
+    key: str = ""
+
+    @property
+    def is_automatic(self) -> bool:
+        """Every host has it, and may have an address of its own there."""
+        return self.vni == SHARED_VNI
+
+    @property
+    def relays(self) -> bool:
+        """Whether hosts pass broadcasts on to others. That needs the network on all of them."""
+        return self.is_automatic
 
     @property
     def bridge(self) -> str:
-        return f"{BRIDGE_PREFIX}{self.vni:06x}"
+        return BRIDGE if self.is_automatic else f"{BRIDGE_PREFIX}{self.vni:06x}"
 
     @property
     def vxlan(self) -> str:
-        return f"{VXLAN_PREFIX}{self.vni:06x}"
+        return VXLAN_DEVICE if self.is_automatic else f"{VXLAN_PREFIX}{self.vni:06x}"
 
     @property
     def tap(self) -> str:
-        return f"{TAP_PREFIX}{self.vni:06x}"
+        return TAP_DEVICE if self.is_automatic else f"{TAP_PREFIX}{self.vni:06x}"
 
 
-def derive_isolated_network(key: str) -> IsolatedNetwork:
+AUTOMATIC: Final = Network(SHARED_VNI)
+IsolatedNetwork = Network
+
+
+def derive_isolated_network(key: str) -> Network:
     """Raises UsageProblem for a key with blanks in it, a long or an empty one."""
     if not _KEY.fullmatch(key):
         raise UsageProblem(
@@ -54,13 +67,15 @@ def derive_isolated_network(key: str) -> IsolatedNetwork:
         )
     import hashlib  # three megabytes, which the sleeve process has no use for
 
+    # Hosts of all versions must hash the same words.
     vni = int.from_bytes(hashlib.sha256(b"weave realm " + key.encode()).digest()[:3], "big")
     while vni in (0, SHARED_VNI):
         vni += 1
-    return IsolatedNetwork(vni, key)
+    return Network(vni, key)
 
 
-def parse_bridge_name(name: str) -> int | None:
-    """The number of the isolated network whose bridge is called so; None: it is no isolated network's."""
-    digits = name.removeprefix(BRIDGE_PREFIX)
-    return int(digits, 16) if digits != name and _VNI.fullmatch(digits) else None
+def find_network(bridge: str) -> Network | None:
+    """The network, without its key, whose bridge has that name; None if the bridge is not ours."""
+    if found := _BRIDGE.fullmatch(bridge):
+        return Network(int(found[1], 16))
+    return AUTOMATIC if bridge == BRIDGE else None

@@ -1,4 +1,4 @@
-"""The weave bridge, and this host's own addresses on it. Recognizes devices of a Weave Net router."""
+"""Our bridges, and this host's own addresses on `weave`. Recognizes devices of a Weave Net router."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.addresses import Cidr
+from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.arp import announce
@@ -40,12 +41,19 @@ _RESET_HINT = (
 )
 
 
-def ensure_bridge(mac: str, mtu: int, *, name: str = BRIDGE) -> Link:
+def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
     """Create the bridge if necessary, with this MAC address and MTU, and bring it up.
 
-    Raises HostProblem if another device has its name, or if devices of Weave Net exist.
+    The alias of an isolated network's bridge holds its key, so that a restarted router recognizes it. Raises
+    HostProblem if another device or network has its name, or if devices of Weave Net exist.
     """
+    name, key = network.bridge, network.key
     present = find_link(name)
+    if key and present is not None and present.alias not in ("", key):
+        raise HostProblem(
+            f"network {key} would have the same number {network.vni:06x} as network {present.alias}",
+            hint="Remove one of them and make it again: it gets another id, and so another number.",
+        )
     if present is not None and present.kind != "bridge":
         raise _in_the_way(f"{name} is there, but it is no bridge ({present.kind or 'physical'})")
     for _, other in socket.if_nameindex():
@@ -57,7 +65,8 @@ def ensure_bridge(mac: str, mtu: int, *, name: str = BRIDGE) -> Link:
         # the kernel keep it. Otherwise it follows the ports, and is 1500 without any.
         with changing(f"create the bridge {name}") as netlink:
             netlink.link("add", ifname=name, kind="bridge", address=mac, mtu=mtu - 1)
-    set_link(get_link(name), f"set up the bridge {name}", address=mac, mtu=mtu, state="up")
+    link = get_link(name)
+    set_link(link, f"set up the bridge {name}", address=mac, mtu=mtu, state="up", ifalias=key or link.alias)
     return get_link(name)
 
 

@@ -12,13 +12,13 @@ import socket
 from contextlib import AbstractContextManager
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
+from weave_cli.contracts.isolated_networks import find_network
 from weave_cli.contracts.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
+from weave_cli.host.bridge import get_bridge
 from weave_cli.host.netlink import Link, changing, dump_links, get_link, list_links, parse_link
 from weave_cli.host.netlink_socket import NEWLINK, open_events, read_attributes, read_number, split_messages
-from weave_cli.names import BRIDGE
 
 _RTNLGRP_LINK: Final = 1
 _IFLA_BRPORT_ISOLATED: Final = 33
@@ -52,14 +52,14 @@ def largest_packet(guest: Link) -> int:
 
 def find_port_mtu(bridge: str, mtu: int) -> int:
     """The MTU for ports to other hosts: the bridge's, or more if a guest sends more. Raises HostProblem."""
-    index = get_link(bridge).index
+    index = get_bridge(bridge).index
     return max((mtu, *(largest_packet(one) for one in list_links() if one.is_guest and one.master == index)))
 
 
 def list_larger_guests() -> list[tuple[Link, Link]]:
     """Guests of our bridges whose MTU is larger than the bridge's, each with its bridge. Raises OSError."""
     devices = dump_links()
-    bridges = {one.index: one for one in devices if one.name == BRIDGE or one.name.startswith(BRIDGE_PREFIX)}
+    bridges = {one.index: one for one in devices if find_network(one.name)}
     return [
         (device, bridges[device.master])
         for device in devices

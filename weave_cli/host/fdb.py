@@ -82,7 +82,7 @@ class RemovedEntry(NamedTuple):
     mac: bytes
 
 
-def reconcile_fdb(wanted: Forwarding, *, device: str = VXLAN_DEVICE) -> None:
+def reconcile_fdb(wanted: Forwarding, device: str) -> None:
     """Bring the device's entries to the ones wanted.
 
     Leftovers of an earlier run go, and so does whatever was learned about hosts to which the device does not
@@ -120,22 +120,22 @@ def _may_lead_to_many(entry: FdbEntry) -> bool:
     return entry.mac == FLOOD_MAC or bool(int(entry.mac[:2], 16) & 1)
 
 
-def read_fdb(*, device: str = VXLAN_DEVICE) -> list[PresentEntry]:
+def read_fdb(device: str = VXLAN_DEVICE) -> list[PresentEntry]:
     """The device's entries as the kernel has them."""
     return _read_entries(get_link(device).index)
 
 
-def forget_hosts(addresses: Collection[str], *, device: str = VXLAN_DEVICE) -> None:
+def forget_hosts(addresses: Collection[str], device: str) -> None:
     """Remove what the device and its bridge learned about MAC addresses behind these hosts.
 
     Raises HostProblem or OSError.
     """
-    learned = (one.entry for one in read_fdb(device=device) if not one.is_ours)
+    learned = (one.entry for one in read_fdb(device) if not one.is_ours)
     macs = [pack_mac(entry.mac) for entry in learned if entry.address in addresses]
-    forget_learned(macs, addresses, device=device)
+    forget_learned(macs, addresses, device)
 
 
-def forget_learned(macs: Collection[bytes], addresses: Collection[str], *, device: str) -> None:
+def forget_learned(macs: Collection[bytes], addresses: Collection[str], device: str) -> None:
     """Remove these MAC addresses if the device reaches them at one of these IPv4 addresses.
 
     Nothing is listed, as each host of a large mesh hears of all containers that end. Raises HostProblem; a

@@ -11,7 +11,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX, TAP_PREFIX, VXLAN_PREFIX
+from weave_cli.contracts.isolated_networks import (
+    AUTOMATIC,
+    BRIDGE_PREFIX,
+    TAP_PREFIX,
+    VXLAN_PREFIX,
+    Network,
+    find_network,
+)
 from weave_cli.contracts.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
@@ -19,7 +26,7 @@ from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, re
 from weave_cli.host.bridge_ports import find_port_mtu
 from weave_cli.host.identity import choose_peer_name
 from weave_cli.host.iptables import ensure_rules, ensure_rules_without_router, remove_rules
-from weave_cli.host.netlink import Link, list_links, remove_link
+from weave_cli.host.netlink import Link, find_link, list_links, remove_link
 from weave_cli.host.rules import FirewallFacts
 from weave_cli.host.sysctls import ensure_sysctls, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
@@ -105,10 +112,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     rules_changed = ensure_rules(config.firewall)
     tunnel, tunnel_problem = _try_tunnel(config.tunnel if config.makes_tunnel else None, underlay_mtu)
     guard_problem = _try_guard(config)
-    port_mtu = find_port_mtu(BRIDGE, mtu)
-    vxlan = ensure_vxlan(config.vxlan_mac, port_mtu, config.udp_port, tunnel=config.tunnel)
-    tap = ensure_tap_port(port_mtu)
-    refused = ensure_sysctls()
+    vxlan, tap, refused = ensure_ports(AUTOMATIC, config.vxlan_mac, mtu, config.udp_port, config.tunnel)
     remove_link_local()
     ensure_exposed(exposure.cidr for exposure in config.firewall.exposures)
     return HostNetwork(
@@ -123,6 +127,36 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         tunnel=tunnel,
         tunnel_problem=tunnel_problem,
     )
+
+
+def ensure_ports(
+    network: Network, vxlan_mac: str, mtu: int, udp_port: int, tunnel: TunnelSettings | None
+) -> tuple[Link, Link | None, list[str]]:
+    """Connect a network's bridge with other hosts; returns VXLAN device, TAP device and refused sysctls."""
+    port_mtu = find_port_mtu(network.bridge, mtu)
+    vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel)
+    return vxlan, ensure_tap_port(port_mtu, name=network.tap, bridge=network.bridge), ensure_sysctls(network)
+
+
+def list_isolated_networks() -> dict[Network, bool]:
+    """Those of this host, and whether containers use them; without incomplete ones, which have no key yet."""
+    links = list_links()
+    used = {link.master for link in links if link.kind == "veth"}
+    return {
+        Network(network.vni, link.alias): link.index in used
+        for link in links
+        if link.kind == "bridge" and link.alias and (network := find_network(link.name))
+        if not network.is_automatic
+    }
+
+
+def remove_network(network: Network) -> bool:
+    """Remove the devices; returns False if containers use the bridge, or if there is none."""
+    bridge = find_link(network.bridge)
+    if bridge is None or any(link.master == bridge.index and link.kind == "veth" for link in list_links()):
+        return False
+    remove_link(network.vxlan)
+    return remove_link(network.bridge)
 
 
 def release_ports(config: HostNetworkConfig) -> None:

@@ -7,18 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from weave_cli.names import BRIDGE, SYSCTL_NET_MOUNT, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
+from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.names import SYSCTL_NET_MOUNT, TUNNEL_DEVICE
 
 log = logging.getLogger(__name__)
 
 _PROC_SYS_NET: Final = Path("/proc/sys/net")
-
-#: Notice soon if an address has moved to another container.
-NEIGHBOUR_SYSCTLS: Final = {
-    "base_reachable_time": "5",
-    "delay_first_probe_time": "2",
-    "ucast_solicit": "1",
-}
 
 
 def sysctl_root() -> Path:
@@ -27,20 +21,24 @@ def sysctl_root() -> Path:
     return mounted if mounted.is_dir() else _PROC_SYS_NET
 
 
-def ensure_sysctls(*, bridge: str = BRIDGE, vxlan: str = VXLAN_DEVICE, root: Path | None = None) -> list[str]:
-    """Set sysctls of the bridge and VXLAN device; returns those that were refused, which only costs speed."""
-    wanted = {f"ipv4/neigh/{bridge}/{key}": value for key, value in NEIGHBOUR_SYSCTLS.items()}
-    wanted[f"ipv6/conf/{bridge}/accept_ra"] = "0"
-    # No link-local address: services of this host on [::] would be open to containers of all hosts.
-    wanted[f"ipv6/conf/{bridge}/addr_gen_mode"] = "1"
-    # Keep the other addresses of a subnet when its first one is removed.
-    wanted[f"ipv4/conf/{bridge}/promote_secondaries"] = "1"
+def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) -> list[str]:
+    """Set sysctls of a network's devices; returns those that were refused."""
+    bridge = network.bridge
     # These are only bridge ports: with an address of their own, they would reach all containers.
-    for port in (vxlan, TAP_DEVICE):
-        wanted[f"ipv6/conf/{port}/disable_ipv6"] = "1"
-    # WireGuard has checked the sender by its key, so the kernel need not look for a route back.
-    wanted[f"ipv4/conf/{TUNNEL_DEVICE}/rp_filter"] = "0"
-    wanted[f"ipv4/conf/{TUNNEL_DEVICE}/accept_local"] = "1"
+    wanted = {f"ipv6/conf/{port}/disable_ipv6": "1" for port in (network.vxlan, network.tap)}
+    if network.is_automatic:
+        wanted |= _for_addresses(bridge)
+        wanted[f"ipv6/conf/{bridge}/accept_ra"] = "0"
+        # No link-local address: services of this host on [::] would be open to containers of all hosts.
+        wanted[f"ipv6/conf/{bridge}/addr_gen_mode"] = "1"
+        # WireGuard has checked the sender by its key, so the kernel need not look for a route back.
+        wanted[f"ipv4/conf/{TUNNEL_DEVICE}/rp_filter"] = "0"
+        wanted[f"ipv4/conf/{TUNNEL_DEVICE}/accept_local"] = "1"
+    else:
+        wanted[f"ipv6/conf/{bridge}/disable_ipv6"] = "1"
+        # Do not answer ARP for the host's addresses, so that containers cannot find them out.
+        wanted[f"ipv4/conf/{bridge}/arp_ignore"] = "8"
+        wanted[f"ipv4/conf/{bridge}/forwarding"] = "0"
     return set_sysctls(wanted, root=root)
 
 
@@ -60,10 +58,19 @@ def read_sysctl(name: str) -> str | None:
 
 def ensure_interface_sysctls(interface: str) -> list[str]:
     """Set sysctls of a container's interface; call it inside the container's namespace."""
-    wanted = {f"ipv4/neigh/{interface}/{key}": value for key, value in NEIGHBOUR_SYSCTLS.items()}
-    # Keep the other addresses of a subnet when its first one is removed.
-    wanted[f"ipv4/conf/{interface}/promote_secondaries"] = "1"
-    return set_sysctls(wanted)
+    return set_sysctls(_for_addresses(interface))
+
+
+def _for_addresses(interface: str) -> dict[str, str]:
+    """For an interface that has addresses in the network."""
+    return {
+        # Notice soon if an address has moved to another container.
+        f"ipv4/neigh/{interface}/base_reachable_time": "5",
+        f"ipv4/neigh/{interface}/delay_first_probe_time": "2",
+        f"ipv4/neigh/{interface}/ucast_solicit": "1",
+        # Keep the other addresses of a subnet when its first one is removed.
+        f"ipv4/conf/{interface}/promote_secondaries": "1",
+    }
 
 
 def _ensure(path: Path, value: str) -> bool:

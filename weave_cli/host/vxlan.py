@@ -1,12 +1,18 @@
-"""VXLAN devices, each a port of its bridge: `weave-vxlan`, and one per isolated network. For peers, see
-fdb.py.
+"""The VXLAN device of each network. Peers are forwarding entries: see router/overlay/vxlan.py.
+
+    ip link add weave-vxlan type vxlan id 0x776576 dstport 6784 learning maxaddress 65536
+    ip link set weave-vxlan address MAC mtu MTU master weave
+    bridge link set dev weave-vxlan isolated on
+    ip link set weave-vxlan up
+
+With a password and no trusted subnets it sends from the tunnel's address (`local`), and from no other.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from weave_cli.contracts.isolated_networks import SHARED_VNI, VXLAN_PREFIX
+from weave_cli.contracts.isolated_networks import AUTOMATIC, VXLAN_PREFIX, Network
 from weave_cli.contracts.overlays import WIREGUARD_OVERHEAD
 from weave_cli.host.bridge import get_bridge
 from weave_cli.host.bridge_ports import isolate_port
@@ -21,7 +27,7 @@ from weave_cli.host.netlink import (
     set_link,
 )
 from weave_cli.host.wireguard import TunnelSettings
-from weave_cli.names import BRIDGE, VXLAN_DEVICE
+from weave_cli.names import VXLAN_DEVICE
 
 #: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
 #: peers, like those for unknown addresses.
@@ -44,28 +50,22 @@ class _Config(NamedTuple):
 
 
 def ensure_vxlan(
-    mac: str,
-    mtu: int,
-    udp_port: int,
-    *,
-    name: str = VXLAN_DEVICE,
-    bridge: str = BRIDGE,
-    vni: int = SHARED_VNI,
-    tunnel: TunnelSettings | None = None,
+    mac: str, mtu: int, udp_port: int, network: Network = AUTOMATIC, tunnel: TunnelSettings | None = None
 ) -> Link:
     """Create or repair the device as an isolated port of the bridge.
 
     tunnel: the WireGuard device for hosts with our password, if there is one. Replaces a device with another
     UDP port, number or address. Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
     """
+    name = network.vxlan
     local = None if tunnel is None else tunnel.vxlan_source
-    source_ports = _PRIVILEGED_PORTS if tunnel is not None and vni == SHARED_VNI else _ANY_PORTS
-    wanted = _Config(vni=vni, udp_port=udp_port, local=local, source_ports=source_ports)
+    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _ANY_PORTS
+    wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
     if tunnel is not None:
         # Containers that run since before there was a password send larger packets: the kernel tells them so,
         # or cuts them. A smaller device would drop them.
         mtu += WIREGUARD_OVERHEAD
-    master = get_bridge(bridge)
+    master = get_bridge(network.bridge)
     old = find_link(name)
     if old is not None and (old.kind != "vxlan" or _read_config(old) != wanted):
         remove_link(old.name)

@@ -10,7 +10,7 @@ import logging
 import random
 from collections.abc import Callable, Collection, Mapping
 
-from weave_cli.contracts.isolated_networks import IsolatedNetwork
+from weave_cli.contracts.isolated_networks import Network
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.guest_ports import follow_guests
@@ -19,7 +19,6 @@ from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.dataplane.overlay_connections import OverlayConnections
 from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config
 from weave_cli.router.overlay.sleeve import sleeve_features
-from weave_cli.router.overlay.tap_fdb import TapFdb
 from weave_cli.router.overlay.vxlan_requirements import PORT_FEATURE
 from weave_cli.router.tasks import Tasks
 
@@ -32,11 +31,9 @@ class DataPlane:
     def __init__(self, settings: DataPlaneSettings, *, rng: random.Random) -> None:
         self._settings = settings
         self.upkeep = HostUpkeep(make_network_config(settings))
-        self.macs = TapFdb()
         self._tasks = Tasks("the data path could not do its work")
-        self.connections = OverlayConnections(
-            settings, rng=rng, macs=self.macs, mtu=lambda: self.mtu, tasks=self._tasks
-        )
+        self.connections = OverlayConnections(settings, rng=rng, mtu=lambda: self.mtu, tasks=self._tasks)
+        self.macs = self.connections.sleeve.taps.automatic.fdb
         self.isolated_networks = IsolatedNetworkManager(
             settings.name,
             settings.vxlan_port,
@@ -53,16 +50,16 @@ class DataPlane:
 
     def set_isolated_members(self, members: Mapping[int, frozenset[PeerName]]) -> None:
         """Which other peers have which isolated networks, by number."""
-        self.connections.sleeve.isolated_networks.set_members(members)
+        self.connections.sleeve.taps.set_members(members)
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
         """These MAC addresses, by network number, are no longer at that peer, who may be us."""
-        self.connections.sleeve.forget_macs(peer, macs)
+        self.connections.sleeve.taps.forget_macs(peer, macs)
         self.connections.kernel.forget_macs(peer, macs)
 
     def forget_all_macs(self, peers: frozenset[PeerName]) -> None:
         """Forget which MAC addresses are at these peers, until frames from them arrive."""
-        self.connections.sleeve.forget_all_macs(peers)
+        self.connections.sleeve.taps.forget_all_macs(peers)
         self.connections.kernel.forget_all_macs(peers)
 
     def features(self) -> Mapping[str, str]:
@@ -110,9 +107,7 @@ class DataPlane:
         await self.connections.kernel.close()
         await self.connections.sleeve.close()
 
-    async def _follow_isolated_networks(self, isolated_networks: frozenset[IsolatedNetwork]) -> None:
-        await self.connections.kernel.set_isolated_devices(
-            frozenset(network.vxlan for network in isolated_networks)
-        )
-        await self.connections.sleeve.isolated_networks.set_networks(isolated_networks, self.mtu)
+    async def _follow_isolated_networks(self, isolated_networks: frozenset[Network]) -> None:
+        await self.connections.kernel.set_networks(isolated_networks)
+        await self.connections.sleeve.taps.set_networks(isolated_networks, self.mtu)
         self._on_isolated_networks(frozenset(network.vni for network in isolated_networks))

@@ -9,15 +9,15 @@ import asyncio
 import errno
 import logging
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import TAP_PREFIX, VXLAN_PREFIX, parse_bridge_name
+from weave_cli.contracts.isolated_networks import find_network
 from weave_cli.host.bridge_ports import largest_packet, open_device_events, read_changed
 from weave_cli.host.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink import Link
-from weave_cli.names import BRIDGE, TAP_DEVICE, VXLAN_DEVICE
+from weave_cli.names import BRIDGE
 
 log = logging.getLogger(__name__)
 
@@ -46,15 +46,7 @@ def _handle(device: Link, mtu: int) -> None:
     if device.name == BRIDGE and device.mtu != mtu:
         # Engines from 26 on set the MTU of the bridge that they are given; new containers would get it.
         set_mtu(BRIDGE, mtu)
-    elif device.master and device.is_guest:
-        for port in _list_ports_to_peers(socket.if_indextoname(device.master)):
+    elif device.is_guest and (network := find_network(socket.if_indextoname(device.master or 0))):
+        for port in (network.vxlan, network.tap):
             if read_mtu(port) < largest_packet(device):
                 set_mtu(port, largest_packet(device))
-
-
-def _list_ports_to_peers(bridge: str) -> Iterator[str]:
-    """None for a bridge that is not ours."""
-    if bridge == BRIDGE:
-        yield from (VXLAN_DEVICE, TAP_DEVICE)
-    elif (vni := parse_bridge_name(bridge)) is not None:
-        yield from (f"{VXLAN_PREFIX}{vni:06x}", f"{TAP_PREFIX}{vni:06x}")

@@ -14,15 +14,11 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import IsolatedNetwork, derive_isolated_network
+from weave_cli.contracts.isolated_networks import Network, derive_isolated_network
 from weave_cli.errors import HostProblem
+from weave_cli.host.bridge import ensure_bridge
 from weave_cli.host.interfaces import read_mtu
-from weave_cli.host.isolated_networks import (
-    PresentNetwork,
-    ensure_isolated_network,
-    list_isolated_networks,
-    remove_isolated_network,
-)
+from weave_cli.host.network import ensure_ports, list_isolated_networks, remove_network
 from weave_cli.host.veth import is_link_present
 from weave_cli.host.wireguard import TunnelSettings
 from weave_cli.names import PeerName
@@ -38,7 +34,7 @@ _IDLE_S: Final = 60.0
 _JUST_NOW_S: Final = 2.0
 
 #: Connects these networks to the data path; called again after devices were made anew.
-Follow = Callable[[frozenset[IsolatedNetwork]], Awaitable[None]]
+Follow = Callable[[frozenset[Network]], Awaitable[None]]
 
 
 class IsolatedNetworkManager:
@@ -61,24 +57,28 @@ class IsolatedNetworkManager:
         self._follow = follow
         self._tunnel = tunnel
         self._idle_s = idle_s
-        self._used_at: dict[IsolatedNetwork, float] = {}
-        self._awaited: dict[IsolatedNetwork, float] = {}
+        self._used_at: dict[Network, float] = {}
+        self._awaited: dict[Network, float] = {}
         self._changing = asyncio.Lock()
         self._is_open = asyncio.Event()
 
     @property
-    def isolated_networks(self) -> frozenset[IsolatedNetwork]:
+    def isolated_networks(self) -> frozenset[Network]:
         return frozenset(self._used_at)
 
     async def open(self) -> None:
         """Take over the networks of an earlier run."""
-        for present in await asyncio.to_thread(list_isolated_networks):
-            await self._adopt(present)
+        for network in await asyncio.to_thread(list_isolated_networks):
+            try:
+                await asyncio.to_thread(self._make, network)
+                self._used_at[network] = time.monotonic()
+            except HostProblem as problem:
+                log.error("isolated network %06x: %s", network.vni, problem)
         if self._used_at:
             await self._follow(self.isolated_networks)
         self._is_open.set()
 
-    async def ensure(self, key: str) -> IsolatedNetwork:
+    async def ensure(self, key: str) -> Network:
         """Make the network of this key ready for containers; waits for the data path.
 
         Raises UsageProblem for an invalid key, HostProblem if another network has its number.
@@ -119,9 +119,9 @@ class IsolatedNetworkManager:
             return
         async with self._changing:
             now = time.monotonic()
-            present = {one.network: one.guests for one in await asyncio.to_thread(list_isolated_networks)}
+            is_used = await asyncio.to_thread(list_isolated_networks)
             for network, used_at in list(self._used_at.items()):
-                if present.get(network):
+                if is_used.get(network):
                     self._used_at[network] = now
                 elif now - used_at > self._idle_s:
                     await self._remove(network)
@@ -132,16 +132,8 @@ class IsolatedNetworkManager:
             if remade:
                 await self._follow(self.isolated_networks)
 
-    async def _adopt(self, present: PresentNetwork) -> None:
-        try:
-            await asyncio.to_thread(self._make, present.network)
-        except HostProblem as problem:
-            log.error("isolated network %06x: %s", present.network.vni, problem)
-            return
-        self._used_at[present.network] = time.monotonic()
-
-    async def _remove(self, network: IsolatedNetwork) -> bool:
-        if not await asyncio.to_thread(remove_isolated_network, network):
+    async def _remove(self, network: Network) -> bool:
+        if not await asyncio.to_thread(remove_network, network):
             if not is_link_present(network.bridge):
                 self._used_at.pop(network, None)
             return False
@@ -151,21 +143,13 @@ class IsolatedNetworkManager:
         await self._follow(self.isolated_networks)
         return True
 
-    def _is_ready(self, network: IsolatedNetwork) -> bool:
-        devices = (network.bridge, network.vxlan, network.tap)
-        return (
-            network in self._used_at
-            and all(map(is_link_present, devices))
-            and _has_mtu(network.bridge, self._mtu())
-        )
+    def _is_ready(self, network: Network) -> bool:
+        if network in self._used_at and is_link_present(network.vxlan) and is_link_present(network.tap):
+            with suppress(OSError):
+                return read_mtu(network.bridge) == self._mtu()
+        return False
 
-    def _make(self, network: IsolatedNetwork) -> None:
-        ensure_isolated_network(
-            network, isolated_device_macs(self._us, network.vni), self._mtu(), self._udp_port, self._tunnel
-        )
-
-
-def _has_mtu(device: str, mtu: int) -> bool:
-    with suppress(OSError):  # removed just now
-        return read_mtu(device) == mtu
-    return False
+    def _make(self, network: Network) -> None:
+        bridge_mac, vxlan_mac = isolated_device_macs(self._us, network.vni)
+        ensure_bridge(bridge_mac, self._mtu(), network)
+        ensure_ports(network, vxlan_mac, self._mtu(), self._udp_port, self._tunnel)

@@ -10,12 +10,13 @@ import errno
 import logging
 import socket
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import SHARED_VNI, parse_bridge_name
+from weave_cli.contracts.isolated_networks import find_network
 from weave_cli.host.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.interfaces import is_running
-from weave_cli.names import BRIDGE, PeerName
+from weave_cli.names import PeerName
 from weave_cli.router.networks.withdrawals import MacsByVni, WithdrawalChannel
 from weave_cli.router.tasks import Tasks
 
@@ -92,16 +93,7 @@ def _find_withdrawn(removed: Iterable[RemovedEntry]) -> MacsByVni:
     """An entry that expired while its port is running belongs to a container that is only silent."""
     macs: dict[int, set[bytes]] = {}
     for entry in removed:
-        vni = _find_vni(entry.bridge)
-        if vni is not None and not is_running(entry.port):
-            macs.setdefault(vni, set()).add(entry.mac)
+        with suppress(OSError):  # the bridge is gone
+            if (network := find_network(socket.if_indextoname(entry.bridge))) and not is_running(entry.port):
+                macs.setdefault(network.vni, set()).add(entry.mac)
     return {vni: frozenset(found) for vni, found in macs.items()}
-
-
-def _find_vni(bridge: int) -> int | None:
-    """The number of the network whose bridge has that index; None for bridges that are not ours."""
-    try:
-        name = socket.if_indextoname(bridge)
-    except OSError:
-        return None
-    return SHARED_VNI if name == BRIDGE else parse_bridge_name(name)

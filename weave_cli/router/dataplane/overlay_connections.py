@@ -38,7 +38,6 @@ from weave_cli.router.overlay.interface import (
 )
 from weave_cli.router.overlay.sleeve import SLEEVE
 from weave_cli.router.overlay.switch import BestChanged, NoneWorks, OverlaySwitch, SwitchEvent
-from weave_cli.router.overlay.tap_fdb import TapFdb
 from weave_cli.router.overlay.vxlan import VXLAN
 from weave_cli.router.overlay.vxlan_requirements import find_obstacle
 from weave_cli.router.overlay.wireguard import (
@@ -61,13 +60,7 @@ class OverlayConnections:
     """All connections; `vxlan`, `sleeve` and `kernel` do what is decided here."""
 
     def __init__(
-        self,
-        settings: DataPlaneSettings,
-        *,
-        rng: random.Random,
-        macs: TapFdb,
-        mtu: Callable[[], int],
-        tasks: Tasks,
+        self, settings: DataPlaneSettings, *, rng: random.Random, mtu: Callable[[], int], tasks: Tasks
     ) -> None:
         """mtu: returns that of bridge and containers, once the host's network is made."""
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)
@@ -77,7 +70,6 @@ class OverlayConnections:
             udp_port=settings.mesh_port,
             host=settings.host,
             trusted_subnets=settings.clear_sources,
-            homes=macs,
             act=lambda conn_id, event: self._act(conn_id, SLEEVE, event),
         )
         self.kernel = VxlanFdb(

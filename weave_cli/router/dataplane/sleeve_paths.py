@@ -7,18 +7,17 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import Callable, Collection, Container, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr
-from weave_cli.contracts.isolated_networks import SHARED_VNI
 from weave_cli.errors import HostProblem
 from weave_cli.host.listeners import find_listener
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.driver import Driver, loop_time
 from weave_cli.router.dataplane.sleeve_process import SleeveProcess
-from weave_cli.router.dataplane.sleeve_tap_devices import SleeveTapDevices, TapPort
+from weave_cli.router.dataplane.tap_ports import TapPorts
 from weave_cli.router.overlay.interface import Failed, Neighbour, VxlanMode
 from weave_cli.router.overlay.sleeve import (
     LinkChanged,
@@ -27,13 +26,11 @@ from weave_cli.router.overlay.sleeve import (
     SpecialReady,
     completes_checksums,
 )
-from weave_cli.router.overlay.tap_fdb import TapFdb
 from weave_cli.router.sleeve.messages import (
     BroadcastWanted,
     ForgetNeighbour,
     MacForgotten,
     MacLearned,
-    MacWithdrawn,
     Message,
     PathMtuFound,
     SendRefused,
@@ -76,7 +73,6 @@ class SleevePaths:
         udp_port: int,
         host: str | None = None,
         trusted_subnets: tuple[Cidr, ...] | None = None,
-        homes: TapFdb,
         act: Callable[[int, Any], None],
     ) -> None:
         self._us = us
@@ -86,7 +82,6 @@ class SleevePaths:
         self._routes = _NO_ROUTES
         self._broadcast: BroadcastRoutes = lambda source: ()
         self._udp: socket.socket | None = None
-        self.tap = TapPort(homes)
         self.process = SleeveProcess(
             us,
             trusted_subnets=trusted_subnets,
@@ -94,35 +89,34 @@ class SleevePaths:
             on_message=self._hear,
             on_end=self._lose_process,
         )
-        self.isolated_networks = SleeveTapDevices(self.process)
+        self.taps = TapPorts(self.process)
 
     async def prepare(self) -> None:
         """Bind the UDP port and make the TAP device. Raises HostProblem that names what is in the way."""
         self._udp = _bind_udp(*self._udp_address)
-        await self.tap.open()
+        await self.taps.automatic.open()
 
     async def open(self, mtu: int) -> None:
         """Add the TAP device to the bridge and start the process. Raises HostProblem."""
-        assert self._udp is not None, "prepare comes first"
-        await self.tap.attach(mtu)
-        await self.process.start(self.tap.descriptor, self._udp)
+        assert self._udp is not None and self.taps.automatic.descriptor is not None, "prepare comes first"
+        await self.taps.automatic.attach(mtu)
+        await self.process.start(self.taps.automatic.descriptor, self._udp)
 
     async def resume(self, mtu: int, *, has_tap: bool) -> None:
         """The host's devices were made anew, and the TAP device too unless `has_tap`. Raises HostProblem."""
         if has_tap:
-            await self.tap.attach(mtu)
+            await self.taps.automatic.attach(mtu)
             return
         await self.process.stop()
         self._lose_process("the TAP device was removed")
-        await self.tap.open()
+        await self.taps.automatic.open()
         await self.open(mtu)
 
     async def close(self) -> None:
         for conn_id in list(self._paths):
             self.release(conn_id)
         await self.process.stop()
-        self.isolated_networks.close()
-        self.tap.close()
+        self.taps.close()
         if self._udp is not None:
             self._udp.close()
             self._udp = None
@@ -209,19 +203,6 @@ class SleevePaths:
         self._routes = SetRoutes(unicast=unicast, broadcast=broadcast(self._us))
         self.process.send(self._routes)
 
-    def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
-        """These MAC addresses, by network number, are no longer at that peer, who may be us."""
-        for vni, withdrawn in macs.items():
-            for mac in withdrawn:
-                self.process.send(MacWithdrawn(mac=mac, peer=peer, vni=0 if vni == SHARED_VNI else vni))
-
-    def forget_all_macs(self, peers: Container[PeerName]) -> None:
-        """Forget which MAC addresses are at these peers, until frames from them arrive."""
-        homes = {0: self.tap.find_macs(peers), **self.isolated_networks.find_macs(peers)}
-        for vni, macs in homes.items():
-            for mac, peer in macs.items():
-                self.process.send(MacWithdrawn(mac=mac, peer=peer, vni=vni))
-
     def _do(self, conn_id: int, event: Any) -> None:
         path = self._paths[conn_id]
         match event:
@@ -236,8 +217,7 @@ class SleevePaths:
         """Containers of a peer are behind the TAP port, unless VXLAN works on one of its connections."""
         paths = (path for path in self._paths.values() if path.told.name == name)
         is_reached = any(path.told.vxlan_mode is not VxlanMode.NOTHING for path in paths)
-        self.tap.set_reached_by_vxlan(name, is_reached)
-        self.isolated_networks.set_reached_by_vxlan(name, is_reached)
+        self.taps.set_reached_by_vxlan(name, is_reached)
 
     def _tell(self, path: _Path, told: SetNeighbour) -> None:
         path.told = told
@@ -247,11 +227,10 @@ class SleevePaths:
         self.process.send(self._routes)
         for path in self._paths.values():
             self.process.send(path.told)
-        self.isolated_networks.tell_everything()
+        self.taps.tell_everything()
 
     def _lose_process(self, reason: str) -> None:
-        self.tap.lose_process()
-        self.isolated_networks.lose_process()
+        self.taps.lose_process()
         for conn_id, path in list(self._paths.items()):
             if path.told.session_key is not None:
                 # its counters are lost, and a key must not be used from number 0 twice
@@ -272,10 +251,8 @@ class SleevePaths:
                     path.forwarder.on_refusal(reason)
             case BroadcastWanted(source=source):
                 self.process.send(SetBroadcast(source=source, next_hops=self._broadcast(source)))
-            case MacLearned() | MacForgotten() if message.vni:
-                self.isolated_networks.hear(message)
             case MacLearned() | MacForgotten():
-                self.tap.hear(message)
+                self.taps.hear(message)
             case _:
                 log.error("the sleeve process said what only the router may say: %s", message)
 

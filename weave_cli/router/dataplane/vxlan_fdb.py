@@ -9,22 +9,23 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Container, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
-from weave_cli.contracts.isolated_networks import SHARED_VNI, VXLAN_PREFIX
-from weave_cli.contracts.overlays import Forwarding, TunnelPeer
+from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.overlays import TunnelPeer
 from weave_cli.errors import HostProblem
 from weave_cli.host.fdb import forget_hosts, forget_learned, read_fdb, reconcile_fdb
 from weave_cli.host.wireguard import read_endpoints, reconcile_peers
-from weave_cli.names import VXLAN_DEVICE, PeerName
+from weave_cli.names import PeerName
 from weave_cli.router.overlay.forwarding import ForwardingPlan
 from weave_cli.router.overlay.interface import Neighbour, VxlanMode
 from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 #: Check again after these seconds what the kernel learned: a neighbour switches overlays a moment after us,
 #: and what it sends meanwhile teaches our kernel a path that does not work.
@@ -55,7 +56,7 @@ class VxlanFdb:
         self._plan = ForwardingPlan()
         self._neighbours: dict[int, Neighbour] = {}
         self._told: dict[int, VxlanMode] = {}
-        self._isolated_devices: frozenset[str] = frozenset()
+        self._networks: tuple[Network, ...] = (AUTOMATIC,)
         self._tasks = Tasks("cannot change what the VXLAN device carries")
         self._delayed: set[asyncio.Task[None]] = set()
         #: Held by the current update; at most one more waits for it.
@@ -73,9 +74,8 @@ class VxlanFdb:
     async def open(self, *, has_tunnel: bool) -> None:
         """Take over the entries of an earlier run for a while."""
         self._has_tunnel = has_tunnel
-        loop = asyncio.get_running_loop()
-        present = await loop.run_in_executor(self._thread, read_fdb)
-        hosts = await loop.run_in_executor(self._thread, read_endpoints) if has_tunnel else {}
+        present = await self._in_thread(read_fdb)
+        hosts = await self._in_thread(read_endpoints) if has_tunnel else {}
         ours = (one.entry for one in present if one.is_ours)
         self._plan.inherit((entry for entry in ours if self._may_inherit(entry.address)), hosts)
         await self.apply()
@@ -159,22 +159,24 @@ class VxlanFdb:
         self._admitted = {}
         await self.apply()
 
-    async def set_isolated_devices(self, devices: frozenset[str]) -> None:
-        """The VXLAN devices of isolated networks; they carry to the same neighbours as the shared one."""
-        self._isolated_devices = devices
+    async def set_networks(self, isolated: Iterable[Network]) -> None:
+        """The VXLAN devices of all networks carry to the same neighbours."""
+        self._networks = (AUTOMATIC, *isolated)
         await self.apply()
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
         """These MAC addresses, by network number, are no longer at that peer."""
         if addresses := self._find_addresses((peer,)):
-            self._tasks.begin(self._forget_macs(addresses, macs))
+            for network in self._networks:
+                if withdrawn := macs.get(network.vni):
+                    self._tasks.begin(self._in_thread(forget_learned, withdrawn, addresses, network.vxlan))
 
     def forget_all_macs(self, peers: Container[PeerName]) -> None:
         """Forget which MAC addresses are at these peers, until frames from them arrive."""
         if addresses := self._find_addresses(peers):
             # one task each, as a device that somebody removed must not block the others
-            for device in (VXLAN_DEVICE, *self._isolated_devices):
-                self._tasks.begin(self._forget_hosts(addresses, device))
+            for network in self._networks:
+                self._tasks.begin(self._in_thread(forget_hosts, addresses, network.vxlan))
 
     def at(self, address: str) -> VxlanMode:
         """What the kernel carries to that address."""
@@ -205,7 +207,6 @@ class VxlanFdb:
         aim = self._aim()
         for conn_id, vxlan_mode in aim.items():
             self._tell_if_new(conn_id, min(vxlan_mode, self._told.get(conn_id, VxlanMode.NOTHING)))
-        loop = asyncio.get_running_loop()
         peers = self._plan.wanted_peers()
         if self._has_tunnel and peers != self._admitted:
             # WireGuard may have followed a host to another address: leave alone whom it has been told of
@@ -213,27 +214,22 @@ class VxlanFdb:
                 address: None if self._admitted.get(address) == peer else peer
                 for address, peer in peers.items()
             }
-            await loop.run_in_executor(self._thread, reconcile_peers, changes)
+            await self._in_thread(reconcile_peers, changes)
             self._admitted = peers
-        await loop.run_in_executor(self._thread, reconcile_fdb, self._plan.wanted())
-        if self._isolated_devices:
-            isolated = self._plan.wanted_in_isolated_networks()
-            await loop.run_in_executor(
-                self._thread, _reconcile_isolated_networks, self._isolated_devices, isolated
-            )
+        for network in self._networks:
+            try:
+                await self._in_thread(reconcile_fdb, self._plan.wanted(network), network.vxlan)
+            except (HostProblem, OSError) as problem:
+                if network.is_automatic:  # without its entries there are no heartbeats
+                    raise
+                # A device that somebody removed must not block the others; it is made again elsewhere.
+                log.warning("%s", problem)
         for conn_id, vxlan_mode in self._aim().items():
             # later changes have an `apply` of their own
             self._tell_if_new(conn_id, min(vxlan_mode, aim.get(conn_id, VxlanMode.NOTHING)))
 
-    async def _forget_macs(self, addresses: Collection[str], macs: Mapping[int, Collection[bytes]]) -> None:
-        for vni, withdrawn in macs.items():
-            device = VXLAN_DEVICE if vni == SHARED_VNI else f"{VXLAN_PREFIX}{vni:06x}"
-            forget = partial(forget_learned, withdrawn, addresses, device=device)
-            await asyncio.get_running_loop().run_in_executor(self._thread, forget)
-
-    async def _forget_hosts(self, addresses: Collection[str], device: str) -> None:
-        forget = partial(forget_hosts, addresses, device=device)
-        await asyncio.get_running_loop().run_in_executor(self._thread, forget)
+    async def _in_thread(self, function: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def _find_addresses(self, peers: Container[PeerName]) -> frozenset[str]:
         return frozenset(one.address for one in self._neighbours.values() if one.name in peers)
@@ -266,12 +262,3 @@ class VxlanFdb:
         await asyncio.sleep(delay_s)
         change()
         await self.apply()
-
-
-def _reconcile_isolated_networks(devices: frozenset[str], wanted: Forwarding) -> None:
-    """A device that somebody removed must not block the others; it is made again elsewhere."""
-    for device in sorted(devices):
-        try:
-            reconcile_fdb(wanted, device=device)
-        except (HostProblem, OSError) as problem:
-            log.warning("%s", problem)

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
 from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding, TunnelPeer
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.device_macs import heartbeat_mac, overlay_mac
@@ -115,22 +116,20 @@ class ForwardingPlan:
             return VxlanMode.NOTHING
         return VxlanMode.UNICAST if address in self._relay_addresses() else VxlanMode.EVERYTHING
 
-    def wanted(self) -> Forwarding:
+    def wanted(self, network: Network = AUTOMATIC) -> Forwarding:
         """All entries. Of two connections to one peer, the later one receives the heartbeats."""
+        carried = self._carried_addresses()
+        relays = self._relay_addresses() if network.relays else ()
+        floods = frozenset(FdbEntry(RELAY_MAC if one in relays else FLOOD_MAC, one) for one in carried)
+        if not network.is_automatic:  # its heartbeats prove the path for all networks
+            return Forwarding(entries=floods, carried=carried)
         beats = {overlay_mac(one.name): one.address for one in self._neighbours.values()}
         inherited = {one.mac: one.address for one in self._inherited if one.mac not in _MARKS}
-        carried, relays = self._carried_addresses(), self._relay_addresses()
         return Forwarding(
-            entries=frozenset(FdbEntry(mac, address) for mac, address in (inherited | beats).items())
-            | frozenset(FdbEntry(RELAY_MAC if one in relays else FLOOD_MAC, one) for one in carried),
+            entries=floods | {FdbEntry(mac, address) for mac, address in (inherited | beats).items()},
             carried=carried,
             heard=frozenset(heartbeat_mac(one.name) for one in self._neighbours.values()),
         )
-
-    def wanted_in_isolated_networks(self) -> Forwarding:
-        """Entries for the devices of isolated networks. Nobody relays there."""
-        carried = self._carried_addresses()
-        return Forwarding(entries=frozenset(FdbEntry(FLOOD_MAC, one) for one in carried), carried=carried)
 
     def wanted_peers(self) -> dict[str, TunnelPeer | None]:
         """Who may use the tunnel, by address there; None: whoever had that address in an earlier run.

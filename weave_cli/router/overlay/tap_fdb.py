@@ -24,14 +24,14 @@ class TapFdb:
     """What the sleeve process reported, and the resulting entries. Each call returns what has to change."""
 
     def __init__(self) -> None:
-        self._homes: dict[bytes, PeerName] = {}
+        self._peer_by_mac: dict[bytes, PeerName] = {}
         self._seen: dict[bytes, float] = {}
         self._by_vxlan: set[PeerName] = set()
 
     def learned(self, mac: bytes, peer: PeerName, now: float) -> MacChange:
         """The address is at that peer; `now` is for status pages."""
-        before = self._homes.get(mac)
-        self._homes[mac] = peer
+        before = self._peer_by_mac.get(mac)
+        self._peer_by_mac[mac] = peer
         self._seen[mac] = now
         if peer not in self._by_vxlan:
             # Even if it was there before: another port may have taken over the entry.
@@ -41,7 +41,7 @@ class TapFdb:
 
     def forgotten(self, mac: bytes) -> MacChange:
         """The address is no longer at another peer."""
-        before = self._homes.pop(mac, None)
+        before = self._peer_by_mac.pop(mac, None)
         self._seen.pop(mac, None)
         return MacChange() if before is None or before in self._by_vxlan else MacChange(drop=(mac,))
 
@@ -49,7 +49,7 @@ class TapFdb:
         """The MAC addresses of a peer that VXLAN reaches are not behind the TAP port."""
         if is_reached == (peer in self._by_vxlan):
             return MacChange()
-        macs = tuple(mac for mac, home in self._homes.items() if home == peer)
+        macs = tuple(mac for mac, at in self._peer_by_mac.items() if at == peer)
         if is_reached:
             self._by_vxlan.add(peer)
             return MacChange(drop=macs)
@@ -59,17 +59,17 @@ class TapFdb:
     def clear(self) -> MacChange:
         """The sleeve process restarted and knows nothing."""
         drop = self.wanted()
-        self._homes.clear()
+        self._peer_by_mac.clear()
         self._seen.clear()
         return MacChange(drop=drop)
 
     def wanted(self) -> tuple[bytes, ...]:
-        return tuple(mac for mac, home in self._homes.items() if home not in self._by_vxlan)
+        return tuple(mac for mac, peer in self._peer_by_mac.items() if peer not in self._by_vxlan)
 
     def find_at(self, peers: Container[PeerName]) -> dict[bytes, PeerName]:
         """All addresses at these peers."""
-        return {mac: home for mac, home in self._homes.items() if home in peers}
+        return {mac: peer for mac, peer in self._peer_by_mac.items() if peer in peers}
 
     def seen(self) -> Mapping[bytes, tuple[PeerName, float]]:
         """Each address with its peer and the time when it was learned."""
-        return {mac: (home, self._seen[mac]) for mac, home in self._homes.items()}
+        return {mac: (peer, self._seen[mac]) for mac, peer in self._peer_by_mac.items()}

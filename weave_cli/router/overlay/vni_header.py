@@ -17,7 +17,7 @@ from typing import Final
 
 from weave_cli.contracts.isolated_networks import SHARED_VNI
 
-#: Of the shared network: flag "VNI is valid", then the VNI (RFC 7348, section 5).
+#: Of the automatic network: flag "VNI is valid", then the VNI (RFC 7348, section 5).
 VXLAN_HEADER: Final = struct.pack(">II", 0x08 << 24, SHARED_VNI << 8)
 
 ETHERTYPE: Final = b"\x88\xb6"
@@ -27,8 +27,8 @@ _VERSION: Final = 1
 
 
 def mark_of(vni: int) -> bytes:
-    """The bytes between MAC addresses and ethertype."""
-    return ETHERTYPE + bytes((_VERSION,)) + vni.to_bytes(3, "big")
+    """The bytes between MAC addresses and ethertype; none for the automatic network."""
+    return b"" if vni == SHARED_VNI else ETHERTYPE + bytes((_VERSION,)) + vni.to_bytes(3, "big")
 
 
 def mark_frame(frame: bytes, mark: bytes) -> bytes:
@@ -40,7 +40,3 @@ def unmark_frame(marked: bytes) -> tuple[bytes, bytes] | None:
     if len(marked) < _MACS_LEN + MARK_LEN + 2 or marked[14] != _VERSION:
         return None
     return marked[_MACS_LEN : _MACS_LEN + MARK_LEN], marked[:_MACS_LEN] + marked[_MACS_LEN + MARK_LEN :]
-
-
-def vni_of(mark: bytes) -> int:
-    return int.from_bytes(mark[3:6], "big")

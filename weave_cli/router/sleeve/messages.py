@@ -28,6 +28,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.contracts.isolated_networks import SHARED_VNI
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.interface import VxlanMode
 
@@ -123,11 +124,11 @@ class ForgetIsolatedNetwork:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MacWithdrawn:
-    """A MAC address (6 bytes) is no longer at that peer, who may be us. `vni` 0 is the shared network."""
+    """A MAC address (6 bytes) is no longer at that peer, who may be us."""
 
     mac: bytes
     peer: PeerName
-    vni: int = 0
+    vni: int = SHARED_VNI
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -171,7 +172,7 @@ class MacLearned:
 
     mac: bytes
     peer: PeerName
-    vni: int = 0
+    vni: int = SHARED_VNI
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -179,7 +180,7 @@ class MacForgotten:
     """The MAC address expired, moved to this host, or its peer is gone."""
 
     mac: bytes
-    vni: int = 0
+    vni: int = SHARED_VNI
 
 
 ToProcess = (

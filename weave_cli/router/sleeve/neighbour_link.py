@@ -139,32 +139,24 @@ class Link:
         """
         return self.completes_checksums and size <= self.mtu + ETHERNET_HEADER_LEN
 
-    def add(self, peers: bytes, frame: bytes, *, is_flooded: bool) -> FittedFrame:
-        """Queue a frame if it fits or can be made to fit; the result says what could not."""
-        if len(frame) <= self.mtu + ETHERNET_HEADER_LEN and frame[20:21] == b"\x40":
-            # by far the most common frame: IPv4 with DF that fits
-            if frame[12:14] == IPV4_ETHERTYPE and self.with_df.add(peers, frame):
+    def add(self, peers: bytes, frame: bytes, mark: bytes, *, is_flooded: bool) -> FittedFrame:
+        """Queue a frame with its network's mark, if it can be made to fit; the result says what could not."""
+        mtu = self.mtu - MARK_LEN if mark else self.mtu
+        # by far the most common frame: IPv4 with DF that fits
+        if len(frame) <= mtu + ETHERNET_HEADER_LEN and frame[20:21] == b"\x40":
+            marked = mark_frame(frame, mark) if mark else frame
+            if frame[12:14] == IPV4_ETHERTYPE and self.with_df.add(peers, marked):
                 return _NOTHING_DROPPED
-        fitted = fit_frame(frame, mtu=self.mtu, fragments_pass=self.fragments_pass, is_flooded=is_flooded)
+        fitted = fit_frame(frame, mtu=mtu, fragments_pass=self.fragments_pass, is_flooded=is_flooded)
         stream = self.with_df if fitted.dont_fragment else self.without_df
         for one in fitted.frames:
-            if not stream.add(peers, one):
+            if not stream.add(peers, mark_frame(one, mark) if mark else one):
                 return FittedFrame(why_dropped="larger than a packet may be")
         return fitted
 
     def add_segments(self, peers: bytes, frames: Sequence[bytes]) -> bool:
         """Queue the segments of a large one, which fit; False if `add` has to look at each frame."""
         return len(frames) > 1 and has_df(frames[0]) and self.with_df.add_each(peers, frames)
-
-    def add_marked(self, peers: bytes, mark: bytes, frame: bytes, *, is_flooded: bool) -> FittedFrame:
-        """The same for a frame of an isolated network, with the mark of that network."""
-        mtu = self.mtu - MARK_LEN
-        fitted = fit_frame(frame, mtu=mtu, fragments_pass=self.fragments_pass, is_flooded=is_flooded)
-        stream = self.with_df if fitted.dont_fragment else self.without_df
-        for one in fitted.frames:
-            if not stream.add(peers, mark_frame(one, mark)):
-                return FittedFrame(why_dropped="larger than a packet may be")
-        return fitted
 
     def add_for_vxlan(self, frames: Iterable[bytes]) -> None:
         """Queue frames for the neighbour's VXLAN device, as if ours had sent them."""

@@ -80,7 +80,7 @@ def main(arguments: Sequence[str]) -> int:
     packets = PacketSocket(socket.socket(fileno=told.udp))
     outbox = Outbox(control)
     clear_packets = ClearPackets(told.trusted_subnets) if told.trusted_subnets is not None else None
-    carrier = FrameForwarder(told.name, Tap(told.tap), packets, outbox, Tap, clear_packets)
+    forwarder = FrameForwarder(told.name, Tap(told.tap), packets, outbox, Tap, clear_packets)
     if clear_packets:
         # Now, as the installation may be readable for root only.
         import weave_cli.router.overlay.sleeve_sealing  # noqa: F401
@@ -88,7 +88,7 @@ def main(arguments: Sequence[str]) -> int:
     # What exists now lives until the end: the garbage collector need not look at it again.
     gc.freeze()
     try:
-        _run(carrier, control=control, outbox=outbox, udp=packets.fileno(), tap=told.tap)
+        _run(forwarder, control=control, outbox=outbox, udp=packets.fileno())
     except (BrokenPipeError, ConnectionResetError):
         log.debug("the router closed its end")
     except OSError as problem:
@@ -114,45 +114,39 @@ def _give_up_root() -> None:
         log.warning("the sleeve process goes on as root: %s", problem.strerror)
 
 
-def _run(carrier: FrameForwarder, *, control: socket.socket, outbox: Outbox, udp: int, tap: int) -> None:
+def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, udp: int) -> None:
     """Returns when the router is gone."""
     poll = select.poll()
-    for fd in (control.fileno(), udp, tap):
+    for fd in (control.fileno(), udp):
         poll.register(fd, select.POLLIN)
     buffer = memoryview(bytearray(LARGEST_MESSAGE))
     watched: set[int] = set()
     while True:
-        if carrier.isolated_networks.descriptors ^ watched:
-            watched = _watch_isolated_networks(poll, watched, carrier)
-        wake = carrier.next_wake()
+        if forwarder.ports.keys() != watched:
+            for fd in watched:
+                poll.unregister(fd)
+            watched = set(forwarder.ports)
+            for fd in watched:
+                poll.register(fd, select.POLLIN)
+        wake = forwarder.next_wake()
         patience_ms = None if wake is None else max(0.0, wake - time.monotonic()) * 1000
         ready = {fd for fd, _ in poll.poll(patience_ms)}
         now = time.monotonic()
-        if control.fileno() in ready and not _handle_messages(carrier, control, buffer, now):
+        if control.fileno() in ready and not _handle_messages(forwarder, control, buffer, now):
             return
         if udp in ready:
-            carrier.receive(now)
-        if tap in ready:
-            carrier.capture(now)
-        for descriptor in watched & ready:
-            carrier.isolated_networks.capture(descriptor, now)
-        carrier.flush(now)
-        carrier.on_wake(now)
+            forwarder.receive(now)
+        for fd in ready & forwarder.ports.keys():
+            forwarder.capture(fd, now)
+        forwarder.flush(now)
+        forwarder.on_wake(now)
         all_told = outbox.flush()
         poll.modify(control.fileno(), select.POLLIN if all_told else select.POLLIN | select.POLLOUT)
 
 
-def _watch_isolated_networks(poll: select.poll, before: set[int], carrier: FrameForwarder) -> set[int]:
-    """Wait for the TAP devices of the current isolated networks."""
-    for descriptor in before:
-        poll.unregister(descriptor)
-    wanted = set(carrier.isolated_networks.descriptors)
-    for descriptor in wanted:
-        poll.register(descriptor, select.POLLIN)
-    return wanted
-
-
-def _handle_messages(carrier: FrameForwarder, control: socket.socket, buffer: memoryview, now: float) -> bool:
+def _handle_messages(
+    forwarder: FrameForwarder, control: socket.socket, buffer: memoryview, now: float
+) -> bool:
     """False if the router closed its end."""
     while True:
         try:
@@ -162,4 +156,4 @@ def _handle_messages(carrier: FrameForwarder, control: socket.socket, buffer: me
         if length == 0:
             return False
         descriptors = [_DESCRIPTOR.unpack(data)[0] for _, _, data in ancillary]
-        carrier.handle_message(decode_message(bytes(buffer[:length])), now, next(iter(descriptors), None))
+        forwarder.handle_message(decode_message(bytes(buffer[:length])), now, next(iter(descriptors), None))
