@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from tests.kernel.namespaces import Host, call_in
-from weave_cli.host.firewall_events import open_firewall_events, wait_for_change
+from weave_cli.host.changes import open_firewall_events, wait_for_change
 
 
 def is_heard(host: Host, change: Callable[[], object]) -> bool:

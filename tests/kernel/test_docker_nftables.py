@@ -6,8 +6,8 @@ import pytest
 
 from tests.kernel.firewall_watch import is_heard
 from tests.kernel.namespaces import Host, Underlay, call_in
+from weave_cli.host.firewall.nftables import has_foreign_filter, list_base_chains
 from weave_cli.host.iptables import NFT, ensure_rules, list_rules
-from weave_cli.host.nftables import has_foreign_filter, list_base_chains
 from weave_cli.host.rules import FirewallFacts
 
 

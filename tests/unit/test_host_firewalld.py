@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from weave_cli.errors import HostProblem
-from weave_cli.host import firewalld
-from weave_cli.host.firewalld_files import read_zones
+from weave_cli.host.firewall import firewalld
+from weave_cli.host.firewall.firewalld import read_zones
 from weave_cli.settings import HOST_ROOT
 
 TRUSTED = """<?xml version="1.0" encoding="utf-8"?>

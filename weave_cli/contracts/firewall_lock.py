@@ -8,7 +8,6 @@ our image the first name is a link to the second. Commands and the plugin see th
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import os
 from pathlib import Path
@@ -44,6 +43,8 @@ def share_lock(root: Path = Path("/")) -> None:
 
 async def keep_lock_shared() -> None:
     """For the plugin's container: share it after each boot, and whenever somebody has removed it."""
+    import asyncio  # slow to import, and commands share the lock too
+
     known = ""
     while True:
         problem = ""

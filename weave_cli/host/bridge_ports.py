@@ -17,8 +17,10 @@ from weave_cli.contracts.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLAT
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import get_bridge
+from weave_cli.host.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink import Link, changing, dump_links, get_link, list_links, parse_link
 from weave_cli.host.netlink_socket import NEWLINK, open_events, read_attributes, read_number, split_messages
+from weave_cli.names import BRIDGE
 
 _RTNLGRP_LINK: Final = 1
 _IFLA_BRPORT_ISOLATED: Final = 33
@@ -75,3 +77,14 @@ def open_device_events() -> AbstractContextManager[socket.socket]:
 def read_changed(datagram: bytes) -> list[Link]:
     """The devices that an event is about; none if they were removed."""
     return [parse_link(body) for kind, _, body in split_messages(datagram) if kind == NEWLINK]
+
+
+def adjust_mtus(device: Link, mtu: int) -> None:
+    """Follow the change of a device; mtu: that of the network. Raises OSError."""
+    if device.name == BRIDGE and device.mtu != mtu:
+        # Engines from 26 on set the MTU of the bridge that they are given; new containers would get it.
+        set_mtu(BRIDGE, mtu)
+    elif device.is_guest and (network := find_network(socket.if_indextoname(device.master or 0))):
+        for port in (network.vxlan, network.tap):
+            if read_mtu(port) < largest_packet(device):
+                set_mtu(port, largest_packet(device))

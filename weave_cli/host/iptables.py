@@ -6,9 +6,11 @@ both. Ours stand beside Docker's, so that the order among them means something.
 
 from __future__ import annotations
 
+import itertools
 import logging
+import re
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -19,20 +21,19 @@ from weave_cli.contracts.host_files import on_host
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
-from weave_cli.host.docker_bridges import find_docker_bridges
-from weave_cli.host.nftables import list_docker_bridges
+from weave_cli.host.firewall.nftables import list_docker_bridges
+from weave_cli.host.netlink import NEEDS_ROOT
 from weave_cli.host.rules import (
     FILTER,
     NAT,
     RAW,
+    Chain,
     FirewallFacts,
-    plan_removal,
-    plan_repair,
     removable_chains,
     wanted_chains,
     with_router_facts,
 )
-from weave_cli.names import JOINT_PREFIX
+from weave_cli.names import JOINT_PREFIX, find_network_id
 
 log = logging.getLogger(__name__)
 
@@ -48,6 +49,8 @@ _TABLES: Final = (*_NEEDED, RAW)
 #: There once the kernel module br_netfilter is loaded.
 _BR_NETFILTER: Final = Path("/proc/sys/net/bridge")
 _DOCKER_CHAINS: Final = ("-N DOCKER", "-N DOCKER-USER")
+#: Docker has rules for every bridge of its own in one of these; DOCKER-USER belongs to the user.
+_OF_DOCKER: Final = re.compile(r"-A DOCKER-(?!USER )\S+ .*?-[io] (?P<bridge>\S+)")
 
 
 def find_backend() -> str:
@@ -110,15 +113,10 @@ def remove_rules() -> None:
 
 def list_our_chains() -> list[str]:
     """The names of those that `remove_rules` removes, each with its table."""
-    wanted = {chain.name: chain.table for chain in removable_chains()}
-    found = (
-        f"{table}/{name}"
-        for backend in (NFT, LEGACY)
-        for table in _TABLES
-        for listing in (list_rules(backend, table),)
-        for name, of in wanted.items()
-        if of == table and f"-N {name}" in listing
-    )
+    chains, found = removable_chains(), []
+    for backend, table in itertools.product((NFT, LEGACY), _TABLES):
+        listing = list_rules(backend, table)
+        found += [f"{table}/{one.name}" for one in _in_table(chains, table) if f"-N {one.name}" in listing]
     return list(dict.fromkeys(found))
 
 
@@ -132,6 +130,51 @@ def list_rules(backend: str, table: str = FILTER) -> list[str]:
         return []
 
 
+def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
+    """Lines for `iptables-restore --noflush` that make our part of a table right; none when it is.
+
+    `listing` is what `iptables -S` printed of that table.
+    """
+    lines: list[str] = []
+    for chain in _in_table(chains, table):
+        prefix = f"-A {chain.name} "
+        if f"-N {chain.name}" not in listing or chain.rules != tuple(
+            line.removeprefix(prefix) for line in listing if line.startswith(prefix)
+        ):
+            # Declaring a chain of ours empties it.
+            lines.insert(0, f":{chain.name} - [0:0]")
+            lines += (prefix + rule for rule in chain.rules)
+        if chain.entered_from is None:
+            continue
+        entered = [line for line in listing if line.startswith(f"-A {chain.entered_from} ")]
+        jump = f"{chain.entered_from} -j {chain.name}"
+        is_in_place = not chain.comes_first or entered[:1] == [f"-A {jump}"]
+        if not is_in_place or entered.count(f"-A {jump}") != 1:
+            lines += [f"-D {jump}"] * entered.count(f"-A {jump}")
+            lines.append(f"-I {chain.entered_from} 1 -j {chain.name}" if chain.comes_first else f"-A {jump}")
+    return _as_transaction(table, lines)
+
+
+def plan_removal(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
+    """Lines that leave nothing of our chains in a table; none when nothing is there."""
+    lines: list[str] = []
+    for chain in _in_table(chains, table):
+        if chain.entered_from is not None:
+            jump = f"{chain.entered_from} -j {chain.name}"
+            lines += [f"-D {jump}"] * list(listing).count(f"-A {jump}")
+        if f"-N {chain.name}" in listing:
+            lines += [f"-F {chain.name}", f"-X {chain.name}"]
+    return _as_transaction(table, lines)
+
+
+def _in_table(chains: Iterable[Chain], table: str) -> Iterator[Chain]:
+    return (chain for chain in chains if chain.table == table)
+
+
+def _as_transaction(table: str, lines: list[str]) -> list[str]:
+    return [f"*{table}", *lines, "COMMIT"] if lines else []
+
+
 def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
     """Complete the facts with those that only the host knows."""
     interfaces = [name for _, name in socket.if_nameindex()]
@@ -141,6 +184,19 @@ def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
     )
+
+
+def find_docker_bridges(
+    filter_listing: Iterable[str], interfaces: Iterable[str], in_nftables: Iterable[str] = ()
+) -> tuple[str, ...]:
+    """The bridges of Docker's networks, told from its rules: users choose their names.
+
+    filter_listing: what `iptables -S` printed. in_nftables: bridges for which Docker has rules there.
+    """
+    with_rules = {match["bridge"] for line in filter_listing if (match := _OF_DOCKER.match(line))}
+    with_rules.update(in_nftables)
+    # Docker has no rules where it runs with `--iptables=false`.
+    return tuple(sorted(name for name in interfaces if name in with_rules or find_network_id(name)))
 
 
 def has_br_netfilter() -> bool:
@@ -166,39 +222,22 @@ def _legacy_has(table: str) -> bool:
 
 
 def _list(backend: str, table: str) -> list[str]:
-    _share_lock(backend)
-    done = run_program([backend, "-w", "-t", table, "-S"])
-    if done.status != 0:
-        raise HostProblem(
-            f"cannot read the firewall rules: {done.stderr.strip()}",
-            hint=_hint(done.stderr),
-            code=Code.FIREWALL,
-        )
-    return done.stdout.splitlines()
+    return _run("read", [backend, "-w", "-t", table, "-S"]).splitlines()
 
 
 def _restore(backend: str, lines: Sequence[str]) -> bool:
-    if not lines:
-        return False
-    _share_lock(backend)
-    done = run_program([f"{backend}-restore", "-w", "--noflush"], stdin="\n".join(lines) + "\n")
-    if done.status != 0:
-        raise HostProblem(
-            f"cannot change the firewall rules: {done.stderr.strip()}",
-            hint=_hint(done.stderr),
-            code=Code.FIREWALL,
-        )
-    return True
+    if lines:
+        _run("change", [f"{backend}-restore", "-w", "--noflush"], "\n".join(lines) + "\n")
+    return bool(lines)
 
 
-def _share_lock(backend: str) -> None:
-    """Only the legacy backend has a lock, and the default one may be that."""
-    if backend != NFT:
+def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
+    if not command[0].startswith(NFT):  # only the legacy backend has a lock, and the default one may be that
         with suppress(OSError):  # then iptables has its say
             share_lock(on_host("/"))
-
-
-def _hint(stderr: str) -> str | None:
-    if "ermission denied" in stderr or "not permitted" in stderr:
-        return "This needs the capability NET_ADMIN in the host's network: run it as root."
-    return None
+    done = run_program(command, stdin=stdin)
+    if done.status != 0:
+        why = done.stderr.strip()
+        hint = NEEDS_ROOT if "ermission denied" in why or "not permitted" in why else None
+        raise HostProblem(f"cannot {verb} the firewall rules: {why}", hint=hint, code=Code.FIREWALL)
+    return done.stdout

@@ -6,7 +6,6 @@ both. After a boot systemd-tmpfiles does, and plugin and proxy do whenever the l
 
 from __future__ import annotations
 
-import asyncio
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -40,6 +39,8 @@ def prepare_run_directory(http_address: str) -> None:
 
 async def keep_router_linked(http_address: str, root: Path) -> None:
     """Work for ever. root: the host's root directory."""
+    import asyncio  # slow to import, and commands use this module too
+
     link = root / control_socket(http_address).lstrip("/")
     while True:
         with suppress(OSError):  # it exists, or there is no router

@@ -1,4 +1,6 @@
-"""The firewall: are our rules there and in front, in Docker's backend; does another one stop the mesh."""
+"""Explains the firewall: are our rules there and in front, whose rules stop the network, and the commands
+that let it through. Pure.
+"""
 
 from __future__ import annotations
 
@@ -7,18 +9,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.contracts.firewall_advice import (
-    BlockedPort,
-    BridgeTrial,
-    Dropper,
-    Port,
-    PortTrial,
-    accept_bridges,
-    accept_from,
-    open_ports,
-)
+from weave_cli.contracts.firewall_advice import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
+from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.names import BRIDGE, DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 
 _STOPS: Final = re.compile(r"-j (DROP|REJECT)\b")
 _PORTS: Final = re.compile(r"--dports? (\S+)")
@@ -26,6 +20,8 @@ _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:1 )?-j WEAVE\S*")
 #: An operator's exception from the policy of FORWARD.
 _ACCEPTED: Final = re.compile(r"-A (FORWARD|DOCKER-USER) .*-j ACCEPT$")
 _CHECKED_CHAINS: Final = ("INPUT", "OUTPUT")
+_NFT: Final = "iptables-nft"
+_KEEP: Final = " (and the same in /etc/nftables.conf, to keep it)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,7 +141,7 @@ def _check_bridge(trial: BridgeTrial) -> Iterator[Finding]:
         why="what one table accepts, another can still drop; Docker's own networks may fail alike",
         mend="iptables-legacy -S; ebtables -L; nft list ruleset"
         if trial.dropper is None
-        else accept_bridges(trial.dropper),
+        else _accept_bridges(trial.dropper),
     )
 
 
@@ -181,7 +177,7 @@ def _check_dns(trial: PortTrial, docker_bridges: Sequence[str]) -> Iterator[Find
             "firewall.dns",
             f"{one.dropper or 'a rule of iptables-legacy'} keeps containers from asking weaveDNS",
             why="containers do not find each other by name",
-            mend=accept_from(docker_bridges, one.port, one.dropper),
+            mend=_accept_from(docker_bridges, one.port, one.dropper),
         )
 
 
@@ -199,7 +195,7 @@ def _describe_blocked(
         "firewall.policy",
         f"{who} keeps other hosts from {named}",
         why="other hosts cannot connect, or frames go a slow way round",
-        mend=open_ports(dropper, ports, zone=facts.zone, has_ufw=has_ufw),
+        mend=_open_ports(dropper, ports, zone=facts.zone, has_ufw=has_ufw),
     )
 
 
@@ -223,3 +219,62 @@ def _covers(line: str, port: int) -> bool:
         if int(low or 0) <= port <= int(high or low or 65535):
             return True
     return False
+
+
+def _accept_bridges(dropper: Dropper) -> str:
+    """Let containers of one host reach each other."""
+    if dropper.is_firewalld:
+        change = (
+            f"--zone=trusted --change-interface={BRIDGE} --zone=trusted --change-interface={BRIDGE_PREFIX}+"
+        )
+        return _configure_firewalld(change)
+    if dropper.is_iptables:
+        end = f" -o {BRIDGE}" if dropper.is_leaving else ""
+        return f"{_NFT} -t {dropper.table} -I {dropper.base_chain} -i {BRIDGE}{end} -j ACCEPT"
+    if dropper.family == "bridge":
+        return f"{dropper.insert} meta ibrname {BRIDGE} accept{_KEEP}"
+    rules = [
+        f"{dropper.insert} 'iifname {name}{f' oifname {name}' if dropper.is_leaving else ''} accept'"
+        for name in (BRIDGE, f'"{BRIDGE_PREFIX}*"')
+    ]
+    return "; ".join(rules) + _KEEP
+
+
+def _open_ports(dropper: Dropper | None, ports: Sequence[Port], *, zone: str, has_ufw: bool) -> str:
+    """Let other hosts reach these ports. zone: firewalld's, of the device that leads to them.
+
+    dropper: None for rules that nftables knows nothing of.
+    """
+    if has_ufw and (dropper is None or dropper.is_iptables):
+        return "; ".join(f"ufw allow {number}/{name}" for name, number in ports)
+    if dropper is None:
+        return _accept_ports("iptables-legacy -I INPUT", ports)
+    if dropper.is_firewalld:
+        added = " ".join([f"--zone={zone}"] * bool(zone) + [f"--add-port={n}/{name}" for name, n in ports])
+        return _configure_firewalld(added)
+    if dropper.is_iptables:
+        return _accept_ports(f"{_NFT} -t {dropper.table} -I {dropper.base_chain}", ports)
+    return "; ".join(f"{dropper.insert} {name} dport {number} accept" for name, number in ports) + _KEEP
+
+
+def _accept_from(devices: Sequence[str], port: Port, dropper: Dropper | None) -> str:
+    """Let what comes by these devices, containers of this host, reach the port."""
+    protocol, number = port
+    if dropper is not None and dropper.is_firewalld:
+        changes = " ".join(f"--zone=trusted --change-interface={device}" for device in devices)
+        return _configure_firewalld(changes)
+    if dropper is None or dropper.is_iptables:
+        program = "iptables-legacy" if dropper is None else _NFT
+        return "; ".join(
+            f"{program} -I INPUT -i {device} -p {protocol} --dport {number} -j ACCEPT" for device in devices
+        )
+    rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
+    return f"{dropper.insert} {rule}{_KEEP}"
+
+
+def _configure_firewalld(change: str) -> str:
+    return f"firewall-cmd --permanent {change}; firewall-cmd {change}"
+
+
+def _accept_ports(command: str, ports: Sequence[Port]) -> str:
+    return "; ".join(f"{command} -p {name} --dport {number} -j ACCEPT" for name, number in ports)

@@ -15,11 +15,10 @@ from weave_cli.doctor.facts.circumstances import Circumstances, read_underlay
 from weave_cli.errors import HostProblem
 from weave_cli.host import iptables
 from weave_cli.host.bridge import read_bridge, read_exposures
-from weave_cli.host.bridge_trial import try_bridge
-from weave_cli.host.firewalld import find_zone
+from weave_cli.host.firewall.firewalld import find_zone
+from weave_cli.host.firewall.nftables import list_docker_bridges
+from weave_cli.host.firewall.trials import Path, find_path, try_bridge, try_ports
 from weave_cli.host.interfaces import find_interface_address
-from weave_cli.host.nftables import list_docker_bridges
-from weave_cli.host.port_trial import Path, find_path, try_ports
 from weave_cli.host.rules import DNS_PORT, with_router_facts
 from weave_cli.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.operations.bridge import firewall_facts
@@ -58,7 +57,7 @@ def read_firewall(around: Circumstances) -> FirewallState:
         untried=untried,
         dns_trial=_try_dns(around),
         docker_bridges=(around.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
-        zone=_find_zone(port_trial),
+        zone=find_zone(port_trial.device) if port_trial and _is_blocked_by_firewalld(port_trial) else "",
     )
 
 
@@ -88,20 +87,13 @@ def _try_dns(around: Circumstances) -> PortTrial | None:
     with suppress(HostProblem):  # which `untried` tells already
         path = Path(DOCKER_GATEWAY_BRIDGE, own, format_address(parse_address(gateway or own) + 1))
         trial = try_ports([("udp", DNS_PORT)], path)
-        droppers = [blocked.dropper for blocked in trial.blocked]
         # Docker puts the bridge into its zone of firewalld when it creates it.
-        is_early = gateway is None and any(
-            dropper is not None and dropper.is_firewalld for dropper in droppers
-        )
-        return None if is_early else trial
+        return None if gateway is None and _is_blocked_by_firewalld(trial) else trial
     return None
 
 
-def _find_zone(trial: PortTrial | None) -> str:
-    """firewalld's, of the device that leads to other hosts; empty where it does not stand in the way."""
-    droppers = (blocked.dropper for blocked in trial.blocked) if trial is not None else ()
-    is_asked = any(dropper is not None and dropper.is_firewalld for dropper in droppers)
-    return find_zone(trial.device) if trial is not None and is_asked else ""
+def _is_blocked_by_firewalld(trial: PortTrial) -> bool:
+    return any(one.dropper is not None and one.dropper.is_firewalld for one in trial.blocked)
 
 
 def _read_subnet(around: Circumstances) -> Cidr:

@@ -13,8 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from weave_cli.contracts.isolated_networks import Network
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.names import PeerName
-from weave_cli.router.dataplane.guest_ports import follow_guests
-from weave_cli.router.dataplane.host_upkeep import HostUpkeep
+from weave_cli.router.dataplane.host_upkeep import HostUpkeep, follow_guests
 from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.dataplane.overlay_connections import OverlayConnections
 from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config

@@ -9,20 +9,21 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from weave_cli.daemons.cancelling import cancel
 from weave_cli.errors import HostProblem
-from weave_cli.host.firewall_events import (
+from weave_cli.host.bridge_ports import adjust_mtus, open_device_events, read_changed
+from weave_cli.host.changes import (
     open_firewall_events,
     open_routing_events,
+    receive_event,
+    take_snapshot,
     wait_for_change,
-    wait_for_routing_change,
 )
 from weave_cli.host.iptables import has_legacy_tables
 from weave_cli.host.network import HostNetwork, HostNetworkConfig, ensure_network
 from weave_cli.host.rules import Exposure, FirewallFacts
-from weave_cli.host.snapshot import take_snapshot
 from weave_cli.host.sysctls import ensure_sysctls
 
 log = logging.getLogger(__name__)
@@ -183,13 +184,25 @@ async def _wait(events: tuple[socket.socket, socket.socket] | None, on_any: Call
     with suppress(TimeoutError):
         async with asyncio.timeout(UPKEEP_INTERVAL_S):
             firewall, routing = events
-            changes = (wait_for_change(firewall, on_any), wait_for_routing_change(routing))
-            waiting = [asyncio.create_task(change) for change in changes]
+            changes = (wait_for_change(firewall, on_any), receive_event(routing))
+            waiting: list[asyncio.Task[Any]] = [asyncio.create_task(change) for change in changes]
             try:
                 await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             finally:
                 await cancel(*waiting)
             await asyncio.sleep(_SETTLE_S)
+
+
+async def follow_guests(mtu: Callable[[], int]) -> None:
+    """Make room for guests that send larger packets than the bridge's MTU, at the moment they are plugged in.
+
+    Runs for ever. If events are lost, `ensure_network` makes up for it. mtu: returns that of the bridge.
+    """
+    with open_device_events() as events:
+        while True:
+            for device in read_changed(await receive_event(events)):
+                with suppress(OSError):  # removed just now
+                    adjust_mtus(device, mtu())
 
 
 def _indices(network: HostNetwork) -> tuple[int, int, int | None, int | None]:

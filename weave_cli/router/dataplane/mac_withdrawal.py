@@ -14,15 +14,16 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.contracts.isolated_networks import find_network
+from weave_cli.host.changes import receive_event
 from weave_cli.host.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.interfaces import is_running
+from weave_cli.host.netlink_socket import LARGEST_DATAGRAM
 from weave_cli.names import PeerName
 from weave_cli.router.networks.withdrawals import MacsByVni, WithdrawalChannel
 from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-_MAX_DATAGRAM: Final = 1 << 16
 #: How long entries are collected for one message: a container may have many addresses.
 _COLLECT_S: Final = 0.02
 #: How many events are read before other tasks get their turn.
@@ -53,7 +54,7 @@ class MacWithdrawal:
     async def _run(self) -> None:
         with open_fdb_events() as events:
             while True:
-                removed = await _receive(events)
+                removed = read_removed(await receive_event(events))
                 if not removed:
                     continue
                 await asyncio.sleep(_COLLECT_S)
@@ -63,30 +64,17 @@ class MacWithdrawal:
                     self._flush()
 
 
-async def _receive(events: socket.socket) -> list[RemovedEntry]:
-    try:
-        return read_removed(await asyncio.get_running_loop().sock_recv(events, _MAX_DATAGRAM))
-    except OSError as error:
-        _check_overflow(error)
-        return []
-
-
 def _receive_waiting(events: socket.socket) -> list[RemovedEntry]:
     removed: list[RemovedEntry] = []
     for _ in range(_MAX_EVENTS):
         try:
-            removed += read_removed(events.recv(_MAX_DATAGRAM))
+            removed += read_removed(events.recv(LARGEST_DATAGRAM))
         except BlockingIOError:
             break
         except OSError as error:
-            _check_overflow(error)
+            if error.errno != errno.ENOBUFS:  # events were lost: the entries of other hosts then expire
+                raise
     return removed
-
-
-def _check_overflow(error: OSError) -> None:
-    """More events than the socket holds are lost: the entries of other hosts then expire."""
-    if error.errno != errno.ENOBUFS:
-        raise error
 
 
 def _find_withdrawn(removed: Iterable[RemovedEntry]) -> MacsByVni:

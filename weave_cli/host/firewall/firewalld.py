@@ -16,6 +16,7 @@ from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
+from weave_cli.host.system_bus import BusError, open_object
 from weave_cli.names import BRIDGE, TUNNEL_DEVICE
 
 #: The weave bridge, those of isolated networks whenever they are made (`+` stands for the rest of a name),
@@ -25,6 +26,11 @@ INTERFACES: Final = (BRIDGE, f"{BRIDGE_PREFIX}+", TUNNEL_DEVICE)
 #: Docker makes the first one for its own bridges; the second one is on every host. Both accept everything.
 _DOCKER_ZONE: Final = "docker"
 _TRUSTED_ZONE: Final = "trusted"
+_ZONES: Final = "/etc/firewalld/zones"
+_SHIPPED_ZONES: Final = "/usr/lib/firewalld/zones"
+_NAME: Final = "org.fedoraproject.FirewallD1"
+_OBJECT: Final = "/org/fedoraproject/FirewallD1"
+_ZONE_API: Final = f"{_NAME}.zone"
 
 
 def is_installed() -> bool:
@@ -39,22 +45,18 @@ def accept_bridges() -> None:
     """
     if not is_installed():
         return
-    # Imported here: few hosts have firewalld.
-    from weave_cli.host import firewalld_files as files
-    from weave_cli.host.firewalld_bus import open_firewalld
-    from weave_cli.host.system_bus import BusError
 
-    zone = _DOCKER_ZONE if files.has_zone(_DOCKER_ZONE) else _TRUSTED_ZONE
+    zone = _DOCKER_ZONE if on_host(f"{_ZONES}/{_DOCKER_ZONE}.xml").exists() else _TRUSTED_ZONE
     try:
-        zones = files.read_zones(INTERFACES)
+        zones = read_zones(INTERFACES)
         missing = [name for name in INTERFACES if name not in zones]
         if missing:
-            files.add_interfaces(zone, missing)
-        with open_firewalld() as firewalld:
+            _edit_zone(zone, added=missing)
+        with open_object(_NAME, _OBJECT) as firewalld:
             if firewalld is not None:
                 for name in INTERFACES:
-                    if not firewalld.call("getZoneOfInterface", name):
-                        firewalld.call("addInterface", zones.get(name, zone), name)
+                    if not firewalld.call(_ZONE_API, "getZoneOfInterface", name):
+                        firewalld.call(_ZONE_API, "addInterface", zones.get(name, zone), name)
     except (OSError, SyntaxError, BusError) as problem:  # a ParseError is a SyntaxError
         raise _failure(
             f"put the weave bridges into firewalld's zone {zone}", "add", zone, problem
@@ -66,19 +68,16 @@ def release_bridges() -> None:
     bindings = list_bindings()
     if not bindings:
         return
-    from weave_cli.host import firewalld_files as files
-    from weave_cli.host.firewalld_bus import open_firewalld
-    from weave_cli.host.system_bus import BusError
 
     zone = bindings[0][0]
     try:
         for zone in dict.fromkeys(zone for zone, _ in bindings):
-            files.remove_interfaces(zone, INTERFACES)
-        with open_firewalld() as firewalld:
+            _edit_zone(zone, removed=INTERFACES)
+        with open_object(_NAME, _OBJECT) as firewalld:
             if firewalld is not None:
                 for zone, name in bindings:
-                    if firewalld.call("getZoneOfInterface", name) == zone:
-                        firewalld.call("removeInterface", zone, name)
+                    if firewalld.call(_ZONE_API, "getZoneOfInterface", name) == zone:
+                        firewalld.call(_ZONE_API, "removeInterface", zone, name)
     except (OSError, SyntaxError, BusError) as problem:
         doing = f"take the weave bridges out of firewalld's zone {zone}"
         raise _failure(doing, "remove", zone, problem) from problem
@@ -88,7 +87,6 @@ def list_bindings() -> Sequence[tuple[str, str]]:
     """Zone and interface of what `release_bridges` removes."""
     if not is_installed():
         return ()
-    from weave_cli.host.firewalld_files import read_zones
 
     found = read_zones(INTERFACES)
     return [(zone, name) for name, zone in found.items() if zone in (_DOCKER_ZONE, _TRUSTED_ZONE)]
@@ -96,15 +94,11 @@ def list_bindings() -> Sequence[tuple[str, str]]:
 
 def find_zone(device: str) -> str:
     """The zone that rules for this device, as firewalld has them now; empty when it does not tell."""
-    from weave_cli.host.firewalld_bus import open_firewalld
-    from weave_cli.host.system_bus import BusError
 
-    with suppress(BusError), open_firewalld() as firewalld:
+    with suppress(BusError), open_object(_NAME, _OBJECT) as firewalld:
         if firewalld is not None:
-            zone = firewalld.call("getZoneOfInterface", device) or firewalld.call(
-                "getDefaultZone", interface=""
-            )
-            return str(zone)
+            zone = firewalld.call(_ZONE_API, "getZoneOfInterface", device)
+            return str(zone or firewalld.call(_NAME, "getDefaultZone"))
     return ""
 
 
@@ -115,3 +109,39 @@ def _failure(doing: str, act: str, zone: str, problem: Exception) -> HostProblem
         hint=f"Do it by hand: firewall-cmd --permanent --zone={zone} {words}; firewall-cmd --reload",
         code=Code.FIREWALL,
     )
+
+
+def read_zones(interfaces: Sequence[str]) -> dict[str, str]:
+    """The zone of each of the interfaces that has one."""
+    from xml.etree import ElementTree  # slow to import, and few hosts have firewalld
+
+    found: dict[str, str] = {}
+    for path in sorted(on_host(_ZONES).glob("*.xml")):
+        try:
+            entries = ElementTree.parse(path).getroot().findall("interface")
+        except ElementTree.ParseError:
+            continue  # firewalld ignores such a file, too
+        names = [entry.get("name", "") for entry in entries]
+        found.update({name: path.stem for name in names if name in interfaces})
+    return found
+
+
+def _edit_zone(zone: str, *, added: Sequence[str] = (), removed: Sequence[str] = ()) -> None:
+    """Change the interfaces in a zone's file. Raises OSError or ParseError."""
+    from xml.etree import ElementTree
+
+    path, shipped = (on_host(f"{directory}/{zone}.xml") for directory in (_ZONES, _SHIPPED_ZONES))
+    root = ElementTree.parse(path if path.exists() else shipped).getroot()
+    for entry in root.findall("interface"):
+        if entry.get("name") in removed:
+            root.remove(entry)
+    for name in added:
+        ElementTree.SubElement(root, "interface", name=name)
+    ElementTree.indent(root)
+    new = path.with_name(f".{path.name}.new")  # the whole file or nothing, at any moment
+    new.write_bytes(ElementTree.tostring(root, encoding="utf-8", xml_declaration=True) + b"\n")
+    new.replace(path)
+    if removed and shipped.exists():
+        ours, theirs = (ElementTree.canonicalize(from_file=one, strip_text=True) for one in (path, shipped))
+        if ours == theirs:
+            path.unlink()  # as it was before we added ours

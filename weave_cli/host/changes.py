@@ -1,0 +1,106 @@
+"""Notices when others change the host's network, so that `ensure_network` may have something to repair.
+
+The kernel announces changes of routing rules and of nftables, which iptables-nft makes too; of
+iptables-legacy it tells nothing. A cheap snapshot shows the rest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from pathlib import Path
+from typing import Final
+
+from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
+from weave_cli.host.iptables import has_br_netfilter
+from weave_cli.host.netlink_socket import LARGEST_DATAGRAM, list_objects, open_events
+from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
+
+_DEVICES: Final = Path("/sys/class/net")
+_TABLES: Final = Path("/proc/thread-self/net")
+#: RTM_GETRULE; its body is struct fib_rule_hdr.
+_GETRULE: Final = 34
+_ATTRIBUTES: Final = ("flags", "mtu", "address")
+_RTNLGRP_IPV4_RULE: Final = 8
+#: Names in the kernel's messages, which end in a zero byte and follow a header that does. Docker has rules
+#: for each of its networks in one of the last, depending on its version and on its `firewall-backend`.
+_CHAINS: Final = (
+    b"\0FORWARD\0",
+    b"\0INPUT\0",
+    b"\0WEAVE",
+    b"\0DOCKER-ISOLATION-STAGE-1\0",
+    b"\0DOCKER-BRIDGE\0",
+    f"\0{DOCKER_BRIDGE_CHAIN}".encode(),
+)
+
+
+def open_firewall_events() -> AbstractContextManager[socket.socket]:
+    """A socket for `wait_for_change`. Raises OSError."""
+    return open_events(NFNLGRP_NFTABLES, NETLINK_NETFILTER)
+
+
+def open_routing_events() -> AbstractContextManager[socket.socket]:
+    """A socket that gets a message for each change of a routing rule. Raises OSError."""
+    return open_events(_RTNLGRP_IPV4_RULE)
+
+
+async def receive_event(events: socket.socket) -> bytes:
+    """The next datagram; an empty one if there were more than the socket holds, and some were lost."""
+    try:
+        return await asyncio.get_running_loop().sock_recv(events, LARGEST_DATAGRAM)
+    except OSError as error:
+        if error.errno != errno.ENOBUFS:
+            raise
+        return b""
+
+
+async def wait_for_change(events: socket.socket, on_any: Callable[[], None] = lambda: None) -> None:
+    """Return once a chain that concerns us has changed, or may have. on_any: called after each change."""
+    while True:
+        message = await receive_event(events)
+        on_any()
+        if not message or any(chain in message for chain in _CHAINS):
+            return
+
+
+def take_snapshot() -> tuple[object, ...]:
+    """Differs from an earlier one if devices, their settings, addresses or routes have changed."""
+    ours = (_DEVICES / name for name in (BRIDGE, VXLAN_DEVICE, TAP_DEVICE, TUNNEL_DEVICE))
+    return (
+        socket.if_nameindex(),
+        [(_find_bridge(device), *(_read(device / name) for name in _ATTRIBUTES)) for device in ours],
+        routes := _read(_TABLES / "route"),
+        [_read(_DEVICES / device / "mtu") for device in _default_devices(routes)],
+        _read(_TABLES / "if_inet6"),
+        _read_routing_rules(),
+        has_br_netfilter(),
+    )
+
+
+def _default_devices(routes: str) -> list[str]:
+    """Devices that lead to other hosts; the second column is the destination in hexadecimal."""
+    rows = (line.split() for line in routes.splitlines()[1:])
+    return [row[0] for row in rows if len(row) > 1 and row[1] == "00000000"]
+
+
+def _find_bridge(device: Path) -> str:
+    with suppress(OSError):
+        return os.readlink(device / "master")
+    return ""
+
+
+def _read_routing_rules() -> list[bytes]:
+    """As the kernel encodes them; those of a VPN may take frames away from our tunnel."""
+    with suppress(OSError):
+        return list_objects(_GETRULE, bytes((socket.AF_INET, *bytes(11))))
+    return []
+
+
+def _read(path: Path) -> str:
+    with suppress(OSError):
+        return path.read_text()
+    return ""
