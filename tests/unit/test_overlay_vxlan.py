@@ -321,7 +321,7 @@ def test_a_path_that_swallows_large_ones_is_called_narrower(pair: Pair) -> None:
     pair.run_until(30)
     established, changed = pair.told["a"]
     assert established == Established()
-    assert isinstance(changed, PathMtuChanged) and changed.is_narrower
+    assert isinstance(changed, PathMtuChanged) and changed.has_lower_mtu
     assert changed.text.startswith("the path to host2 is narrower than our MTU 1450")
     assert pair.ends["a"].attributes() == {"name": "vxlan", "mtu": 1450, "path_mtu": "narrower"}
 
@@ -429,7 +429,7 @@ def test_a_known_path_mtu_is_told_at_once_and_taken_back_when_wide_again(pair: P
     assert end.attributes() == {"name": "vxlan", "mtu": 1450}
     narrower, _, wider = pair.told["a"]
     assert isinstance(narrower, PathMtuChanged) and "WEAVE_MTU=1350" in narrower.text
-    assert isinstance(wider, PathMtuChanged) and not wider.is_narrower
+    assert isinstance(wider, PathMtuChanged) and not wider.has_lower_mtu
 
 
 def test_a_wide_path_is_not_remarked_upon(pair: Pair) -> None:

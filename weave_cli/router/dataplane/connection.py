@@ -1,95 +1,134 @@
-"""What the data plane knows of a connection, and where the neighbour's end of each overlay is."""
+"""What the data plane knows of a connection: the neighbour's end of each overlay, and its WireGuard key."""
 
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from weave_cli.host.wireguard import TunnelSettings
+from weave_cli.contracts.overlays import TunnelPeer
+from weave_cli.host.wireguard import Tunnel
 from weave_cli.names import format_peer_name
 from weave_cli.router.dataplane.settings import DataPlaneSettings
+from weave_cli.router.dataplane.vxlan_fdb import VxlanFdb
 from weave_cli.router.overlay.control_messages import ControlCodec
-from weave_cli.router.overlay.interface import Neighbour
+from weave_cli.router.overlay.interface import ControlReady, Neighbour, negotiate
+from weave_cli.router.overlay.sleeve import SLEEVE
 from weave_cli.router.overlay.switch import OverlaySwitch
 from weave_cli.router.overlay.vxlan import VXLAN
 from weave_cli.router.overlay.vxlan_requirements import remote_port
-from weave_cli.router.overlay.wireguard import WIREGUARD, tunnel_address
+from weave_cli.router.overlay.wireguard import (
+    SUB_TAG_KEY,
+    WIREGUARD,
+    KeyOffer,
+    decode_offer,
+    derive_preshared_key,
+    encode_offer,
+    tunnel_address,
+)
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features
 
 
-@dataclass(slots=True)
 class Connection:
-    """State of a connection.
+    """The same neighbour thrice: `neighbour` for logs and status, and where VXLAN and sleeve send.
 
-    `kernel_overlay` is the one that the kernel may carry, `vxlan_end` where VXLAN sends.
+    `kernel_overlay` is the one that the kernel may carry. With `tunnel`, `vxlan_end` is inside that.
     """
 
-    neighbour: Neighbour
-    vxlan_end: Neighbour
-    kernel_overlay: str
-    session_key: bytes | None = field(repr=False)
-    is_initiator: bool
-    switch: OverlaySwitch
-    controls: ControlCodec
-    is_established: bool = False
-    has_our_key: bool = False
-    changed_at: float = field(default_factory=time.monotonic)
-    """When it began, or last changed its overlay."""
+    def __init__(
+        self,
+        settings: DataPlaneSettings,
+        features: Features,
+        *,
+        conn_id: int,
+        uid: int,
+        remote_ip: str,
+        dialled: str | None,
+        session_key: bytes | None,
+        overlays: Sequence[str],
+    ) -> None:
+        """dialled: the host:port that we connected to, None if the neighbour did. overlays: ours."""
+        text = "" if dialled is None else dialled.rpartition(":")[2]
+        dialled_port = int(text) if text.isdigit() else None
+        end = Neighbour(
+            conn_id=conn_id,
+            uid=uid,
+            name=features.name,
+            nickname=features.nickname,
+            address=remote_ip,
+            udp_port=remote_port(features.extra, dialled_port=dialled_port, own_port=settings.vxlan_port),
+        )
+        self.neighbour = self.vxlan_end = end
+        self.sleeve_end = replace(end, udp_port=dialled_port or settings.mesh_port)
+        self.tunnel = None if session_key is None else settings.tunnel
+        self.kernel_overlay = VXLAN if self.tunnel is None else WIREGUARD
+        if self.tunnel is not None:
+            self.vxlan_end = replace(end, address=tunnel_address(end.name))
+            # both hosts have VXLAN and WireGuard on the same two ports, in either order
+            self.neighbour = replace(end, udp_port=settings.vxlan_port + self.tunnel.udp_port - end.udp_port)
+        self.who = f"{format_peer_name(end.name)}({end.nickname})"
+        self.session_key = session_key
+        self.is_initiator = dialled is not None
+        # a peer that announces nothing knows sleeve only
+        self.offered = (SLEEVE,) if features.overlays is None else features.overlays
+        self.common = negotiate(overlays, self.offered)
+        self.controls = ControlCodec(self.common, is_compatible=features.overlays is None)
+        self.switch = OverlaySwitch((), {})
+        self.is_established = self.has_our_key = False
+        #: When it began, or last changed its overlay.
+        self.changed_at = time.monotonic()
 
-    @property
-    def who(self) -> str:
-        return f"{format_peer_name(self.neighbour.name)}({self.neighbour.nickname})"
 
+class TunnelKeys:
+    """Exchanges the public keys of WireGuard devices, over connections that have proved the password.
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Ends:
-    """The same neighbour at the host's address, for logs and status, and where VXLAN and sleeve send.
-
-    vxlan_end: in the tunnel, if there is one. tunnel: our WireGuard vxlan_end, if VXLAN passes through it.
+    `tunnel` is our device for connections from now on; `problem` is why there is none.
     """
 
-    neighbour: Neighbour
-    vxlan_end: Neighbour
-    sleeve: Neighbour
-    kernel_overlay: str
-    tunnel: TunnelSettings | None
+    def __init__(
+        self, settings: DataPlaneSettings, kernel: VxlanFdb, send: Callable[[int, str, ControlReady], None]
+    ) -> None:
+        """send: sends a control message of an overlay on a connection."""
+        self._settings = settings
+        self._kernel = kernel
+        self._send = send
+        self.tunnel: Tunnel | None = None
+        self.problem = ""
 
+    def find_obstacle(self, vxlan_end: Neighbour, connections: Iterable[Connection]) -> str | None:
+        """Why a neighbour's VXLAN device cannot be reached through the tunnel; None if it can."""
+        if self.problem:
+            return self.problem
+        others = {one.vxlan_end.address: one.neighbour.name for one in connections}
+        others[tunnel_address(self._settings.name)] = self._settings.name
+        if others.get(vxlan_end.address, vxlan_end.name) != vxlan_end.name:
+            return f"{format_peer_name(others[vxlan_end.address])} has the same address in the tunnel"
+        return None
 
-def find_ends(
-    settings: DataPlaneSettings,
-    features: Features,
-    *,
-    conn_id: int,
-    connection_uid: int,
-    remote_ip: str,
-    dialled: str | None,
-    is_encrypted: bool,
-) -> Ends:
-    """dialled: the host:port that we connected to, None if the neighbour connected to us."""
-    text = "" if dialled is None else dialled.rpartition(":")[2]
-    dialled_port = int(text) if text.isdigit() else None
-    own_port = settings.vxlan_port
-    neighbour = Neighbour(
-        conn_id=conn_id,
-        uid=connection_uid,
-        name=features.name,
-        nickname=features.nickname,
-        address=remote_ip,
-        udp_port=remote_port(features.extra, dialled_port=dialled_port, own_port=own_port),
-    )
-    vxlan_end, kernel_overlay = neighbour, VXLAN
-    tunnel = settings.tunnel if is_encrypted else None
-    if tunnel is not None:
-        vxlan_end, kernel_overlay = replace(neighbour, address=tunnel_address(features.name)), WIREGUARD
-        # both hosts have VXLAN and WireGuard on the same two ports, in either order
-        neighbour = replace(neighbour, udp_port=own_port + tunnel.udp_port - neighbour.udp_port)
-    return Ends(
-        neighbour=neighbour,
-        vxlan_end=vxlan_end,
-        sleeve=replace(neighbour, udp_port=dialled_port or settings.mesh_port),
-        kernel_overlay=kernel_overlay,
-        tunnel=tunnel,
-    )
+    def offer(self, conn_id: int, connection: Connection) -> None:
+        """Tell the neighbour our public key."""
+        own, settings = self.tunnel, self._settings.tunnel
+        if own is not None and settings is not None:
+            connection.has_our_key = True
+            body = encode_offer(KeyOffer(settings.udp_port, own.public_key))
+            self._send(conn_id, WIREGUARD, ControlReady(SUB_TAG_KEY, body))
+
+    async def admit(self, conn_id: int, connection: Connection, body: bytes) -> None:
+        """The neighbour told its public key.
+
+        The end that was dialled tells its own after that, so that it expects the handshake of the other one.
+        """
+        offer = decode_offer(body)
+        if offer is None or connection.session_key is None or not connection.switch.is_tried(WIREGUARD):
+            return
+        peer = TunnelPeer(
+            public_key=offer.public_key,
+            preshared_key=derive_preshared_key(connection.session_key),
+            endpoint=(connection.neighbour.address, offer.udp_port),
+        )
+        await self._kernel.admit(conn_id, peer)
+        if not connection.has_our_key:
+            self.offer(conn_id, connection)

@@ -19,32 +19,24 @@ from weave_cli.errors import HostProblem
 from weave_cli.host.network import HostNetwork
 from weave_cli.host.wireguard import Tunnel
 from weave_cli.names import UNKNOWN_PEER, PeerName, format_peer_name
-from weave_cli.router.dataplane.connection import Connection, find_ends
+from weave_cli.router.dataplane.connection import Connection, TunnelKeys
 from weave_cli.router.dataplane.settings import DataPlaneSettings
 from weave_cli.router.dataplane.sleeve_paths import BroadcastRoutes, SleevePaths
-from weave_cli.router.dataplane.tunnel_keys import TunnelKeys
 from weave_cli.router.dataplane.vxlan_fdb import VxlanFdb
 from weave_cli.router.dataplane.vxlan_paths import VxlanPaths
-from weave_cli.router.overlay.control_messages import ControlCodec
 from weave_cli.router.overlay.interface import (
     ControlReady,
     Established,
     Failed,
     Held,
     Narrow,
-    Neighbour,
     PathMtuChanged,
-    negotiate,
 )
-from weave_cli.router.overlay.sleeve import SLEEVE
+from weave_cli.router.overlay.sleeve import SLEEVE, SleeveConnection
 from weave_cli.router.overlay.switch import BestChanged, NoneWorks, OverlaySwitch, SwitchEvent
 from weave_cli.router.overlay.vxlan import VXLAN
 from weave_cli.router.overlay.vxlan_requirements import find_obstacle
-from weave_cli.router.overlay.wireguard import (
-    SUB_TAG_KEY,
-    WIREGUARD,
-    tunnel_address,
-)
+from weave_cli.router.overlay.wireguard import SUB_TAG_KEY, WIREGUARD
 from weave_cli.router.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -136,58 +128,37 @@ class OverlayConnections:
 
         session_key encrypts frames; None means that they travel in clear.
         """
-        ends = find_ends(
+        connection = Connection(
             self._settings,
             features,
             conn_id=conn_id,
-            connection_uid=connection_uid,
+            uid=connection_uid,
             remote_ip=remote_ip,
             dialled=address if outbound else None,
-            is_encrypted=session_key is not None,
+            session_key=session_key,
+            overlays=self.overlays,
         )
-        vxlan_end, kernel_overlay, tunnel = ends.vxlan_end, ends.kernel_overlay, ends.tunnel
-        # a peer that announces nothing knows sleeve only
-        offered = (SLEEVE,) if features.overlays is None else features.overlays
-        common = negotiate(self.overlays, offered)
+        vxlan_end, kernel_overlay, common = connection.vxlan_end, connection.kernel_overlay, connection.common
         if SLEEVE in common:
             self.sleeve.connect(
-                ends.sleeve,
+                connection.sleeve_end,
                 is_initiator=outbound,
                 session_key=session_key,
                 vxlan_address=(vxlan_end.address, vxlan_end.udp_port),
-                vxlan_source=None if tunnel is None else (tunnel.address, 0),
+                vxlan_source=None if connection.tunnel is None else (connection.tunnel.address, 0),
                 features=features.extra,
             )
-        obstacle = (
-            self._find_obstacle(kernel_overlay, vxlan_end)
-            or find_obstacle(
-                replace(vxlan_end, address=remote_ip),
-                offered,
-                own_port=self._settings.vxlan_port,
-                is_sealed=session_key is not None,
-                overlay=kernel_overlay,
-            )
-            or self._connect_vxlan(ends.neighbour, vxlan_end, kernel_overlay)
-        )
+        obstacle = self._find_obstacle(connection) or self._connect_vxlan(connection)
         obstacles = {} if obstacle is None else {kernel_overlay: obstacle}
         tried = tuple(name for name in common if name in (kernel_overlay, SLEEVE) and name not in obstacles)
-        controls = ControlCodec(common, is_compatible=features.overlays is None)
-        connection = Connection(
-            neighbour=ends.neighbour,
-            vxlan_end=vxlan_end,
-            kernel_overlay=kernel_overlay,
-            session_key=session_key,
-            is_initiator=outbound,
-            switch=OverlaySwitch(tried, obstacles),
-            controls=controls,
-        )
+        connection.switch = OverlaySwitch(tried, obstacles)
         self._connections[conn_id] = connection
         if tried:
             self._tasks.begin(self._start(conn_id, connection))
         elif common:
             self._fail(conn_id, f"no working forwarders to {connection.who}: {kernel_overlay}: {obstacle}")
         else:
-            theirs, ours = " ".join(offered) or "none", " ".join(self.overlays)
+            theirs, ours = " ".join(connection.offered) or "none", " ".join(self.overlays)
             self._fail(conn_id, f"no overlays in common with peer (it offers {theirs}, we offer {ours})")
 
     def receive_control(self, conn_id: int, tag: int, payload: bytes) -> None:
@@ -271,21 +242,25 @@ class OverlayConnections:
             )
         )
 
-    def _find_obstacle(self, overlay: str, vxlan_end: Neighbour) -> str | None:
-        """Why this host cannot use that overlay of the kernel; None if it can."""
+    def _find_obstacle(self, connection: Connection) -> str | None:
+        """Why the kernel cannot carry its frames; None if it may."""
         if VXLAN not in self.overlays:
             return _SWITCHED_OFF
-        return (
-            self._keys.find_obstacle(vxlan_end, self._connections.values()) if overlay == WIREGUARD else None
+        end = connection.vxlan_end
+        if connection.tunnel and (obstacle := self._keys.find_obstacle(end, self._connections.values())):
+            return obstacle
+        return find_obstacle(
+            replace(end, address=connection.neighbour.address),
+            connection.offered,
+            own_port=self._settings.vxlan_port,
+            is_sealed=connection.session_key is not None,
+            overlay=connection.kernel_overlay,
         )
 
-    def _connect_vxlan(self, neighbour: Neighbour, vxlan_end: Neighbour, overlay: str) -> str | None:
+    def _connect_vxlan(self, connection: Connection) -> str | None:
         """Returns the reason if it cannot be tried."""
-        source = tunnel_address(self._settings.name) if overlay == WIREGUARD else ""
         try:
-            self.vxlan.connect(
-                neighbour, vxlan_end=vxlan_end, mtu=self._mtu(), overlay=overlay, source=source
-            )
+            self.vxlan.connect(connection, self._mtu())
         except HostProblem as problem:
             return problem.message
         return None
@@ -317,15 +292,15 @@ class OverlayConnections:
             case ControlReady(sub_tag=sub_tag, body=body):
                 tag, payload = connection.controls.encode(overlay, sub_tag, body)
                 self._send_control(conn_id, tag, payload)
-            case PathMtuChanged(text=text, is_narrower=is_narrower):
-                log.log(logging.WARNING if is_narrower else logging.INFO, "%s", text)
+            case PathMtuChanged(text=text, has_lower_mtu=has_lower_mtu):
+                log.log(logging.WARNING if has_lower_mtu else logging.INFO, "%s", text)
             case Established() if overlay != SLEEVE:
                 self._tasks.begin(self._carry(conn_id, connection))
             case Established():
                 self._follow(conn_id, connection, switch.established(overlay))
                 self._choose_relays()
             case Narrow(reason=reason):
-                self.sleeve.verify(conn_id)
+                self.sleeve.drive(conn_id, SleeveConnection.verify)
                 self._follow(conn_id, connection, switch.narrowed(overlay, reason))
             case Held(reason=reason):
                 self.kernel.hold(conn_id)
@@ -344,10 +319,10 @@ class OverlayConnections:
             self._follow(conn_id, connection, connection.switch.failed(overlay, str(problem)))
             return
         if self.vxlan.carries_large_frames(conn_id):
-            was_narrow = connection.switch.is_narrow(overlay)
+            had_black_hole = connection.switch.is_narrow(overlay)
             self._follow(conn_id, connection, connection.switch.established(overlay))
-            if was_narrow:
-                self.sleeve.measure(conn_id)
+            if had_black_hole:
+                self.sleeve.drive(conn_id, SleeveConnection.measure)
 
     def _follow(self, conn_id: int, connection: Connection, event: SwitchEvent | None) -> None:
         """Apply a decision of the switch, unless the connection ended meanwhile."""
@@ -369,7 +344,7 @@ class OverlayConnections:
                 log.info("%s: overlay %s after %s%s", connection.who, now or "none", before or "none", why)
 
     def _follow_best(self, conn_id: int, connection: Connection, event: BestChanged) -> None:
-        """A narrow path is used only if no other works."""
+        """A path with a black hole for large frames is used only if no other works."""
         overlay = connection.kernel_overlay
         if event.before == overlay:
             self.kernel.hold(conn_id)

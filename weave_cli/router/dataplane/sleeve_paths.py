@@ -8,21 +8,20 @@ from __future__ import annotations
 import logging
 import socket
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr
 from weave_cli.errors import HostProblem
 from weave_cli.host.listeners import find_listener
 from weave_cli.names import PeerName
-from weave_cli.router.dataplane.driver import Driver, loop_time
+from weave_cli.router.dataplane.paths import Paths
 from weave_cli.router.dataplane.sleeve_process import SleeveProcess
 from weave_cli.router.dataplane.tap_ports import TapPorts
 from weave_cli.router.overlay.interface import Failed, Neighbour, VxlanMode
 from weave_cli.router.overlay.sleeve import (
     LinkChanged,
     SleeveConnection,
-    SleeveLink,
     SpecialReady,
     completes_checksums,
 )
@@ -56,14 +55,12 @@ class _Path:
     it matters.
     """
 
-    forwarder: SleeveConnection
-    driver: Driver
     told: SetNeighbour
     vxlan_address: UdpAddress
     vxlan_source: UdpAddress | None
 
 
-class SleevePaths:
+class SleevePaths(Paths[SleeveConnection]):
     """The sleeve side of all connections. `act(conn_id, event)` gets events that concern the connection."""
 
     def __init__(
@@ -75,6 +72,7 @@ class SleevePaths:
         trusted_subnets: tuple[Cidr, ...] | None = None,
         act: Callable[[int, Any], None],
     ) -> None:
+        super().__init__(self._do)
         self._us = us
         self._udp_address = (host or "0.0.0.0", udp_port)
         self._act = act
@@ -133,7 +131,7 @@ class SleevePaths:
     ) -> None:
         """Prepare a connection, which starts later; `neighbour.udp_port` is that of its sleeve."""
         conn_id = neighbour.conn_id
-        forwarder = SleeveConnection(
+        overlay = self.overlays[conn_id] = SleeveConnection(
             neighbour, us=self._us, is_initiator=is_initiator, is_sealed=session_key is not None
         )
         told = SetNeighbour(
@@ -142,48 +140,25 @@ class SleevePaths:
             session_key=session_key,
             is_initiator=is_initiator,
             completes_checksums=completes_checksums(features),
-            **_as_told(forwarder.link),
+            **asdict(overlay.link),
         )
-        driver = Driver(forwarder, lambda event: self._do(conn_id, event))
-        self._paths[conn_id] = _Path(forwarder, driver, told, vxlan_address, vxlan_source)
+        self._paths[conn_id] = _Path(told, vxlan_address, vxlan_source)
 
     def start(self, conn_id: int) -> None:
         if path := self._paths.get(conn_id):
             self.process.send(path.told)
-            path.driver.start()
+            super().start(conn_id)
 
     def release(self, conn_id: int) -> None:
         """The connection ended; unknown ones are ignored."""
         if path := self._paths.pop(conn_id, None):
-            path.driver.close()
+            super().release(conn_id)
             self.process.send(ForgetNeighbour(conn_id=conn_id))
             self._follow_vxlan_mode(path.told.name)
 
-    def receive_control(self, conn_id: int, sub_tag: int, body: bytes) -> None:
-        if path := self._paths.get(conn_id):
-            path.forwarder.receive_control(sub_tag, body, loop_time())
-            path.driver.settle()
-
-    def verify(self, conn_id: int) -> None:
-        """Large frames get lost in one direction: check whether those of sleeve arrive."""
-        if path := self._paths.get(conn_id):
-            path.forwarder.verify(loop_time())
-            path.driver.settle()
-
-    def measure(self, conn_id: int) -> None:
-        """The path carries more than before: find out how large sleeve's packets may be."""
-        if path := self._paths.get(conn_id):
-            path.forwarder.measure(loop_time())
-            path.driver.settle()
-
-    def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
-        path = self._paths.get(conn_id)
-        return path.forwarder.attributes() if path is not None else {}
-
     def waits_for(self, conn_id: int) -> str:
         """What is missing until it works for the first time; empty if nothing is."""
-        path = self._paths.get(conn_id)
-        return path.forwarder.waits_for if path is not None else ""
+        return self.overlays[conn_id].waits_for if conn_id in self.overlays else ""
 
     def set_vxlan_mode(self, conn_id: int, vxlan_mode: VxlanMode) -> None:
         if path := self._paths.get(conn_id):
@@ -207,7 +182,7 @@ class SleevePaths:
         path = self._paths[conn_id]
         match event:
             case LinkChanged(link=link):
-                self._tell(path, replace(path.told, **_as_told(link)))
+                self._tell(path, replace(path.told, **asdict(link)))
             case SpecialReady(frame=frame, dont_fragment=dont_fragment):
                 self.process.send(SendSpecial(conn_id=conn_id, frame=frame, dont_fragment=dont_fragment))
             case _:
@@ -239,31 +214,17 @@ class SleevePaths:
     def _hear(self, message: Message) -> None:
         match message:
             case SpecialReceived(conn_id=conn_id, frame=frame, address=address):
-                if path := self._paths.get(conn_id):
-                    path.forwarder.receive_special(frame, address, loop_time())
-                    path.driver.settle()
+                self.drive(conn_id, lambda overlay, now: overlay.receive_special(frame, address, now))
             case PathMtuFound(conn_id=conn_id, path_mtu=path_mtu):
-                if path := self._paths.get(conn_id):
-                    path.forwarder.on_path_mtu(path_mtu, loop_time())
-                    path.driver.settle()
+                self.drive(conn_id, lambda overlay, now: overlay.on_path_mtu(path_mtu, now))
             case SendRefused(conn_id=conn_id, reason=reason):
-                if path := self._paths.get(conn_id):
-                    path.forwarder.on_refusal(reason)
+                self.drive(conn_id, lambda overlay, now: overlay.on_refusal(reason))
             case BroadcastWanted(source=source):
                 self.process.send(SetBroadcast(source=source, next_hops=self._broadcast(source)))
             case MacLearned() | MacForgotten():
                 self.taps.hear(message)
             case _:
                 log.error("the sleeve process said what only the router may say: %s", message)
-
-
-def _as_told(link: SleeveLink) -> dict[str, Any]:
-    return {
-        "address": link.address,
-        "mtu": link.mtu,
-        "max_payload": link.max_payload,
-        "fragments_pass": link.fragments_pass,
-    }
 
 
 def _bind_udp(host: str, port: int) -> socket.socket:

@@ -8,14 +8,13 @@ import os
 import random
 import socket
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from weave_cli.errors import HostProblem
 from weave_cli.names import BRIDGE, VXLAN_DEVICE, PeerName
-from weave_cli.router.dataplane.driver import Driver, loop_time
-from weave_cli.router.overlay.heartbeat import ETHERTYPE, HeartbeatKind, decode_heartbeat
-from weave_cli.router.overlay.interface import Neighbour
+from weave_cli.router.dataplane.connection import Connection
+from weave_cli.router.dataplane.paths import Paths
+from weave_cli.router.overlay.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, decode_heartbeat
 from weave_cli.router.overlay.vni_header import VXLAN_HEADER
 from weave_cli.router.overlay.vxlan import HeartbeatReady, VxlanConnection
 
@@ -23,21 +22,15 @@ from weave_cli.router.overlay.vxlan import HeartbeatReady, VxlanConnection
 _SENT_TOGETHER: Final = 10
 
 
-@dataclass(slots=True)
-class _Path:
-    forwarder: VxlanConnection
-    driver: Driver
-    probe: PathProbe
-
-
-class VxlanPaths:
+class VxlanPaths(Paths[VxlanConnection]):
     """The vxlan side of all connections. `act(conn_id, event)` gets events other than heartbeats."""
 
     def __init__(self, us: PeerName, *, rng: random.Random, act: Callable[[int, Any], None]) -> None:
+        super().__init__(self._do)
         self._us = us
         self._rng = rng
         self._act = act
-        self._paths: dict[int, _Path] = {}
+        self._probes: dict[int, PathProbe] = {}
         self._socket: HeartbeatSocket | None = None
 
     def open(self) -> None:
@@ -47,89 +40,63 @@ class VxlanPaths:
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
 
     def close(self) -> None:
-        for conn_id in list(self._paths):
+        for conn_id in list(self.overlays):
             self.release(conn_id)
         self._close_socket()
 
-    def connect(
-        self, neighbour: Neighbour, *, vxlan_end: Neighbour, mtu: int, overlay: str, source: str = ""
-    ) -> None:
-        """Prepare a connection, which starts later. Raises HostProblem if there is no route.
-
-        `neighbour` has the host's address, `vxlan_end` where VXLAN sends: they differ with a
-        tunnel, and `source` is our address there.
-        """
-        conn_id = neighbour.conn_id
-        probe = PathProbe(vxlan_end.address, vxlan_end.udp_port, source=source)
-        forwarder = VxlanConnection(neighbour, us=self._us, mtu=mtu, rng=self._rng, overlay=overlay)
-        driver = Driver(forwarder, lambda event: self._do(conn_id, event), self._send_heartbeats_together)
-        self._paths[conn_id] = _Path(forwarder, driver, probe)
-
-    def start(self, conn_id: int) -> None:
-        """The forwarding entry exists: without it, heartbeats would be flooded to all neighbours."""
-        if path := self._paths.get(conn_id):
-            path.driver.start()
+    def connect(self, connection: Connection, mtu: int) -> None:
+        """Prepare a connection, which starts later. Raises HostProblem if there is no route."""
+        end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else ""
+        self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
+        self.overlays[end.conn_id] = VxlanConnection(
+            connection.neighbour, us=self._us, mtu=mtu, rng=self._rng, overlay=connection.kernel_overlay
+        )
 
     def release(self, conn_id: int) -> None:
-        """The connection ended; unknown ones are ignored."""
-        if path := self._paths.pop(conn_id, None):
-            path.driver.close()
-            path.probe.close()
-
-    def receive_control(self, conn_id: int, sub_tag: int, body: bytes) -> None:
-        if path := self._paths.get(conn_id):
-            path.forwarder.receive_control(sub_tag, body, loop_time())
-            path.driver.settle()
+        super().release(conn_id)
+        if probe := self._probes.pop(conn_id, None):
+            probe.close()
 
     def is_working(self, conn_id: int) -> bool:
-        path = self._paths.get(conn_id)
-        return path is not None and path.forwarder.is_working
+        return conn_id in self.overlays and self.overlays[conn_id].is_working
 
     def carries_large_frames(self, conn_id: int) -> bool:
-        """Whether large frames do as well."""
-        path = self._paths.get(conn_id)
-        return path is not None and path.forwarder.is_working and not path.forwarder.is_narrow
-
-    def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
-        path = self._paths.get(conn_id)
-        return path.forwarder.attributes() if path is not None else {}
+        return self.is_working(conn_id) and not self.overlays[conn_id].is_narrow
 
     def _do(self, conn_id: int, event: Any) -> None:
-        if isinstance(event, HeartbeatReady):
-            self._send(self._paths[conn_id], event)
-        else:
+        refusal = None
+        if not isinstance(event, HeartbeatReady):
             self._act(conn_id, event)
-
-    def _send(self, path: _Path, event: HeartbeatReady) -> None:
-        if event.kind is HeartbeatKind.FULL_SIZE:
-            outcome = path.probe.send(event.frame)
-            if outcome.path_mtu is not None:
-                path.forwarder.on_path_mtu(outcome.path_mtu, loop_time())
-            refusal = outcome.refusal
-        else:
-            refusal = self._socket.send(event.frame) if self._socket is not None else None
+        elif event.kind is HeartbeatKind.FULL_SIZE:
+            path_mtu, refusal = self._probes[conn_id].send(event.frame)
+            if path_mtu is not None:
+                self.overlays[conn_id].on_path_mtu(path_mtu, asyncio.get_running_loop().time())
+        elif self._socket is not None:
+            refusal = self._socket.send(event.frame)
         if refusal is not None:
-            path.forwarder.on_refusal(refusal)
+            self.overlays[conn_id].on_refusal(refusal)
+
+    def _wake(self, conn_id: int) -> None:
+        super()._wake(conn_id)
+        self._send_heartbeats_together()
 
     def _send_heartbeats_together(self) -> None:
         """The router is awake: send those that are due soon, too."""
-        if len(self._paths) > _SENT_TOGETHER:
-            return
-        for path in list(self._paths.values()):
-            if path.forwarder.send_heartbeat_early(loop_time()):
-                path.driver.settle()
+        if len(self.overlays) <= _SENT_TOGETHER:
+            for conn_id, overlay in list(self.overlays.items()):
+                if overlay.send_heartbeat_early(asyncio.get_running_loop().time()):
+                    self.drive(conn_id, lambda overlay, now: None)
 
     def _on_readable(self) -> None:
         assert self._socket is not None
-        for frame in self._socket.receive():
-            heartbeat = decode_heartbeat(frame)
-            if heartbeat is None:
-                continue
-            for path in list(self._paths.values()):
-                if path.forwarder.neighbour.uid == heartbeat.uid:
-                    path.forwarder.receive_heartbeat(heartbeat, loop_time())
-                    path.driver.settle()
+        for heartbeat in filter(None, map(decode_heartbeat, self._socket.receive())):
+            self._hear(heartbeat)
         self._send_heartbeats_together()
+
+    def _hear(self, heartbeat: Heartbeat) -> None:
+        for conn_id, one in list(self.overlays.items()):
+            if one.neighbour.uid == heartbeat.uid:
+                self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
 
     def _close_socket(self) -> None:
         if self._socket is not None:
@@ -202,8 +169,7 @@ class HeartbeatSocket:
         self._receiver.close()
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeOutcome:
+class ProbeOutcome(NamedTuple):
     """What the kernel reported: the path MTU that it knows, and an error that came back, if any.
 
     The MTU is None while the kernel has no route.

@@ -66,7 +66,7 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class Narrow:
-    """Frames get through, but large ones are lost silently. Established is reported when that is over."""
+    """A path MTU black hole: large frames are lost silently. Established is reported when that is over."""
 
     reason: str
 
@@ -91,4 +91,4 @@ class PathMtuChanged:
     """The path carries less than the overlay's MTU, or all of it again; `text` is for the log."""
 
     text: str
-    is_narrower: bool
+    has_lower_mtu: bool

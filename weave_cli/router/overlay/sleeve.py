@@ -1,6 +1,14 @@
 """Overlay `sleeve`: whether a path works, and how large its packets may be. No I/O.
 
-It is driven by special frames and control messages of the neighbour, by what the kernel says about the path,
+How it works. Each network has a TAP device. The sleeve process reads frames there, and sends them in UDP
+packets to port 6783 of the next hop. Frames of all peers come in by it, so the router learns for the bridge:
+
+    ip tuntap add weave-tap mode tap vnet_hdr
+    ip link set weave-tap master weave up
+    bridge link set dev weave-tap isolated on learning off flood on
+    bridge fdb replace CONTAINER_MAC dev weave-tap master extern_learn
+
+This module is driven by special frames and control messages of the neighbour, by the kernel's path MTU,
 and by time. Frames of containers do not pass here: the sleeve process sends them as SleeveLink says. A side
 is established when its own heartbeats were acknowledged. See docs/protocol/overlay.md#sleeve.
 """

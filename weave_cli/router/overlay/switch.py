@@ -1,9 +1,9 @@
 """Selects the overlay that carries a connection's frames. No I/O.
 
 All overlays that both ends know run side by side. The best one that works is used. One that is held keeps
-trying and may come back; one that failed does not. A narrow one works but loses large frames, and is used
-only if no other works. The connection is established with its first working overlay, and over when none works
-or may still work.
+trying and may come back; one that failed does not. One with a path MTU black hole loses large frames, and is
+used only if no other works. The connection is established with its first working overlay, and over when none
+works or may still work.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from typing import Final
 class _State(Enum):
     PENDING = auto()
     WORKING = auto()
-    NARROW = auto()
+    BLACK_HOLE = auto()
     HELD = auto()
     FAILED = auto()
 
 
 #: States in which frames get through, best first.
-_CARRYING: Final = (_State.WORKING, _State.NARROW)
+_CARRYING: Final = (_State.WORKING, _State.BLACK_HOLE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class OverlaySwitch:
 
     def narrowed(self, name: str, reason: str) -> SwitchEvent | None:
         """The overlay works, but large frames get lost."""
-        return self._change(name, _State.NARROW, reason)
+        return self._change(name, _State.BLACK_HOLE, reason)
 
     def held(self, name: str, reason: str) -> SwitchEvent | None:
         """The overlay does not work now."""
@@ -83,7 +83,7 @@ class OverlaySwitch:
         return self._states.get(name) in _CARRYING
 
     def is_narrow(self, name: str) -> bool:
-        return self._states.get(name) is _State.NARROW
+        return self._states.get(name) is _State.BLACK_HOLE
 
     def is_tried(self, name: str) -> bool:
         """Whether it works or may work later."""

@@ -1,16 +1,34 @@
-"""Overlay `vxlan`: proves that frames get through the kernel's VXLAN device. No I/O.
+"""Overlay `vxlan`: the kernel carries the frames, and heartbeats prove that they get through. No I/O.
 
-It is driven by heartbeats, by acknowledgements and reports of lost large frames over TCP, by what the kernel
-says about the path, and by time. It is established when one of our heartbeats was acknowledged and one of the
-neighbour's arrived.
+How it works. A host has one VXLAN device for each network, however many peers there are:
 
-A path that does not work, or falls silent, is held: another overlay takes over, and heartbeats continue less
-often, so the path is used again soon after somebody opened the port.
+    ip link add weave-vxlan type vxlan id 0x776576 dstport 6784 learning
+    ip link set weave-vxlan master weave up
+    bridge link set dev weave-vxlan isolated on
 
-Small heartbeats take the same way as frames of containers and decide whether the path works. On a working
-path, heartbeats of the overlay's MTU measure it (`vxlan_path_mtu`). If large frames get lost in one
-direction, both ends stop using the path: otherwise one end would teach the other one's kernel to answer that
-way.
+A peer at address HOST is three kinds of forwarding entries (forwarding.py plans them):
+
+1. When the connection begins, one for the MAC address of the peer's own device, which follows from its name.
+   Heartbeats are sent to that address, so they take the way of containers' frames:
+
+       bridge fdb replace DEVICE_MAC dev weave-vxlan dst HOST self permanent
+
+2. When one of our heartbeats was acknowledged over TCP and one of the peer's has arrived, the path is
+   established, and the peer gets a copy of broadcasts and of frames for unknown addresses:
+
+       bridge fdb append 00:00:00:00:00:00 dev weave-vxlan dst HOST self permanent
+
+3. The kernel learns the addresses of the peer's containers from their frames. There are no routes and no ARP
+   entries; `bridge fdb show dev weave-vxlan` has all there is:
+
+       CONTAINER_MAC dst HOST self
+
+A path that does not work, or falls silent, is held: entries 2 and 3 go, and another overlay takes over.
+Heartbeats continue less often, so the path is used again soon after somebody opened the port.
+
+On a working path, heartbeats of the overlay's MTU look for a path MTU black hole (vxlan_path_mtu.py). If
+there is one in either direction, both ends stop using the path: otherwise one end would teach the other one's
+kernel to answer that way.
 
 The end that starts later is heard by the other one, which answers at once. So first heartbeats need not be
 frequent, and hundreds of connections can start together. See docs/protocol/overlay.md#vxlan.
@@ -103,12 +121,12 @@ class VxlanConnection:
         self._beat_at = 0.0
         self._heard_at: float | None = None
         self._acknowledged_at: float | None = None
-        self._width = PathMtuMonitor(beat_interval_s=INTERVAL_S)
+        self._monitor = PathMtuMonitor(beat_interval_s=INTERVAL_S)
         self._path_mtu: int | None = None
         self._refusal: str | None = None
         #: What was reported of the path's MTU: to the log, to the neighbour, and as an event.
-        self._is_called_narrower = False
-        self._is_called_losing = False
+        self._told_lower_mtu = False
+        self._told_black_hole = False
         self._told_reason = ""
         #: Whether the neighbour loses our large frames.
         self._loses_theirs = False
@@ -142,7 +160,7 @@ class VxlanConnection:
         """A control message of the neighbour; unknown ones, which newer versions may send, are ignored."""
         if sub_tag == SUB_TAG_LOSES_LARGE and body:
             self._loses_theirs = body[0] == 1
-            self._follow_width()
+            self._follow_path_mtu()
             return
         acknowledgement = decode_acknowledgement(body) if sub_tag == SUB_TAG_ACKNOWLEDGED else None
         if acknowledgement is None or not 0 < acknowledgement[1] <= self._number:
@@ -152,13 +170,13 @@ class VxlanConnection:
             self._acknowledged_at = now
             self._refusal = None
             if self.is_working:
-                self._width.on_small_arrival(now)
+                self._monitor.on_small_arrival(now)
                 if acknowledgement[1] == self._number:
                     self._rest(now)
             self._settle(now)
         elif acknowledgement[0] in (HeartbeatKind.FULL_SIZE, HeartbeatKind.LARGE):
-            self._width.on_arrival(HeartbeatKind(acknowledgement[0]), now)
-        self._follow_width()
+            self._monitor.on_arrival(HeartbeatKind(acknowledgement[0]), now)
+        self._follow_path_mtu()
 
     def on_refusal(self, text: str) -> None:
         """The network answered a heartbeat with this error, which is reported if the path is held."""
@@ -167,8 +185,8 @@ class VxlanConnection:
     def on_path_mtu(self, underlay_mtu: int, now: float) -> None:
         mtu = underlay_mtu - VXLAN_OVERHEAD
         self._path_mtu = mtu if mtu < self._mtu else None
-        self._width.on_path_mtu(is_narrower=self._path_mtu is not None)
-        self._follow_width()
+        self._monitor.on_path_mtu(has_lower_mtu=self._path_mtu is not None)
+        self._follow_path_mtu()
 
     def next_event(self) -> VxlanEvent | None:
         return self._events.popleft() if self._events else None
@@ -197,7 +215,7 @@ class VxlanConnection:
     def attributes(self) -> dict[str, str | int | bool]:
         """Overlay, MTU, and the path's MTU if it is lower."""
         told: dict[str, str | int | bool] = {"name": self._overlay, "mtu": self._mtu}
-        if self._is_called_narrower:
+        if self._told_lower_mtu:
             told["path_mtu"] = self._path_mtu or "narrower"
         return told
 
@@ -208,7 +226,7 @@ class VxlanConnection:
     @property
     def is_narrow(self) -> bool:
         """Whether large frames get lost in either direction."""
-        return self._width.loses_large or self._loses_theirs
+        return self._monitor.loses_large or self._loses_theirs
 
     @property
     def _who(self) -> str:
@@ -238,7 +256,7 @@ class VxlanConnection:
             self._interval_s = min(2 * self._interval_s, LONGEST_FIRST_INTERVAL_S)
 
     def _measure(self, now: float) -> None:
-        for kind in self._width.choose(now):
+        for kind in self._monitor.choose(now):
             self._send(kind, ETHERNET_HEADER_LEN + self._mtu)
 
     def _send(self, kind: HeartbeatKind, size: int) -> None:
@@ -262,14 +280,14 @@ class VxlanConnection:
         self._established_at = now
         self._held_at = self._good_since = self._refusal = None
         self._rest(now)
-        self._tell_width()
+        self._report_state()
         self._measure(now)
 
     def _hold(self, now: float) -> None:
         self._events.append(Held(self._reason(now)))
         self._held_at = now
         self._good_since = None
-        self._width.on_silence()
+        self._monitor.on_silence()
         self._next_beat = now + self._spread(HELD_INTERVAL_S)
 
     def _probe_held(self, now: float) -> None:
@@ -294,47 +312,47 @@ class VxlanConnection:
 
     def _rest(self, now: float) -> None:
         """The path works: schedule the next heartbeat."""
-        self._next_beat = now + self._spread(DOUBT_INTERVAL_S if self._width.is_in_doubt else INTERVAL_S)
+        self._next_beat = now + self._spread(DOUBT_INTERVAL_S if self._monitor.is_in_doubt else INTERVAL_S)
 
     def _spread(self, interval_s: float) -> float:
         """Jitter, so that hundreds of connections do not send at once."""
         return interval_s * self._rng.uniform(0.9, 1.1)
 
-    def _follow_width(self) -> None:
+    def _follow_path_mtu(self) -> None:
         """Report changes of what the path carries."""
-        width = self._width
-        if width.is_narrower != self._is_called_narrower:
-            self._is_called_narrower = width.is_narrower
-            text = self._narrower_text() if width.is_narrower else self._wide_text()
-            self._events.append(PathMtuChanged(text, width.is_narrower))
-        if width.loses_large != self._is_called_losing:
-            self._is_called_losing = width.loses_large
-            self._events.append(ControlReady(SUB_TAG_LOSES_LARGE, bytes([width.loses_large])))
-        if self.is_working and self._narrow_reason() != self._told_reason:
-            self._tell_width()
+        monitor = self._monitor
+        if monitor.has_lower_mtu != self._told_lower_mtu:
+            self._told_lower_mtu = monitor.has_lower_mtu
+            text = self._lower_mtu_text() if monitor.has_lower_mtu else self._full_mtu_text()
+            self._events.append(PathMtuChanged(text, monitor.has_lower_mtu))
+        if monitor.loses_large != self._told_black_hole:
+            self._told_black_hole = monitor.loses_large
+            self._events.append(ControlReady(SUB_TAG_LOSES_LARGE, bytes([monitor.loses_large])))
+        if self.is_working and self._black_hole_reason() != self._told_reason:
+            self._report_state()
 
-    def _tell_width(self) -> None:
+    def _report_state(self) -> None:
         """Report whether a working path loses large frames."""
-        self._told_reason = reason = self._narrow_reason()
+        self._told_reason = reason = self._black_hole_reason()
         self._events.append(Narrow(reason) if reason else Established())
 
-    def _narrower_text(self) -> str:
+    def _lower_mtu_text(self) -> str:
         if self._path_mtu is not None:
             found = f"set WEAVE_MTU={self._path_mtu} on all hosts to avoid fragments"
         else:
             found = "set WEAVE_MTU lower on all hosts, else large packets may get lost"
         return f"the path to {self._who} is narrower than our MTU {self._mtu}: {found}"
 
-    def _wide_text(self) -> str:
+    def _full_mtu_text(self) -> str:
         return f"the path to {self._who} carries our MTU {self._mtu}"
 
-    def _narrow_reason(self) -> str:
+    def _black_hole_reason(self) -> str:
         """Why another overlay is better, for operators: whose packets get lost, and what to do. Empty if none
         is.
         """
         if not self.is_narrow:
             return ""
-        way = f"to {self._who}" if self._width.loses_large else f"from {self._who}"
+        way = f"to {self._who}" if self._monitor.loses_large else f"from {self._who}"
         return (
             f"packets of our MTU {self._mtu} {way} get lost without a word, small ones arrive: "
             "find out who drops them, or set WEAVE_MTU lower on all hosts"

@@ -1,7 +1,19 @@
 """Overlay `wireguard`: VXLAN through the kernel's WireGuard, for connections with a password. No I/O.
 
-Each host has one WireGuard device. Its address there follows from the peer name. Routers tell each other
-their public keys over the control connection, which has proved the password. See
+How it works. Each host has one device, whose address OURS in 240.0.0.0/4 follows from the peer name. What
+comes from that address leaves by the device or not at all:
+
+    ip link add weave-wg type wireguard
+    ip address add OURS/32 dev weave-wg
+    ip rule add from OURS lookup 0x776576
+    ip route add default dev weave-wg table 0x776576
+    ip route add unreachable default metric 65535 table 0x776576
+
+Routers tell each other their public keys over the control connection, which has proved the password:
+
+    wg set weave-wg peer KEY preshared-key FILE endpoint HOST:6784 allowed-ips THEIRS/32
+
+The rest is overlay `vxlan`, with THEIRS instead of HOST in the forwarding entries. See
 docs/protocol/overlay.md#wireguard.
 """
 
