@@ -1,11 +1,10 @@
 """Interrupts of a command, and what becomes of what it has begun.
 
 While a command looks or waits, SIGINT, SIGTERM or SIGHUP ends it at once, by raising Interrupted. Steps that
-must not be left half-way are `unbroken`: a signal waits for their end. What then was begun is either taken
-back (`undoing`) or, where it cannot be, brought to its end. Interrupted knows which, for the one line that
-a person reads.
+must not be left half-way are `uninterruptible`: a signal waits for their end. What was begun is then either
+undone (`undoing`) or, where it cannot be, completed. Interrupted knows which, for the message.
 
-A second signal within a second is the same impatience; a later one breaks an unbroken step, too.
+A second signal within a second is the same impatience; a later one breaks an uninterruptible step, too.
 """
 
 from __future__ import annotations
@@ -75,7 +74,7 @@ def finish() -> None:
 
 
 @contextmanager
-def unbroken(outcome: str = NOTHING) -> Iterator[None]:
+def uninterruptible(outcome: str = NOTHING) -> Iterator[None]:
     """Let a signal wait until the step is over, and raise it then with this outcome.
 
     A step that fails says why instead. Steps may be nested; the outermost counts.

@@ -67,7 +67,7 @@ DOCKER_DIRECTORY: Final = "/weave/docker"
 #: Where the plugin's container has the host's /proc, to find its own number there.
 HOST_PROCESSES: Final = "/weave/proc"
 
-# The proxy's waiting program: a volume, which Docker mounts into the containers that the proxy looks after.
+# The proxy's entrypoint wrapper: a volume, which Docker mounts into the containers of the proxy.
 WAIT_VOLUME: Final = "weavewait"
 WAIT_DIRECTORY: Final = "/weave/wait"
 WAIT_PROGRAM: Final = "w"

@@ -1,4 +1,4 @@
-"""Every environment variable that we obey, read once. Knows no door: it only turns words into values.
+"""Every environment variable that we obey, read once. No I/O: it only turns words into values.
 
 Names and defaults follow the original script A variable whose feature does not exist here is not read, but
 for those that would otherwise fail in silence: see `Settings.ignored`.

@@ -17,11 +17,11 @@ from yarl import URL
 
 from weave_cli.addresses import parse_cidr
 from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.contracts.isolated_networks import IsolatedNetwork
+from weave_cli.contracts.networks import Network
 from weave_cli.contracts.rejoin import Rejoined
 from weave_cli.contracts.reports import Report
 from weave_cli.errors import UsageProblem, WeaveError
-from weave_cli.host.rules import Exposure
+from weave_cli.host.firewall.rules import Exposure
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.allocator_service import AllocatorService
 from weave_cli.router.controlplane.configured_peers import resolve_targets
@@ -50,7 +50,7 @@ _CONNECTION: Final = 1
 Ask = Callable[..., Coroutine[Any, Any, aiohttp.ClientResponse]]
 
 
-async def _nobody_follows(_isolated_networks: frozenset[IsolatedNetwork]) -> None:
+async def _nobody_follows(_isolated_networks: frozenset[Network]) -> None:
     """There is no data path."""
 
 

@@ -49,7 +49,7 @@ class FakeGuests:
         if before is not None:
             self.attached[pid] = before
 
-    def let_go(self, pid: int) -> bool:
+    def release_entrypoint(self, pid: int) -> bool:
         self._check_alive(pid)
         return True
 
@@ -74,7 +74,7 @@ def install(monkeypatch: pytest.MonkeyPatch, room: object) -> FakeGuests:
         ("attach_guest", guests.attach),
         ("detach_guest", guests.detach),
         ("restore_guest", guests.restore),
-        ("let_go", guests.let_go),
+        ("release_entrypoint", guests.release_entrypoint),
         ("is_in_our_namespace", guests.shares_ours),
         ("read_interfaces", guests.interfaces),
         ("ensure_bridge", lambda *_: None),

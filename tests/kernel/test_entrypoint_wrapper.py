@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.namespaces import Underlay
-from weave_cli.host.guest import let_go, was_let_go
+from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.names import WAIT_LIMIT_S
 from weave_cli.proxy.entrypoint import WRAPPERS
 
@@ -90,15 +90,15 @@ def test_the_binaries_are_built_from_the_source_with_the_proxys_time_limit(tmp_p
         assert (tmp_path / path.name).read_bytes() == path.read_bytes(), "run `make wrapper`"
 
 
-def test_610_the_program_begins_when_it_is_let_go_and_not_before(start: Started) -> None:
+def test_610_the_program_begins_when_it_is_released_and_not_before(start: Started) -> None:
     waiting = start("sh", "-c", 'echo "$$ $0 $* $HERE $PWD"; echo said >&2; exit 7', "zero", "one two")
     _begins_to_wait(waiting)
     pid = waiting.pid
-    assert not was_let_go(pid)
+    assert not is_entrypoint_released(pid)
     for _ in range(5):
         time.sleep(0.05)
         assert _waits(waiting) and waiting.poll() is None
-    assert let_go(pid)
+    assert release_entrypoint(pid)
     assert _end_of(waiting) == (7, f"{pid} zero one two  /\n", "said\n")
 
 
@@ -119,15 +119,15 @@ def test_the_program_begins_without_network_after_a_while(
 
 
 @pytest.fixture
-def let_gone(start: Started) -> None:
+def released(start: Started) -> None:
     """Nobody waits in that namespace any more."""
     first = start("true")
     _begins_to_wait(first)
-    assert let_go(first.pid)
+    assert release_entrypoint(first.pid)
     assert _end_of(first) == (0, "", "")
 
 
-@pytest.mark.usefixtures("let_gone")
+@pytest.mark.usefixtures("released")
 def test_620_the_program_is_found_as_a_shell_finds_it(start: Started, tmp_path: Path) -> None:
     script = tmp_path / "say"
     script.write_text("#!/bin/sh\necho said $*\n")
@@ -166,7 +166,7 @@ def test_610_what_cannot_be_executed_ends_at_once_with_what_shells_say(
         assert _end_of(start(*words)) == (status, "", says)
 
 
-@pytest.mark.usefixtures("let_gone")
+@pytest.mark.usefixtures("released")
 def test_what_fails_only_when_it_is_executed_says_so(start: Started, tmp_path: Path) -> None:
     for content, status, says in (("echo x", 126, "exec format error"), ("#!/no\n", 127, "no such file")):
         script = tmp_path / f"script{status}"
@@ -189,7 +189,7 @@ def test_signals_and_limits_are_those_of_the_program(start: Started) -> None:
         mask = {line.split(":")[0]: line.split()[1] for line in status.splitlines() if line.startswith("Sig")}
         assert int(mask["SigCgt"], 16) == 0, "it installs no handlers"
         assert "Threads:\t1" in status
-    assert let_go(waiting.pid)
+    assert release_entrypoint(waiting.pid)
     assert waiting.stdout is not None and waiting.stdout.readline() == "ready\n"
     os.kill(waiting.pid, 15)
     assert _end_of(waiting) == (3, "caught\n", "")

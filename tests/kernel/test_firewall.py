@@ -10,7 +10,7 @@ import pytest
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from weave_cli.addresses import parse_cidr
 from weave_cli.host.bridge import read_exposed
-from weave_cli.host.iptables import (
+from weave_cli.host.firewall.iptables import (
     DEFAULT,
     LEGACY,
     NFT,
@@ -20,8 +20,8 @@ from weave_cli.host.iptables import (
     make_rules,
     remove_rules,
 )
+from weave_cli.host.firewall.rules import NAT, RAW, Exposure, FirewallFacts
 from weave_cli.host.network import HostNetworkConfig, ensure_network
-from weave_cli.host.rules import NAT, RAW, Exposure, FirewallFacts
 
 CONFIG = HostNetworkConfig(
     bridge_mac="7a:00:00:00:00:01",

@@ -6,7 +6,7 @@ import pytest
 
 from tests.kernel.firewall_watch import is_heard
 from tests.kernel.namespaces import Host, Underlay
-from weave_cli.host.iptables import NFT
+from weave_cli.host.firewall.iptables import NFT
 
 
 @pytest.fixture

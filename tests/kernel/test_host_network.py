@@ -14,11 +14,12 @@ from pyroute2.netlink.rtnl import RTMGRP_LINK
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from weave_cli.contracts.isolated_networks import derive_isolated_network
+from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import HostProblem
 from weave_cli.host import veth
 from weave_cli.host.bridge import ensure_bridge
-from weave_cli.host.iptables import DEFAULT, list_rules
+from weave_cli.host.firewall.iptables import DEFAULT, list_rules
+from weave_cli.host.firewall.rules import NAT, FirewallFacts
 from weave_cli.host.network import (
     HostNetwork,
     HostNetworkConfig,
@@ -27,7 +28,6 @@ from weave_cli.host.network import (
     release_ports,
     tear_down,
 )
-from weave_cli.host.rules import NAT, FirewallFacts
 from weave_cli.host.veth import create_endpoint_veth, delete_link, encode_pair, join_bridges, list_links
 from weave_cli.host.wireguard import TunnelSettings
 

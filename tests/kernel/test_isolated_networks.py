@@ -17,7 +17,7 @@ from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
-from weave_cli.contracts.isolated_networks import Network, derive_isolated_network
+from weave_cli.contracts.networks import Network, derive_isolated_network
 from weave_cli.host.veth import is_link_present
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager

@@ -20,9 +20,9 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay
 from weave_cli.errors import HostProblem
-from weave_cli.host.iptables import ensure_rules_without_router
+from weave_cli.host.firewall.iptables import ensure_rules_without_router
+from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_network, tear_down
-from weave_cli.host.rules import FirewallFacts
 from weave_cli.names import PeerName, pack_peer_name
 from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config
 

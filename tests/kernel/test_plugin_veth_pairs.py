@@ -12,7 +12,7 @@ import pytest
 from tests.fakes.until import until
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.api.sync import RouterUnreachable
-from weave_cli.contracts.isolated_networks import derive_isolated_network
+from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import HostProblem
 from weave_cli.host.interfaces import dump_interfaces
 from weave_cli.plugin.journal import Journal

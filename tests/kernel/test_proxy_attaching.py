@@ -20,7 +20,7 @@ from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import ContainerEvent
 from weave_cli.daemons.cancelling import cancel
-from weave_cli.host.guest import let_go, was_let_go
+from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.proxy.exchange import Headers, Refusal, Request, parse_target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
@@ -122,7 +122,7 @@ def test_an_address_that_does_not_come_is_explained_and_none_is_kept(waiting: Wa
         await until(lambda: router.waiting == 0)
 
     _with_attacher(waiting, use)
-    assert not was_let_go(waiting.process.pid), "its program has not begun"
+    assert not is_entrypoint_released(waiting.process.pid), "its program has not begun"
 
 
 def test_695_without_a_router_a_clients_start_fails_at_once(waiting: Waiting) -> None:
@@ -191,7 +191,7 @@ def test_a_start_succeeds_when_somebody_restarts_the_container_at_once(waiting: 
             attacher.on_end(_ID, 137)
             attacher.on_start(_ID)
             await attacher.settle(_ID, before)
-        assert was_let_go(waiting.process.pid)
+        assert is_entrypoint_released(waiting.process.pid)
 
     _with_attacher(waiting, use, options=RewritingOptions(wants_default_ipalloc=False))
 
@@ -200,7 +200,7 @@ def test_640_without_a_router_nobody_ends_what_docker_restarted(waiting: Waiting
     async def use(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
         await asyncio.sleep(0.3)
-        assert not waiting.has_ended() and not was_let_go(waiting.process.pid)
+        assert not waiting.has_ended() and not is_entrypoint_released(waiting.process.pid)
 
     _with_attacher(waiting, use, has_router=False)
 
@@ -274,14 +274,14 @@ def test_640_a_container_found_running_is_never_ended(waiting: Waiting) -> None:
 
 def test_640_a_life_that_nobody_told_of_is_found(waiting: Waiting, underlay: Underlay) -> None:
     waiting.docker.answers["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
-    assert let_go(waiting.process.pid)
+    assert release_entrypoint(waiting.process.pid)
 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.settle(_ID)
         again = Waiting(underlay, waiting.docker, name="again")
         try:
             await attacher.look_at_all()
-            await until(lambda: was_let_go(again.process.pid))
+            await until(lambda: is_entrypoint_released(again.process.pid))
         finally:
             again.process.kill()
             again.process.wait()
@@ -292,7 +292,7 @@ def test_640_a_life_that_nobody_told_of_is_found(waiting: Waiting, underlay: Und
 def test_195_what_is_not_to_be_attached_any_more_need_not_wait(waiting: Waiting) -> None:
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.settle(_ID)
-        assert was_let_go(waiting.process.pid)
+        assert is_entrypoint_released(waiting.process.pid)
 
     _with_attacher(waiting, use, options=RewritingOptions(wants_default_ipalloc=False))
 
@@ -305,7 +305,7 @@ def test_640_names_are_given_again_to_a_router_that_was_started_again(
         "ip address add 10.32.0.9/12 dev ethwe",
     ):
         underlay.run_in(waiting.namespace, command)
-    assert let_go(waiting.process.pid)
+    assert release_entrypoint(waiting.process.pid)
 
     waiting.docker.answers["/v1.41/containers/json"] = [{"Id": _ID}]
     waiting.docker.answers[f"/v1.41/containers/{_ID}/json"] = waiting.facts
@@ -335,7 +335,7 @@ def test_a_life_that_began_while_the_one_before_failed_does_not_wait_for_ever(
         again.facts["Config"]["Env"] = ["WEAVE_CIDR=none"]
         try:
             attacher.on_start(_ID)
-            await until(lambda: was_let_go(again.process.pid))
+            await until(lambda: is_entrypoint_released(again.process.pid))
         finally:
             again.process.kill()
             again.process.wait()
@@ -352,6 +352,6 @@ def test_what_docker_cannot_tell_of_for_a_while_is_asked_for_again(waiting: Wait
         attacher.on_start(_ID)
         await until(lambda: f"GET {path}" in waiting.docker.asked)
         del waiting.docker.statuses[path]
-        await until(lambda: was_let_go(waiting.process.pid))
+        await until(lambda: is_entrypoint_released(waiting.process.pid))
 
     _with_attacher(waiting, use)

@@ -10,7 +10,7 @@ from tests.fakes.router_http import FakeRouterApi
 from weave_cli.addresses import Cidr, parse_cidr, split_address_specs
 from weave_cli.commands import expose as command
 from weave_cli.errors import RouterProblem, UsageProblem
-from weave_cli.host.rules import Exposure, FirewallFacts
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.operations import address_claims, lock, preflight
 from weave_cli.operations.router_call import is_router_down
 from weave_cli.settings import read_settings
@@ -55,7 +55,7 @@ def bridge(monkeypatch: pytest.MonkeyPatch) -> Bridge:
     monkeypatch.setattr("weave_cli.host.bridge.read_exposures", made.read_exposures)
     monkeypatch.setattr("weave_cli.host.bridge.ensure_exposed", made.cidrs.extend)
     monkeypatch.setattr("weave_cli.host.bridge.remove_exposed", made.remove)
-    monkeypatch.setattr("weave_cli.host.iptables.ensure_rules_without_router", made.ensure_rules)
+    monkeypatch.setattr("weave_cli.host.firewall.iptables.ensure_rules_without_router", made.ensure_rules)
     return made
 
 

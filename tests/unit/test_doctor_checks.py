@@ -19,7 +19,7 @@ from weave_cli.addresses import parse_cidr
 from weave_cli.containers import lookup, networks
 from weave_cli.containers.facts import OurContainer
 from weave_cli.containers.managed_spec import VERSION_VARIABLE, ManagedPlugin
-from weave_cli.contracts.firewall_advice import BlockedPort, BridgeTrial, Dropper, PortTrial
+from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Dropper, PortTrial
 from weave_cli.contracts.reports import LocalConnection, Paxos, Router
 from weave_cli.doctor.checks import containers, daemons, docker, host, plugin
 from weave_cli.doctor.checks.access import check_access

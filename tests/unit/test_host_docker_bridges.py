@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.host.iptables import find_docker_bridges
-from weave_cli.host.rules import FirewallFacts, removable_chains, wanted_chains
+from weave_cli.host.firewall.iptables import find_docker_bridges
+from weave_cli.host.firewall.rules import FirewallFacts, removable_chains, wanted_chains
 
 _INTERFACES = ("lo", "eth0", "docker0", "shop0", "br-lan", "br-0123456789ab", "weave")
 

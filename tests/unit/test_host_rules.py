@@ -7,8 +7,16 @@ import random
 import pytest
 
 from weave_cli.addresses import parse_cidr
-from weave_cli.host.iptables import plan_removal, plan_repair
-from weave_cli.host.rules import NAT, RAW, Chain, Exposure, FirewallFacts, is_masqueraded, wanted_chains
+from weave_cli.host.firewall.iptables import plan_removal, plan_repair
+from weave_cli.host.firewall.rules import (
+    NAT,
+    RAW,
+    Chain,
+    Exposure,
+    FirewallFacts,
+    is_masqueraded,
+    wanted_chains,
+)
 
 EMPTY = ["-P INPUT ACCEPT", "-P FORWARD ACCEPT", "-P OUTPUT ACCEPT"]
 CHAINS = wanted_chains(FirewallFacts())

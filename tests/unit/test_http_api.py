@@ -14,7 +14,7 @@ from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.fakes.until import until
 from weave_cli.addresses import parse_cidr
 from weave_cli.errors import HostProblem, StoreProblem
-from weave_cli.host.rules import Exposure
+from weave_cli.host.firewall.rules import Exposure
 from weave_cli.names import PeerName
 from weave_cli.router.http.server import INSTANCE_HEADER, ApiServer, make_application
 from weave_cli.router.ipam.allocator import InitialRing

@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from weave_cli import interrupts
-from weave_cli.interrupts import FINISHED, HALF, NOTHING, UNDONE, Interrupted, unbroken, undoing
+from weave_cli.interrupts import FINISHED, HALF, NOTHING, UNDONE, Interrupted, undoing, uninterruptible
 
 
 class Clock:
@@ -39,16 +39,16 @@ def test_outside_of_steps_a_signal_ends_at_once() -> None:
 
 def test_a_step_is_brought_to_its_end_first() -> None:
     done = []
-    with pytest.raises(Interrupted) as caught, unbroken(FINISHED):
+    with pytest.raises(Interrupted) as caught, uninterruptible(FINISHED):
         interrupt(signal.SIGTERM)
-        with unbroken():
+        with uninterruptible():
             done.append("inner")
         done.append("outer")
     assert (done, caught.value.status, caught.value.outcome) == (["inner", "outer"], 143, FINISHED)
 
 
 def test_after_a_step_a_signal_ends_at_once_again_and_knows_of_it() -> None:
-    with unbroken(FINISHED):
+    with uninterruptible(FINISHED):
         pass
     with pytest.raises(Interrupted) as caught:
         interrupt()
@@ -56,7 +56,7 @@ def test_after_a_step_a_signal_ends_at_once_again_and_knows_of_it() -> None:
 
 
 def test_a_step_that_fails_says_why_instead() -> None:
-    with pytest.raises(ZeroDivisionError), unbroken():
+    with pytest.raises(ZeroDivisionError), uninterruptible():
         interrupt()
         raise ZeroDivisionError
 
@@ -69,7 +69,7 @@ def test_what_is_undone_is_undone_whole_and_said() -> None:
         except Interrupted as problem:
             with undoing(problem):
                 interrupt()
-                with unbroken():
+                with uninterruptible():
                     done.append("undone")
             raise
     assert (done, caught.value.outcome) == (["undone"], UNDONE)
@@ -87,7 +87,7 @@ def test_an_error_that_is_undone_stays_an_error(clock: Clock) -> None:
 
 def test_who_insists_breaks_even_a_step(clock: Clock) -> None:
     done = []
-    with pytest.raises(Interrupted) as caught, unbroken(FINISHED):
+    with pytest.raises(Interrupted) as caught, uninterruptible(FINISHED):
         interrupt()
         clock.now += 0.9
         interrupt()

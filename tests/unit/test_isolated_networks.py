@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.contracts.isolated_networks import (
+from weave_cli.contracts.networks import (
     AUTOMATIC,
     SHARED_VNI,
     Network,

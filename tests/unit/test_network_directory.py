@@ -11,11 +11,11 @@ import pytest
 from tests.fakes.directory import FakeDirectory
 from tests.unit.test_networks import US, A, Heard, news
 from weave_cli.addresses import Cidr, parse_cidr
-from weave_cli.contracts.isolated_networks import derive_isolated_network
+from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
 from weave_cli.router.controlplane.network_directory import NetworkDirectory
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import MOST_NETWORKS, Definition, isolation_key
+from weave_cli.router.networks.definitions import MOST_NETWORKS, Definition, network_key
 from weave_cli.router.networks.placement import SubnetSurvey
 
 RANGE = parse_cidr("10.32.0.0/12")
@@ -128,7 +128,7 @@ def test_without_allocator_or_room_there_are_none() -> None:
 
 def test_a_network_with_containers_is_not_removed_and_the_hosts_are_named(router: Router) -> None:
     router.create("shop")
-    vni = derive_isolated_network(isolation_key("shop")).vni
+    vni = derive_isolated_network(network_key("shop")).vni
     router.channel.set_ours([vni], 1000.0)
     router.channel.on_gossip(news(a=(1, {vni})), 1000.0)
     with pytest.raises(UsageProblem, match="network shop has containers on host1, host2"):

@@ -43,17 +43,17 @@ def test_one_that_is_held_gives_way_and_comes_back(switch: OverlaySwitch) -> Non
 
 def test_a_narrow_one_carries_only_while_none_else_does(switch: OverlaySwitch) -> None:
     switch.established("vxlan")
-    assert switch.narrowed("vxlan", "large ones get lost") is None
-    assert (switch.best, switch.is_narrow("vxlan"), switch.works("vxlan")) == ("vxlan", True, True)
+    assert switch.found_black_hole("vxlan", "large ones get lost") is None
+    assert (switch.best, switch.has_black_hole("vxlan"), switch.works("vxlan")) == ("vxlan", True, True)
     assert switch.established("sleeve") == BestChanged("vxlan", "sleeve")
     assert switch.why_not_better() == {"vxlan": "large ones get lost"}
     assert switch.failed("sleeve", "silence") == BestChanged("sleeve", "vxlan")
-    assert switch.established("vxlan") is None and not switch.is_narrow("vxlan")
+    assert switch.established("vxlan") is None and not switch.has_black_hole("vxlan")
 
 
 def test_a_narrow_one_that_is_wide_again_is_the_better_one(switch: OverlaySwitch) -> None:
     switch.established("sleeve")
-    assert switch.narrowed("vxlan", "large ones get lost") is None
+    assert switch.found_black_hole("vxlan", "large ones get lost") is None
     assert switch.established("vxlan") == BestChanged("sleeve", "vxlan")
     assert switch.why_not_better() == {}
 
@@ -104,7 +104,8 @@ def test_only_what_was_neither_held_nor_lost_may_yet_work(switch: OverlaySwitch)
 
 _CALLS = st.lists(
     st.tuples(
-        st.sampled_from(["established", "narrowed", "held", "failed"]), st.sampled_from(["vxlan", "sleeve"])
+        st.sampled_from(["established", "found_black_hole", "held", "failed"]),
+        st.sampled_from(["vxlan", "sleeve"]),
     )
 )
 

@@ -17,10 +17,10 @@ from weave_cli.router.overlay.heartbeat import (
     encode_acknowledgement,
 )
 from weave_cli.router.overlay.interface import (
+    BlackHole,
     ControlReady,
     Established,
     Held,
-    Narrow,
     Neighbour,
     PathMtuChanged,
 )
@@ -341,18 +341,18 @@ def test_a_path_that_swallows_all_large_ones_is_narrow_at_both_ends(pair: Pair, 
     for name, other in (("a", "host2"), ("b", "host1")):
         narrow = pair.told[name][-1]
         way = f"to {other}" if name in senders else f"from {other}"
-        assert isinstance(narrow, Narrow)
+        assert isinstance(narrow, BlackHole)
         assert narrow.reason.startswith(f"packets of our MTU 1450 {way} get lost without a word")
-        assert pair.ends[name].is_working and pair.ends[name].is_narrow
+        assert pair.ends[name].is_working and pair.ends[name].has_black_hole
     pair.run_until(900)
-    assert all(sum(isinstance(one, Narrow) for one in told) <= 2 for told in pair.told.values())
+    assert all(sum(isinstance(one, BlackHole) for one in told) <= 2 for told in pair.told.values())
 
 
 def test_what_may_be_cut_and_arrives_keeps_the_path_in_use(pair: Pair) -> None:
     pair.loses = lambda now, sender, kind: kind is FULL_SIZE
     pair.start("a", "b")
     pair.run_until(300)
-    assert not any(isinstance(one, Narrow) for one in pair.told["a"] + pair.told["b"])
+    assert not any(isinstance(one, BlackHole) for one in pair.told["a"] + pair.told["b"])
     plain = [when for when, kind in pair.beats["a"] if kind is PLAIN and when > 20]
     assert all(later - earlier > 4 for earlier, later in pairwise(plain)), "nothing is in doubt"
 
@@ -363,10 +363,10 @@ def test_a_narrow_path_is_used_again_when_large_ones_arrive_for_a_while(pair: Pa
     pair.run_until(100)
     pair.loses = lambda now, sender, kind: False
     pair.run_until(104)
-    assert pair.ends["a"].is_narrow and pair.ends["b"].is_narrow
+    assert pair.ends["a"].has_black_hole and pair.ends["b"].has_black_hole
     pair.run_until(115)
     for name in "ab":
-        assert pair.told[name][-1] == Established() and not pair.ends[name].is_narrow
+        assert pair.told[name][-1] == Established() and not pair.ends[name].has_black_hole
     assert pair.ends["a"].attributes() == {"name": "vxlan", "mtu": 1450}
 
 
@@ -375,7 +375,7 @@ def test_a_path_that_becomes_narrow_is_noticed(pair: Pair) -> None:
     pair.run_until(100)
     pair.loses = narrow_to("b")
     pair.run_until(130)
-    assert isinstance(pair.told["a"][-1], Narrow) and isinstance(pair.told["b"][-1], Narrow)
+    assert isinstance(pair.told["a"][-1], BlackHole) and isinstance(pair.told["b"][-1], BlackHole)
 
 
 def test_a_narrow_path_that_was_held_comes_back_as_narrow(pair: Pair) -> None:
@@ -388,7 +388,7 @@ def test_a_narrow_path_that_was_held_comes_back_as_narrow(pair: Pair) -> None:
     pair.loses = narrow_to("a")
     pair.run_until(130)
     for name in "ab":
-        assert isinstance(pair.told[name][-1], Narrow), "not for a moment as if it were wide"
+        assert isinstance(pair.told[name][-1], BlackHole), "not for a moment as if it were wide"
         assert not any(isinstance(one, Established) for one in pair.told[name][1:])
 
 
@@ -396,7 +396,7 @@ def test_a_path_that_is_narrow_every_other_minute_changes_ever_less(pair: Pair) 
     pair.loses = lambda now, sender, kind: kind is not PLAIN and now % 60 < 30
     pair.start("a", "b")
     pair.run_until(3600)
-    assert 2 <= sum(isinstance(one, Narrow) for one in pair.told["a"]) <= 10
+    assert 2 <= sum(isinstance(one, BlackHole) for one in pair.told["a"]) <= 10
 
 
 def test_large_ones_that_get_lost_by_chance_change_nothing(pair: Pair) -> None:
@@ -404,7 +404,7 @@ def test_large_ones_that_get_lost_by_chance_change_nothing(pair: Pair) -> None:
     pair.loses = lambda now, sender, kind: chance.random() < 0.2
     pair.start("a", "b")
     pair.run_until(3600)
-    assert not any(isinstance(one, Narrow) for one in pair.told["a"] + pair.told["b"])
+    assert not any(isinstance(one, BlackHole) for one in pair.told["a"] + pair.told["b"])
 
 
 def test_a_peer_that_knows_no_width_is_told_and_does_not_answer() -> None:
@@ -413,7 +413,7 @@ def test_a_peer_that_knows_no_width_is_told_and_does_not_answer() -> None:
     end.receive_control(1, b"", START)
     end.receive_control(1, b"\2", START)
     end.receive_control(2, b"\1", START)
-    assert not end.is_narrow
+    assert not end.has_black_hole
 
 
 def test_a_known_path_mtu_is_told_at_once_and_taken_back_when_wide_again(pair: Pair) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.addresses import parse_cidr
-from weave_cli.host.rules import Exposure
+from weave_cli.host.firewall.rules import Exposure
 from weave_cli.router.controlplane.store import Store
 from weave_cli.router.dataplane import exposures as room
 from weave_cli.router.dataplane.exposures import (

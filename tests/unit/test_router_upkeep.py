@@ -12,8 +12,8 @@ import pytest
 from tests.fakes.until import until
 from weave_cli.addresses import parse_cidr
 from weave_cli.errors import HostProblem
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.network import HostNetwork, HostNetworkConfig
-from weave_cli.host.rules import Exposure, FirewallFacts
 from weave_cli.router.dataplane import host_upkeep
 from weave_cli.router.dataplane.host_upkeep import HostUpkeep
 

@@ -29,7 +29,7 @@ from tests.unit.test_sleeve_forwarder import (
     neighbour,
     packet,
 )
-from weave_cli.contracts.isolated_networks import SHARED_VNI
+from weave_cli.contracts.networks import SHARED_VNI
 from weave_cli.router.overlay.checksum_offload import Captured
 from weave_cli.router.overlay.interface import VxlanMode
 from weave_cli.router.overlay.vni_header import mark_frame, mark_of, unmark_frame

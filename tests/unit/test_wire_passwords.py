@@ -341,7 +341,7 @@ def test_nothing_that_a_stranger_says_of_itself_is_told_before_its_proof() -> No
     assert events_of(wire) == [Closed(reason, has_password=False)]
 
 
-def test_stranger_that_never_proves_itself_is_let_go() -> None:
+def test_stranger_that_never_proves_itself_is_released() -> None:
     wire = wire_of("wEaVe", initiator=False)
     wire.receive(claims(secret_of("guess", seed=7).public_key), 1.0)
     assert wire.next_wake() == 61.0

@@ -18,7 +18,7 @@ from weave_cli.commands.options import addresses_argument, split_addresses_only
 from weave_cli.commands.output_options import answer_addresses, dry_run_option, print_dry_run
 from weave_cli.commands.session import root_session
 from weave_cli.errors import HostProblem, RouterProblem
-from weave_cli.interrupts import FINISHED, unbroken, undone_by
+from weave_cli.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.names import EXPOSE_OWNER
 from weave_cli.operations.reporter import Reporter
 from weave_cli.operations.router_call import explain_unreachable, is_router_down
@@ -94,7 +94,7 @@ def add_addresses(
         cidrs = address_claims.claim_addresses(
             api, EXPOSE_OWNER, specs, settings, reporter, check_alive=False
         )
-        with lock.host_lock(reporter) as has_waited, unbroken():
+        with lock.host_lock(reporter) as has_waited, uninterruptible():
             if has_waited:
                 address_claims.check_still_owned(api, EXPOSE_OWNER, specs, cidrs, settings)
             for spec, cidr in zip(specs, cidrs, strict=True):
@@ -121,7 +121,7 @@ def remove_addresses(
     api = RouterClient(settings.http_address)
     with lock.owner_lock(EXPOSE_OWNER, reporter):
         allocated, cidrs = address_claims.find_addresses(api, EXPOSE_OWNER, specs, settings)
-        with lock.host_lock(reporter), unbroken(FINISHED):
+        with lock.host_lock(reporter), uninterruptible(FINISHED):
             had = (*allocated, *(read_exposed() or ()))
             for cidr in cidrs:
                 try:
@@ -138,7 +138,8 @@ def remove_addresses(
 
 
 def _expose_here(settings: Settings, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
-    from weave_cli.host import bridge, iptables, rules
+    from weave_cli.host import bridge
+    from weave_cli.host.firewall import iptables, rules
     from weave_cli.operations.bridge import ensure_bridge, firewall_facts
 
     ensure_bridge(settings, reporter)
@@ -149,7 +150,8 @@ def _expose_here(settings: Settings, cidr: Cidr, reporter: Reporter, *, masquera
 
 
 def _hide_here(settings: Settings, cidr: Cidr) -> None:
-    from weave_cli.host import bridge, iptables
+    from weave_cli.host import bridge
+    from weave_cli.host.firewall import iptables
     from weave_cli.operations.bridge import firewall_facts
 
     others = tuple(one for one in bridge.read_exposures() if one.cidr != cidr)

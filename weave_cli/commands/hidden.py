@@ -85,7 +85,7 @@ def attach_bridge(*, bridge: str | None) -> None:
     with root_session() as (settings, progress):
         from weave_cli.api.sync import RouterClient
         from weave_cli.host.bridge import read_exposures
-        from weave_cli.host.iptables import ensure_rules_without_router
+        from weave_cli.host.firewall.iptables import ensure_rules_without_router
         from weave_cli.host.veth import join_bridges
         from weave_cli.operations.bridge import firewall_facts
         from weave_cli.operations.lock import host_lock

@@ -15,7 +15,7 @@ from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import docker_session
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
-from weave_cli.interrupts import FINISHED, unbroken
+from weave_cli.interrupts import FINISHED, uninterruptible
 from weave_cli.names import MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.operations.router_call import call_router
 from weave_cli.output.drawing import format_list
@@ -109,7 +109,7 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
         if any(network.name == name for network in list_driver_networks(docker)):
             raise UsageProblem(f"Docker on this host has a network {name} already")
         progress.progress(f"waiting for network {name}")
-        with unbroken(FINISHED):  # other hosts may create it at once
+        with uninterruptible(FINISHED):  # other hosts may create it at once
             reason = call_router(
                 lambda api: api.create_network(name, subnet, options, is_internal=is_internal), settings
             )
@@ -134,7 +134,7 @@ def _remove(name: str) -> None:
         deadline = time.monotonic() + _PATIENCE_S
         while True:
             try:
-                with unbroken(FINISHED):
+                with uninterruptible(FINISHED):
                     call_router(lambda api: api.remove_network(name), settings)
                     _wait_for_docker(docker, name, exists=False)
                 return

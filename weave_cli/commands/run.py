@@ -18,7 +18,7 @@ from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import docker_session
 from weave_cli.commands.suggestions import docker_run_words, one_of, running_containers
 from weave_cli.error_codes import NoticeCode
-from weave_cli.interrupts import FINISHED, Interrupted, unbroken, undoing, undone_by
+from weave_cli.interrupts import FINISHED, Interrupted, undoing, undone_by, uninterruptible
 from weave_cli.settings import Settings, read_settings
 
 if TYPE_CHECKING:
@@ -151,7 +151,7 @@ def start(*, arguments: tuple[str, ...]) -> None:
         container_id = lookup.get_container_id(docker, container)
         was_running = lookup.find_running(docker, container_id) is not None
         try:
-            with unbroken():
+            with uninterruptible():
                 own_containers.start_container(docker, container_id, name=container)
             with explaining_early_exit(container):
                 attach(docker, settings, container, specs, AttachOptions(), progress)
@@ -181,7 +181,7 @@ def restart(*, container: str) -> None:
         cidrs = None if is_in_our_namespace(pid) else read_guest(pid)
         specs, options = tuple(map(Fixed, cidrs or ())), AttachOptions(on_failure=OnFailure.KILL)
         check_assignable(specs)
-        with unbroken(FINISHED):
+        with uninterruptible(FINISHED):
             own_containers.restart_container(docker, container)
             if specs:
                 with explaining_early_exit(container):

@@ -13,7 +13,7 @@ from weave_cli.containers.client import Docker, docker_errors, list_container_ro
 from weave_cli.containers.own_containers import remove_container
 from weave_cli.errors import HostProblem, WeaveError
 from weave_cli.host.netns import read_guest_addresses
-from weave_cli.interrupts import unbroken
+from weave_cli.interrupts import uninterruptible
 from weave_cli.names import TEST_LABEL
 from weave_cli.operations.attach import AttachOptions, attach
 from weave_cli.operations.plugin_sockets import is_plugin_listening
@@ -55,7 +55,7 @@ def two_containers(
         hostname = name if network else fqdn.rstrip(".") or name
         with docker_errors(f"start container {name}"):
             # An interrupted request would create the container after our clean-up.
-            with unbroken():
+            with uninterruptible():
                 container_id = client.api.create_container(
                     image,
                     command=["python", "-c", "import signal; signal.pause()"],
@@ -88,7 +88,7 @@ def two_containers(
             pair = start("c", None), start("d", None)
         yield ContainerPair(first=pair[0], second=pair[1], problem=problem)
     finally:
-        with unbroken():
+        with uninterruptible():
             remove_test_containers(client)
 
 

@@ -12,7 +12,7 @@ from weave_cli.containers.client import Docker, list_container_rows
 from weave_cli.containers.own_containers import remove_container
 from weave_cli.error_codes import Code
 from weave_cli.errors import DockerProblem
-from weave_cli.interrupts import Interrupted, unbroken, undoing
+from weave_cli.interrupts import Interrupted, undoing, uninterruptible
 from weave_cli.names import RUN_LABEL
 
 _PROGRAM: Final = "docker"
@@ -42,7 +42,7 @@ def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str]
     process: subprocess.Popen[str] | None = None
     try:
         # An interrupt during Popen would leave an untracked process.
-        with unbroken():
+        with uninterruptible():
             # Ctrl-C must not reach it: a session of its own.
             process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True)
         output, _ = process.communicate()

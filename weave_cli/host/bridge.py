@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.addresses import Cidr
-from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.arp import announce
-from weave_cli.host.iptables import find_backend, list_rules
+from weave_cli.host.firewall.iptables import find_backend, list_rules
+from weave_cli.host.firewall.rules import NAT, Exposure, is_masqueraded
 from weave_cli.host.netlink import (
     Link,
     add_address,
@@ -25,7 +26,6 @@ from weave_cli.host.netlink import (
     remove_address,
     set_link,
 )
-from weave_cli.host.rules import NAT, Exposure, is_masqueraded
 from weave_cli.names import BRIDGE
 
 #: Lines of address, index, prefix length, scope, flags (hexadecimal) and device.

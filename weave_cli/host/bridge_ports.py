@@ -12,8 +12,8 @@ import socket
 from contextlib import AbstractContextManager
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import find_network
 from weave_cli.contracts.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
+from weave_cli.contracts.networks import find_network
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import get_bridge

@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
-from weave_cli.host.iptables import has_br_netfilter
 from weave_cli.host.netlink_socket import LARGEST_DATAGRAM, list_objects, open_events
 from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
 

@@ -76,7 +76,7 @@ def attach_guest(pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool
     call_in_namespace(pid, finish)
 
 
-def let_go(pid: int) -> bool:
+def release_entrypoint(pid: int) -> bool:
     """Let the entrypoint that waits for the network go on; returns False if none waits.
 
     Raises ProcessLookupError if the container has died.
@@ -84,8 +84,8 @@ def let_go(pid: int) -> bool:
     return not call_in_namespace(pid, lambda: set_sysctls({GO_SYSCTL: "1"}))
 
 
-def was_let_go(pid: int) -> bool:
-    """Whether `let_go` was called since the container started; raises ProcessLookupError if it has died."""
+def is_entrypoint_released(pid: int) -> bool:
+    """Since the container started; raises ProcessLookupError if it has died."""
     return call_in_namespace(pid, lambda: read_sysctl(GO_SYSCTL)) not in (None, "0")
 
 

@@ -151,7 +151,7 @@ def get_link(name: str) -> Link:
     return link
 
 
-def list_links(_netlink: object = None) -> list[Link]:
+def list_links() -> list[Link]:
     with explained("list network devices"):
         return dump_links()
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import (
+from weave_cli.contracts.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
     TAP_PREFIX,
@@ -24,10 +24,10 @@ from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_link_local
 from weave_cli.host.bridge_ports import find_port_mtu
+from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
+from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.identity import choose_peer_name
-from weave_cli.host.iptables import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.netlink import Link, find_link, list_links, remove_link
-from weave_cli.host.rules import FirewallFacts
 from weave_cli.host.sysctls import ensure_sysctls, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
 from weave_cli.host.underlay import read_underlay_mtu

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.names import SYSCTL_NET_MOUNT, TUNNEL_DEVICE
 
 log = logging.getLogger(__name__)

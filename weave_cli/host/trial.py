@@ -10,9 +10,9 @@ from typing import Final
 from weave_cli.contracts.host_files import on_host
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge
-from weave_cli.host.iptables import find_backend, make_rules
+from weave_cli.host.firewall.iptables import find_backend, make_rules
+from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netns import call_in_new_namespace
-from weave_cli.host.rules import FirewallFacts
 from weave_cli.host.tap import open_tap
 from weave_cli.host.veth import create_endpoint_veth
 from weave_cli.host.vxlan import ensure_vxlan

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from weave_cli.contracts.isolated_networks import AUTOMATIC, VXLAN_PREFIX, Network
+from weave_cli.contracts.networks import AUTOMATIC, VXLAN_PREFIX, Network
 from weave_cli.contracts.overlays import WIREGUARD_OVERHEAD
 from weave_cli.host.bridge import get_bridge
 from weave_cli.host.bridge_ports import isolate_port
@@ -32,8 +32,8 @@ from weave_cli.names import VXLAN_DEVICE
 #: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
 #: peers, like those for unknown addresses.
 _MOST_ENTRIES: Final = 65_536
-#: Source ports that only root can bind. They tell the kernel's packets from forged ones (see rules.py), which
-#: their owner does not: after `weave expose`, that is the user who sent the packet inside.
+#: Source ports that only root can bind. They tell the kernel's packets from forged ones (firewall/rules.py),
+#: which their owner does not: after `weave expose`, that is the user who sent the packet inside.
 _PRIVILEGED_PORTS: Final = (768, 1024)
 #: The kernel chooses.
 _ANY_PORTS: Final = (0, 0)

@@ -27,13 +27,13 @@ from weave_cli.errors import HostProblem, RouterProblem, UsageProblem
 from weave_cli.host.guest import (
     attach_guest,
     detach_guest,
-    let_go,
     read_guest,
     read_guest_of_docker,
+    release_entrypoint,
     restore_guest,
 )
 from weave_cli.host.netns import is_in_our_namespace
-from weave_cli.interrupts import FINISHED, unbroken, undoing, undone_by
+from weave_cli.interrupts import FINISHED, undoing, undone_by, uninterruptible
 from weave_cli.operations.address_claims import (
     check_still_owned,
     claim_addresses,
@@ -94,7 +94,7 @@ def attach(
         attached = iter(_attach(client, settings, found, name, wanted, options, reporter) if wanted else ())
         if not wanted:
             with naming_container(found.pid, name):
-                let_go(found.pid)
+                release_entrypoint(found.pid)
     return tuple(present[spec] if spec in present else next(attached) for spec in specs)
 
 
@@ -112,7 +112,7 @@ def _attach(
         cidrs = claim_addresses(api, found.id, specs, settings, reporter, check_alive=True)
         if before is None and found.has_ended_before:
             release_old_addresses(api, found.id, cidrs)
-        with host_lock(reporter) as has_waited, unbroken():
+        with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
             if lookup.get_running(client, found.id).pid != found.pid:
                 raise HostProblem(
@@ -130,7 +130,7 @@ def _attach(
         if options.wants_dns:
             add_container_names(api, found, cidrs)
         with naming_container(found.pid, name):
-            let_go(found.pid)  # the entrypoint wrapper waits for this
+            release_entrypoint(found.pid)  # the entrypoint wrapper waits for this
     return cidrs
 
 
@@ -183,7 +183,7 @@ def detach(
     api = RouterClient(settings.http_address)
     with owner_lock(found.id, reporter):
         allocated, cidrs = find_addresses(api, found.id, specs, settings)
-        with host_lock(reporter), unbroken(FINISHED):
+        with host_lock(reporter), uninterruptible(FINISHED):
             had = allocated
             with naming_container(found.pid, name):
                 if not is_in_our_namespace(found.pid):

@@ -6,16 +6,16 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from weave_cli.addresses import Cidr
-from weave_cli.contracts.firewall_advice import BridgeTrial
+from weave_cli.contracts.firewall_trials import BridgeTrial
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import HostProblem
 from weave_cli.host import network, network_managers, run_directory
 from weave_cli.host.bridge import read_bridge
 from weave_cli.host.firewall import firewalld
+from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.firewall.trials import try_bridge
-from weave_cli.host.iptables import list_our_chains
-from weave_cli.host.rules import Exposure, FirewallFacts
 from weave_cli.operations.plan import PlannedAction, removal, removals
 from weave_cli.operations.reporter import Reporter
 from weave_cli.settings import Settings

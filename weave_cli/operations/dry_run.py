@@ -12,9 +12,9 @@ from weave_cli.contracts.report_states import list_owners, living_names
 from weave_cli.contracts.reports import Report
 from weave_cli.errors import RouterProblem
 from weave_cli.host.bridge import read_exposures
+from weave_cli.host.firewall.rules import wanted_chains
 from weave_cli.host.guest import read_guest
 from weave_cli.host.netns import is_in_our_namespace
-from weave_cli.host.rules import wanted_chains
 from weave_cli.names import (
     BRIDGE,
     EXPOSE_OWNER,

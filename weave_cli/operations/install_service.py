@@ -27,7 +27,7 @@ from weave_cli.contracts.password_file import read_password, read_password_file
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem
 from weave_cli.host import systemd
-from weave_cli.interrupts import unbroken, undone_by
+from weave_cli.interrupts import undone_by, uninterruptible
 from weave_cli.names import PASSWORD_FILE, PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.operations import services
 from weave_cli.operations.plan import PlannedAction
@@ -130,7 +130,7 @@ def uninstall(client: Docker, settings: Settings, reporter: Reporter) -> None:
     for daemon in daemons:
         containers.check_not_running(daemon.component)
     volume = _volume(client, settings)
-    with unbroken():
+    with uninterruptible():
         reporter.progress("stopping services")
         services.stop_all()
         copy_state(Path(SERVICE_STATE), volume)
@@ -241,7 +241,7 @@ def _volume(client: Docker, settings: Settings) -> Path:
 
 
 def _remove_containers(client: Docker, settings: Settings, containers: list[OurContainer]) -> None:
-    with unbroken():
+    with uninterruptible():
         for one in containers:
             own_containers.remove_container(client, one.id)
         if find_ours(client) is None:

@@ -42,7 +42,7 @@ from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.host.interfaces import find_dns_address
 from weave_cli.images.recipe import content_id
-from weave_cli.interrupts import unbroken, undone_by
+from weave_cli.interrupts import undone_by, uninterruptible
 from weave_cli.names import (
     DEFAULT_RANGE,
     GLOBAL_DRIVER,
@@ -249,7 +249,7 @@ def launch_managed_plugin(
     if found is not None and found.is_made_from(config):
         enable_managed_plugin(client, reporter)
         return found.id
-    with unbroken():
+    with uninterruptible():
         if found is not None:
             reporter.progress(f"replacing plugin {SWARM_DRIVER} of weave {found.version}")
             # Containers stay connected, but Docker's calls to the driver fail until the new one runs.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from weave_cli.interrupts import FINISHED, unbroken
+from weave_cli.interrupts import FINISHED, uninterruptible
 
 
 class PlannedAction(NamedTuple):
@@ -40,6 +40,6 @@ class Step(NamedTuple):
 def carry_out(plan: Iterable[Step]) -> None:
     """Make the whole plan, then run its steps; a signal waits until all are done."""
     steps = list(plan)
-    with unbroken(FINISHED):
+    with uninterruptible(FINISHED):
         for step in steps:
             step.run()

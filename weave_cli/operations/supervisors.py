@@ -36,7 +36,7 @@ from weave_cli.host.bridge import read_bridge
 from weave_cli.host.interfaces import find_dns_address
 from weave_cli.host.run_directory import prepare_run_directory
 from weave_cli.images.builder import build_image, find_image, restore_image
-from weave_cli.interrupts import unbroken
+from weave_cli.interrupts import uninterruptible
 from weave_cli.names import (
     BRIDGE,
     DOCKER_BRIDGE,
@@ -198,7 +198,7 @@ class Containers(Supervisor):
             remove_dead_sockets()
         spec = self._make_spec(daemon)
         self._reporter.progress(f"starting container {spec.name}")
-        with unbroken():
+        with uninterruptible():
             container_id = own_containers.create_container(self._client, spec)
             own_containers.start_container(self._client, container_id, name=spec.name)
         return container_id

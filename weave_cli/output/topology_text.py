@@ -179,8 +179,8 @@ class _Drawing:
         if link.state is LinkState.ONE_SIDED:
             yield "only one end says so far that the link is there"
         if link.path_mtu:
-            narrow = link.path_mtu if isinstance(link.path_mtu, int) else "less"
-            yield f"the path carries {narrow} bytes, the network's MTU is {link.mtu}"
+            carried = link.path_mtu if isinstance(link.path_mtu, int) else "less"
+            yield f"the path carries {carried} bytes, the network's MTU is {link.mtu}"
         if link.trouble:
             yield clean(link.trouble)
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from weave_cli.contracts.isolated_networks import derive_isolated_network
+from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
 from weave_cli.names import (
     GLOBAL_DRIVER,

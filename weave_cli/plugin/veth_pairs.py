@@ -16,7 +16,7 @@ from typing import Final
 from weave_cli.addresses import format_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
-from weave_cli.contracts.isolated_networks import derive_isolated_network
+from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import HostProblem, StoreProblem
 from weave_cli.host.arp import announce_endpoint
 from weave_cli.host.bridge import BridgeAbsent
@@ -120,7 +120,6 @@ class VethPairs:
     async def run(self) -> None:
         """Delete the pairs of deleted endpoints forever, beginning with those of an earlier run."""
         self._gone = [*self._journal.list_endpoints(is_gone=True), *self._gone]
-        await asyncio.get_running_loop().run_in_executor(self._thread, _warm_up)
         while True:
             self._wake.clear()
             if await self._clear():
@@ -152,11 +151,6 @@ class VethPairs:
                 return False
             self._gone.remove(endpoint_id)
         return True
-
-
-def _warm_up() -> None:
-    """The first netlink call takes 0.15 s for imports; do that before a container starts."""
-    list_links("vethwl")
 
 
 def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_named: bool) -> str:

@@ -112,7 +112,7 @@ def _check_established(one: LocalConnection, router: Router) -> Iterator[Finding
         )
     if (path_mtu := attributes.get("path_mtu")) is not None:
         is_known = isinstance(path_mtu, int)
-        carried = f"carries packets of {path_mtu} bytes" if is_known else "is too narrow for packets"
+        carried = f"carries packets of {path_mtu} bytes" if is_known else "drops large packets"
         yield warning(
             "connections.mtu",
             f"{who}: the path {carried} of containers, their MTU is {mtu}",

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.contracts.firewall_advice import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
-from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
+from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
+from weave_cli.contracts.networks import BRIDGE_PREFIX
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.names import BRIDGE, DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 

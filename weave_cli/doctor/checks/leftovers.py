@@ -9,7 +9,7 @@ from typing import Final
 from weave_cli.containers.client import list_container_rows
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, ok, warning
-from weave_cli.host.netlink import Link, list_links, open_netlink
+from weave_cli.host.netlink import Link, list_links
 from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, TAP_DEVICE, TEST_LABEL, VXLAN_DEVICE
 
 _GO_DEVICES: Final = ("datapath", "vethwe-")
@@ -18,8 +18,7 @@ _OUR_PORTS: Final = (VXLAN_DEVICE, TAP_DEVICE)
 
 def check_leftovers(around: Circumstances) -> Iterable[Finding]:
     rows = list_container_rows(around.docker, all=True, filters={"label": TEST_LABEL})
-    with open_netlink() as netlink:
-        links = list_links(netlink)
+    links = list_links()
     found = find_leftovers(
         links, [row["Names"][0].removeprefix("/") for row in rows], is_launched=around.is_launched
     )

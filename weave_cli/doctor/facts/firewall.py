@@ -7,19 +7,19 @@ from contextlib import suppress
 from dataclasses import replace
 
 from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr
-from weave_cli.contracts.firewall_advice import Port, PortTrial
+from weave_cli.contracts.firewall_trials import Port, PortTrial
 from weave_cli.contracts.kernel_ports import list_kernel_ports
 from weave_cli.contracts.reports import Report
 from weave_cli.doctor.checks.firewall import FirewallState
 from weave_cli.doctor.facts.circumstances import Circumstances, read_underlay
 from weave_cli.errors import HostProblem
-from weave_cli.host import iptables
 from weave_cli.host.bridge import read_bridge, read_exposures
+from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.firewalld import find_zone
 from weave_cli.host.firewall.nftables import list_docker_bridges
+from weave_cli.host.firewall.rules import DNS_PORT, with_router_facts
 from weave_cli.host.firewall.trials import Path, find_path, try_bridge, try_ports
 from weave_cli.host.interfaces import find_interface_address
-from weave_cli.host.rules import DNS_PORT, with_router_facts
 from weave_cli.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.operations.bridge import firewall_facts
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.contracts.host_files import on_host
-from weave_cli.contracts.isolated_networks import BRIDGE_PREFIX
+from weave_cli.contracts.networks import BRIDGE_PREFIX
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.system_bus import BusError, open_object

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
-from weave_cli.contracts.firewall_advice import Dropper, is_of_iptables
+from weave_cli.contracts.firewall_trials import Dropper, is_of_iptables
 from weave_cli.host.netlink_socket import (
     LARGEST_DATAGRAM,
     open_events,

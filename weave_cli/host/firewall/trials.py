@@ -16,11 +16,11 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from weave_cli.addresses import Cidr, format_address, parse_address
-from weave_cli.contracts.firewall_advice import BlockedPort, BridgeTrial, Port, PortTrial
+from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Port, PortTrial
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
+from weave_cli.host.firewall.iptables import LEGACY, NFT, list_rules
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropper, list_base_chains, tracing
-from weave_cli.host.iptables import LEGACY, NFT, list_rules
 from weave_cli.host.netlink import (
     add_address,
     changing,

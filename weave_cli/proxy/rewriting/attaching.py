@@ -29,7 +29,7 @@ from weave_cli.daemons.threads import in_thread
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.error_codes import Code
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, WeaveError
-from weave_cli.host.guest import let_go, was_let_go
+from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.proxy.exchange import describe
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
@@ -231,7 +231,7 @@ class Attacher:
         member = found.decide(wants_default_ipalloc=self._options.wants_default_ipalloc)
         is_attached = False
         with suppress(ProcessLookupError):  # attaching says that it has died
-            is_attached = await in_thread(lambda: was_let_go(found.pid), "namespace")
+            is_attached = await in_thread(lambda: is_entrypoint_released(found.pid), "namespace")
         await self._registrar.track(found.id, is_attached=is_attached)
         if is_attached:
             return
@@ -239,7 +239,7 @@ class Attacher:
             # The proxy had other options when it was created.
             log.info("leaving %s alone because %s", found.id[:12], member.reason)
             with suppress(ProcessLookupError):
-                await in_thread(lambda: let_go(found.pid), "namespace")
+                await in_thread(lambda: release_entrypoint(found.pid), "namespace")
             return
         try:
             await obtain_addresses(self._router, self._settings, found.id, member)

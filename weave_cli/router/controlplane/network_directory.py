@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr, Fixed, check_assignable
-from weave_cli.contracts.isolated_networks import derive_isolated_network
+from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.controlplane.store import Store
@@ -26,7 +26,7 @@ from weave_cli.router.networks.definitions import (
     decode_tables,
     encode_definitions,
     encode_tables,
-    isolation_key,
+    network_key,
     read_subnet,
 )
 from weave_cli.router.networks.placement import (
@@ -95,7 +95,7 @@ class NetworkDirectory:
         """All networks by name, with their options for Docker and the hosts that have containers on them."""
         rows = encode_definitions(self._channel.networks)
         return [
-            {"name": name, "key": isolation_key(name), **row, "hosts": self._hosts(name)}
+            {"name": name, "key": network_key(name), **row, "hosts": self._hosts(name)}
             for name, row in rows.items()
         ]
 
@@ -180,7 +180,7 @@ class NetworkDirectory:
         self._pump()
 
     def _hosts(self, name: str) -> list[str]:
-        holders = self._channel.holders(derive_isolated_network(isolation_key(name)).vni)
+        holders = self._channel.holders(derive_isolated_network(network_key(name)).vni)
         return sorted(self._nickname_of(holder) or format_peer_name(holder) for holder in holders)
 
     def _place(self, subnet: Cidr, whole: Cidr, around: SubnetSurvey | None) -> Placement:

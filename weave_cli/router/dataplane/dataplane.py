@@ -10,7 +10,7 @@ import logging
 import random
 from collections.abc import Callable, Collection, Mapping
 
-from weave_cli.contracts.isolated_networks import Network
+from weave_cli.contracts.networks import Network
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.host_upkeep import HostUpkeep, follow_guests

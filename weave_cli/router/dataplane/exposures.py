@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.errors import StoreProblem, UsageProblem
 from weave_cli.host.bridge import read_exposed, remove_exposed
+from weave_cli.host.firewall.rules import Exposure
 from weave_cli.host.identity import read_boot_id
-from weave_cli.host.rules import Exposure
 
 if TYPE_CHECKING:
     from weave_cli.router.controlplane.store import Store

@@ -21,9 +21,9 @@ from weave_cli.host.changes import (
     take_snapshot,
     wait_for_change,
 )
-from weave_cli.host.iptables import has_legacy_tables
+from weave_cli.host.firewall.iptables import has_legacy_tables
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.network import HostNetwork, HostNetworkConfig, ensure_network
-from weave_cli.host.rules import Exposure, FirewallFacts
 from weave_cli.host.sysctls import ensure_sysctls
 
 log = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import Network, derive_isolated_network
+from weave_cli.contracts.networks import Network, derive_isolated_network
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge
 from weave_cli.host.interfaces import read_mtu

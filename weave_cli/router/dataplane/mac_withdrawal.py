@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import find_network
+from weave_cli.contracts.networks import find_network
 from weave_cli.host.changes import receive_event
 from weave_cli.host.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.interfaces import is_running

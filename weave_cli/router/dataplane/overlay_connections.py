@@ -25,11 +25,11 @@ from weave_cli.router.dataplane.sleeve_paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.dataplane.vxlan_fdb import VxlanFdb
 from weave_cli.router.dataplane.vxlan_paths import VxlanPaths
 from weave_cli.router.overlay.interface import (
+    BlackHole,
     ControlReady,
     Established,
     Failed,
     Held,
-    Narrow,
     PathMtuChanged,
 )
 from weave_cli.router.overlay.sleeve import SLEEVE, SleeveConnection
@@ -299,9 +299,9 @@ class OverlayConnections:
             case Established():
                 self._follow(conn_id, connection, switch.established(overlay))
                 self._choose_relays()
-            case Narrow(reason=reason):
+            case BlackHole(reason=reason):
                 self.sleeve.drive(conn_id, SleeveConnection.verify)
-                self._follow(conn_id, connection, switch.narrowed(overlay, reason))
+                self._follow(conn_id, connection, switch.found_black_hole(overlay, reason))
             case Held(reason=reason):
                 self.kernel.hold(conn_id)
                 self._follow(conn_id, connection, switch.held(overlay, reason))
@@ -319,7 +319,7 @@ class OverlayConnections:
             self._follow(conn_id, connection, connection.switch.failed(overlay, str(problem)))
             return
         if self.vxlan.carries_large_frames(conn_id):
-            had_black_hole = connection.switch.is_narrow(overlay)
+            had_black_hole = connection.switch.has_black_hole(overlay)
             self._follow(conn_id, connection, connection.switch.established(overlay))
             if had_black_hole:
                 self.sleeve.drive(conn_id, SleeveConnection.measure)
@@ -348,7 +348,7 @@ class OverlayConnections:
         overlay = connection.kernel_overlay
         if event.before == overlay:
             self.kernel.hold(conn_id)
-        elif event.now == overlay and connection.switch.is_narrow(overlay):
+        elif event.now == overlay and connection.switch.has_black_hole(overlay):
             self._tasks.begin(self._carry(conn_id, connection))
 
     def _fail(self, conn_id: int, reason: str) -> None:

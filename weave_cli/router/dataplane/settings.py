@@ -7,8 +7,8 @@ from typing import Final
 
 from weave_cli.addresses import Cidr
 from weave_cli.contracts.kernel_ports import choose_ports
+from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig
-from weave_cli.host.rules import FirewallFacts
 from weave_cli.host.wireguard import TunnelSettings
 from weave_cli.names import DOCKER_BRIDGE, HTTP_ADDRESS, PeerName
 from weave_cli.router.overlay.device_macs import bridge_mac, overlay_mac

@@ -8,7 +8,7 @@ import os
 import time
 from collections.abc import Collection, Container, Mapping
 
-from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge_ports import find_port_mtu
 from weave_cli.host.fdb import TapEntries

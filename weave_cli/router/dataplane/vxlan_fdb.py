@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
-from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.contracts.overlays import TunnelPeer
 from weave_cli.errors import HostProblem
 from weave_cli.host.fdb import forget_hosts, forget_learned, read_fdb, reconcile_fdb

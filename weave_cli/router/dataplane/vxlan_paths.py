@@ -61,7 +61,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         return conn_id in self.overlays and self.overlays[conn_id].is_working
 
     def carries_large_frames(self, conn_id: int) -> bool:
-        return self.is_working(conn_id) and not self.overlays[conn_id].is_narrow
+        return self.is_working(conn_id) and not self.overlays[conn_id].has_black_hole
 
     def _do(self, conn_id: int, event: Any) -> None:
         refusal = None

@@ -95,7 +95,7 @@ def check_name(name: str) -> None:
         )
 
 
-def isolation_key(name: str) -> str:
+def network_key(name: str) -> str:
     """The key of the isolated network that belongs to it."""
     return f"name:{name}"
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding, TunnelPeer
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.device_macs import heartbeat_mac, overlay_mac

@@ -54,7 +54,7 @@ class VxlanMode(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Established:
-    """Frames get through in both directions; reported again after Held and Narrow."""
+    """Frames get through in both directions; reported again after Held and BlackHole."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class Held:
 
 
 @dataclass(frozen=True, slots=True)
-class Narrow:
+class BlackHole:
     """A path MTU black hole: large frames are lost silently. Established is reported when that is over."""
 
     reason: str

@@ -58,7 +58,7 @@ class OverlaySwitch:
         """The overlay works, for the first time or again."""
         return self._change(name, _State.WORKING, None)
 
-    def narrowed(self, name: str, reason: str) -> SwitchEvent | None:
+    def found_black_hole(self, name: str, reason: str) -> SwitchEvent | None:
         """The overlay works, but large frames get lost."""
         return self._change(name, _State.BLACK_HOLE, reason)
 
@@ -82,7 +82,7 @@ class OverlaySwitch:
     def works(self, name: str) -> bool:
         return self._states.get(name) in _CARRYING
 
-    def is_narrow(self, name: str) -> bool:
+    def has_black_hole(self, name: str) -> bool:
         return self._states.get(name) is _State.BLACK_HOLE
 
     def is_tried(self, name: str) -> bool:

@@ -15,7 +15,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import SHARED_VNI
+from weave_cli.contracts.networks import SHARED_VNI
 
 #: Of the automatic network: flag "VNI is valid", then the VNI (RFC 7348, section 5).
 VXLAN_HEADER: Final = struct.pack(">II", 0x08 << 24, SHARED_VNI << 8)

@@ -42,7 +42,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.contracts.overlays import VXLAN_OVERHEAD as VXLAN_OVERHEAD
+from weave_cli.contracts.overlays import VXLAN_OVERHEAD
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.heartbeat import (
     ETHERNET_HEADER_LEN,
@@ -53,10 +53,10 @@ from weave_cli.router.overlay.heartbeat import (
     encode_heartbeat,
 )
 from weave_cli.router.overlay.interface import (
+    BlackHole,
     ControlReady,
     Established,
     Held,
-    Narrow,
     Neighbour,
     PathMtuChanged,
 )
@@ -98,11 +98,11 @@ class HeartbeatReady:
     frame: bytes
 
 
-VxlanEvent = Established | Narrow | Held | ControlReady | PathMtuChanged | HeartbeatReady
+VxlanEvent = Established | BlackHole | Held | ControlReady | PathMtuChanged | HeartbeatReady
 
 
 class VxlanConnection:
-    """Whether the path to one neighbour works. Reports Established, Narrow and Held, in any order."""
+    """Whether the path to one neighbour works. Reports Established, BlackHole and Held, in any order."""
 
     def __init__(
         self, neighbour: Neighbour, *, us: PeerName, mtu: int, rng: random.Random, overlay: str = VXLAN
@@ -224,7 +224,7 @@ class VxlanConnection:
         return self._established_at is not None and self._held_at is None
 
     @property
-    def is_narrow(self) -> bool:
+    def has_black_hole(self) -> bool:
         """Whether large frames get lost in either direction."""
         return self._monitor.loses_large or self._loses_theirs
 
@@ -334,7 +334,7 @@ class VxlanConnection:
     def _report_state(self) -> None:
         """Report whether a working path loses large frames."""
         self._told_reason = reason = self._black_hole_reason()
-        self._events.append(Narrow(reason) if reason else Established())
+        self._events.append(BlackHole(reason) if reason else Established())
 
     def _lower_mtu_text(self) -> str:
         if self._path_mtu is not None:
@@ -350,7 +350,7 @@ class VxlanConnection:
         """Why another overlay is better, for operators: whose packets get lost, and what to do. Empty if none
         is.
         """
-        if not self.is_narrow:
+        if not self.has_black_hole:
             return ""
         way = f"to {self._who}" if self._monitor.loses_large else f"from {self._who}"
         return (

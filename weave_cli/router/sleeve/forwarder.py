@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import AUTOMATIC, Network
+from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.router.overlay.checksum_offload import complete_checksum

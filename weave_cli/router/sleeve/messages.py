@@ -28,7 +28,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import SHARED_VNI
+from weave_cli.contracts.networks import SHARED_VNI
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.interface import VxlanMode
 

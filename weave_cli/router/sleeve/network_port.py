@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.contracts.isolated_networks import Network
+from weave_cli.contracts.networks import Network
 from weave_cli.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.router.overlay.checksum_offload import complete_checksum
 from weave_cli.router.overlay.fragmentation import fit_frame

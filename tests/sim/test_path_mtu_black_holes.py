@@ -14,13 +14,14 @@ from typing import Any
 
 import pytest
 
+from weave_cli.contracts.overlays import VXLAN_OVERHEAD
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.heartbeat import decode_heartbeat
-from weave_cli.router.overlay.interface import ControlReady, Established, Failed, Held, Narrow, Neighbour
+from weave_cli.router.overlay.interface import BlackHole, ControlReady, Established, Failed, Held, Neighbour
 from weave_cli.router.overlay.sleeve import SLEEVE, SleeveConnection, SpecialReady
 from weave_cli.router.overlay.sleeve_packets import path_overhead
 from weave_cli.router.overlay.switch import BestChanged, OverlaySwitch
-from weave_cli.router.overlay.vxlan import VXLAN, VXLAN_OVERHEAD, HeartbeatReady, VxlanConnection
+from weave_cli.router.overlay.vxlan import VXLAN, HeartbeatReady, VxlanConnection
 
 MTU = 1450
 #: What the links of both hosts carry, which is all that the kernels know.
@@ -51,7 +52,7 @@ class End:
                 self._do(name, event)
 
     def _do(self, name: str, event: Any) -> None:
-        was_narrow = self.switch.is_narrow(VXLAN)
+        had_black_hole = self.switch.has_black_hole(VXLAN)
         told = None
         match event:
             case HeartbeatReady(frame=frame):
@@ -64,12 +65,12 @@ class End:
                     self._path.send(min(size, LINK_MTU), lambda: self.other.hear_special(frame))
             case ControlReady(sub_tag=sub_tag, body=body):
                 self._path.tell(lambda: self.other.hear_control(name, sub_tag, body))
-            case Narrow(reason=reason):
+            case BlackHole(reason=reason):
                 self.sleeve.verify(self._path.now)
-                told = self.switch.narrowed(name, reason)
+                told = self.switch.found_black_hole(name, reason)
             case Established():
                 told = self.switch.established(name)
-                if was_narrow and name == VXLAN:
+                if had_black_hole and name == VXLAN:
                     self.sleeve.measure(self._path.now)
             case Held(reason=reason):
                 told = self.switch.held(name, reason)

@@ -22,8 +22,7 @@ from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
 from weave_cli.host.firewall.nftables import list_docker_bridges
-from weave_cli.host.netlink import NEEDS_ROOT
-from weave_cli.host.rules import (
+from weave_cli.host.firewall.rules import (
     FILTER,
     NAT,
     RAW,
@@ -33,6 +32,7 @@ from weave_cli.host.rules import (
     wanted_chains,
     with_router_facts,
 )
+from weave_cli.host.netlink import NEEDS_ROOT
 from weave_cli.names import JOINT_PREFIX, find_network_id
 
 log = logging.getLogger(__name__)

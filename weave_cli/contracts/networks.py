@@ -56,7 +56,6 @@ class Network(NamedTuple):
 
 
 AUTOMATIC: Final = Network(SHARED_VNI)
-IsolatedNetwork = Network
 
 
 def derive_isolated_network(key: str) -> Network:
