@@ -7,8 +7,7 @@ PYTHON ?= python3
 VENV ?= .venv
 ENGINE ?= 20.10
 SECONDS ?= 600
-WORKERS ?= 3
-LAB_WORKERS ?= 4
+WORKERS ?= 4
 STEPS ?= 3000
 SEED ?= $(shell date +%j)
 PARSERS ?=
@@ -89,13 +88,15 @@ machines: venv needs ## tests on whole machines, each minutes: ROWS=5.10-none ch
 interop: venv needs ## tests beside the Go router WEAVER=/path/to/weaver; root
 	WEAVER=$(WEAVER) $(PYTEST) tests/interop
 
+# Tests that compute run beside the kernel's, which mostly wait.
 .PHONY: test
 test: needs check ## everything that must hold before a change goes in; root
 	$(RUN) -m compileall -q weave_cli
-	status=0; \
-	$(PYTEST) -n $(WORKERS) --dist loadfile tests/unit tests/surface tests/sim tests/kernel || status=$$?; \
-	$(PYTEST) -n $(LAB_WORKERS) --dist loadfile tests/lab --engine $(ENGINE) || status=$$?; \
-	exit $$status  # the tests with Docker hosts mostly wait: more of them at once
+	log=$$(mktemp); status=0; \
+	env --default-signal $(PYTEST) tests/unit tests/surface tests/sim >$$log 2>&1 & computing=$$!; \
+	trap 'rm $$log' EXIT; \
+	$(PYTEST) -n $(WORKERS) --maxschedchunk 1 tests/kernel tests/lab --engine $(ENGINE) || status=$$?; \
+	wait $$computing || status=$$?; cat $$log; exit $$status
 
 .PHONY: demo
 demo: $(RUNNABLE) ## two Docker hosts, the example of README.md, and its ping; root

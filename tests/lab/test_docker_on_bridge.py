@@ -12,11 +12,6 @@ from tests.lab.hosts import LabHost
 
 Two = tuple[LabHost, LabHost]
 
-_CLEAN = """
-weave reset --force && rm /etc/docker/daemon.json
-ip link del weave; iptables-save | grep -v -- '[io] weave ' | iptables-restore
-"""
-
 
 def make_bridge(host: LabHost) -> None:
     """What the scripts do before Docker starts."""
@@ -35,10 +30,7 @@ def bridged(two_hosts: Two) -> Iterator[Two]:
         host.start_engine()
     yield two_hosts
     for host in two_hosts:
-        host.at_boot = None
-        host.sh("docker rm -f one two")
-        host.sh(_CLEAN)
-        host.restart_engine()
+        host.replace()  # Docker remembers the bridge, and would make its rules again after a crash
 
 
 def exchanges(host: LabHost, address: str) -> bool:
