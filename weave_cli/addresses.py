@@ -221,3 +221,8 @@ def _parse_address_spec(word: str) -> AddressSpec:
     if word.startswith("net:"):
         return FromSubnet(parse_subnet(word.removeprefix("net:")))
     return Fixed(parse_cidr(word.removeprefix("ip:")))
+
+
+def is_loopback(address: str) -> bool:
+    """Whether an address to listen on is reachable from this host only."""
+    return re.fullmatch(r"localhost|127(\.[0-9]+){1,3}|[0:]*:0*1", address) is not None

@@ -30,15 +30,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from tests.bench.measure import (
-    BenchProblem,
-    Row,
-    alternate,
-    paired_ratio,
-    prepare_process,
-    run_alone,
-    spread,
-)
+from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, prepare_process, run_alone, spread
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.go_version import WEAVER
 from tests.interop.peers import GoPeer, OurPeer, Peer, wait_for_link

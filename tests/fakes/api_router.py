@@ -28,7 +28,6 @@ from weave_cli.router.controlplane.configured_peers import resolve_targets
 from weave_cli.router.controlplane.name_service import NameRecordService
 from weave_cli.router.controlplane.network_directory import NetworkDirectory
 from weave_cli.router.controlplane.reporting import ReportSources, make_report
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.dataplane.exposures import ExposureManager
 from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.http.server import ApiServer
@@ -39,6 +38,7 @@ from weave_cli.router.nameserver.registry import NameRegistry
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.options import parse_options
 from weave_cli.router.overlay.tap_fdb import TapFdb
+from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 

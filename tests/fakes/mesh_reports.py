@@ -4,14 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from weave_cli.contracts.reports import (
-    NO_VERSION_CHECK,
-    ROUND_TRIP,
-    LocalConnection,
-    Peer,
-    Report,
-    RingEntry,
-)
+from weave_cli.contracts.reports import NO_VERSION_CHECK, ROUND_TRIP, LocalConnection, Peer, Report, RingEntry
 
 Pair = tuple[int, int]
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from weave_cli.addresses import Cidr
 from weave_cli.names import PeerName
-from weave_cli.router.controlplane.store import RingOnDisk
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.store.database import RingOnDisk
 
 
 @dataclass(frozen=True, slots=True)

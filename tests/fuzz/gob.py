@@ -6,15 +6,7 @@ from tests.fuzz.seeds import recorded, with_choice
 from tests.unit.test_wire_gob import INNER, KEY, SAMPLE
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
-from weave_cli.router.wire.gob_types import (
-    BYTES,
-    STRING,
-    UINT,
-    GobError,
-    GobType,
-    MapOf,
-    SliceOf,
-)
+from weave_cli.router.wire.gob_types import BYTES, STRING, UINT, GobError, GobType, MapOf, SliceOf
 
 _KINDS: tuple[GobType, ...] = (
     SAMPLE,

@@ -12,13 +12,7 @@ from typing import Any
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.inquiries import InquiryService
-from weave_cli.router.inquiry.messages import (
-    FACTS,
-    Answer,
-    Question,
-    decode_message,
-    encode_message,
-)
+from weave_cli.router.inquiry.messages import FACTS, Answer, Question, decode_message, encode_message
 
 _THEM = PeerName(2)
 _NUMBER = 42

@@ -19,7 +19,7 @@ from tests.kernel.namespaces import Underlay
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import ContainerEvent
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.proxy.exchange import Headers, Refusal, Request, parse_target
 from weave_cli.proxy.options import RewritingOptions

@@ -16,135 +16,39 @@ import weave_cli
 
 _ROOT = Path(weave_cli.__file__).parent
 
-#: Layer of each package; the longest matching name counts. Modules import from their own or a lower layer.
-LAYERS: Mapping[str, int] = {
-    # values
-    "weave_cli": 0,
-    # protocol cores and other code without I/O
-    "weave_cli.containers.specs": 10,
-    "weave_cli.containers.facts": 10,
-    "weave_cli.containers.helper_request": 10,
-    "weave_cli.containers.managed_spec": 10,
-    "weave_cli.containers.extra_options": 10,
-    "weave_cli.api.answers": 10,
-    "weave_cli.api.endpoints": 10,
-    "weave_cli.router.wire": 10,
-    "weave_cli.router.mesh": 11,
-    "weave_cli.router.ipam": 12,
-    "weave_cli.router.nameserver": 12,
-    "weave_cli.router.overlay": 12,
-    "weave_cli.router.inquiry": 13,
-    "weave_cli.router.networks": 12,
-    "weave_cli.router.options": 13,
-    # adapters
-    "weave_cli.host": 20,
-    "weave_cli.containers": 20,
-    "weave_cli.images": 20,
-    "weave_cli.api": 20,
-    # what commands do, and what several daemons do
-    "weave_cli.operations": 30,
-    "weave_cli.registration": 30,
-    # checks: pure functions over facts, which use all adapters
-    "weave_cli.doctor.findings": 10,
-    "weave_cli.doctor": 32,
-    # tests with containers of our own
-    "weave_cli.connectivity.hosts": 10,
-    "weave_cli.connectivity.results": 10,
-    "weave_cli.connectivity": 31,
-    # programs
-    "weave_cli.output": 40,
-    "weave_cli.commands": 41,
-    "weave_cli.__main__": 42,
-    "weave_cli.plugin": 40,
-    "weave_cli.proxy.exchange": 10,
-    "weave_cli.proxy.options": 10,
-    "weave_cli.proxy": 40,
-    "weave_cli.router": 42,
-    "weave_cli.router.http": 40,
-    "weave_cli.router.tasks": 10,
-    "weave_cli.router.rate_limited_log": 10,
-    "weave_cli.router.controlplane": 40,
-    "weave_cli.router.dataplane": 40,
-    "weave_cli.router.dns": 40,
-    "weave_cli.router.sleeve": 40,
-    "weave_cli.router.sleeve.messages": 12,
-    "weave_cli.router.sleeve.message_codec": 12,
-}
-
-_COMMAND_LINE = ("weave_cli.commands", "weave_cli.output", "weave_cli.operations")
-_ROUTER = ("weave_cli.router",)
-_ROUTER_IO = ("weave_cli.router.controlplane", "weave_cli.router.dataplane", "weave_cli.router.dns")
-_PLUGIN = ("weave_cli.plugin",)
-_PROXY = ("weave_cli.proxy",)
-
-#: Importer, imported, why not. On top of the layers.
-BANS: tuple[tuple[str, tuple[str, ...], str], ...] = (
-    (
-        "weave_cli.router",
-        (*_COMMAND_LINE, *_PLUGIN, *_PROXY),
-        "programs meet in Docker and in the HTTP API only",
-    ),
-    (
-        "weave_cli.plugin",
-        (*_COMMAND_LINE, *_ROUTER, *_PROXY),
-        "programs meet in Docker and in the HTTP API only",
-    ),
-    ("weave_cli.commands", (*_ROUTER, *_PLUGIN, *_PROXY), "programs meet in Docker and in the HTTP API only"),
-    (
-        "weave_cli.proxy",
-        ("weave_cli.commands", "weave_cli.output", *_ROUTER, *_PLUGIN),
-        "programs meet in Docker and in the HTTP API only",
-    ),
-    ("weave_cli.router", ("weave_cli.containers", "weave_cli.images"), "the router does not use Docker"),
-    (
-        "weave_cli.host",
-        ("weave_cli.containers", "weave_cli.images", "weave_cli.api"),
-        "adapters do not use each other",
-    ),
-    (
-        "weave_cli.containers",
-        ("weave_cli.host", "weave_cli.images", "weave_cli.api"),
-        "adapters do not use each other",
-    ),
-    (
-        "weave_cli.api",
-        ("weave_cli.host", "weave_cli.containers", "weave_cli.images"),
-        "adapters do not use each other",
-    ),
-    ("weave_cli.images", ("weave_cli.host", "weave_cli.api"), "adapters do not use each other"),
-    ("weave_cli.operations", ("weave_cli.output",), "operations never print"),
-    ("weave_cli.connectivity", (*_ROUTER, *_PLUGIN), "programs meet in Docker and in the HTTP API only"),
-    ("weave_cli.doctor", (*_ROUTER, *_PLUGIN), "programs meet in Docker and in the HTTP API only"),
-    (
-        "weave_cli.router.ipam",
-        ("weave_cli.router.nameserver", "weave_cli.router.overlay"),
-        "they ignore each other",
-    ),
-    (
-        "weave_cli.router.nameserver",
-        ("weave_cli.router.ipam", "weave_cli.router.overlay"),
-        "they ignore each other",
-    ),
-    (
-        "weave_cli.router.overlay",
-        ("weave_cli.router.ipam", "weave_cli.router.nameserver"),
-        "they ignore each other",
-    ),
-    *((package, ("weave_cli.router.http",), "the program puts them together") for package in _ROUTER_IO),
-    (
-        "weave_cli.router.sleeve",
-        (
-            *_ROUTER_IO,
-            "weave_cli.router.http",
-            "weave_cli.router.wire",
-            "weave_cli.router.mesh",
-        ),
-        "a program of its own that starts fast; the data plane starts it",
-    ),
+#: Folders below weave_cli, lowest layer first. Each imports from lower layers only, not from its neighbours.
+LAYERS = (
+    ("weave_cli",),  # with contracts
+    ("daemons", "output"),
+    ("host", "containers", "api"),
+    ("images",),
+    ("operations", "registration"),
+    ("doctor", "connectivity"),
+    ("commands", "router", "plugin", "proxy"),
+    ("__main__",),
+)
+#: The same below weave_cli/router.
+ROUTER_LAYERS = (
+    ("wire",),
+    ("mesh", "overlay", "options"),
+    ("ipam", "nameserver", "networks", "inquiry"),
+    ("store", "sleeve"),
+    ("dataplane", "dns"),
+    ("controlplane",),
+    ("http",),
+    ("weave_cli.router",),
 )
 
-#: Modules with values that anybody may use.
-SHARED = ("weave_cli.containers.specs", "weave_cli.api.endpoints")
+#: Importers, what they must not import although it is in a lower layer, and why.
+BANS = (
+    ("router", "containers images operations registration", "the router does not use Docker"),
+    ("plugin", "operations", "they are the commands' steps"),
+    ("router plugin proxy", "doctor connectivity", "they are commands"),
+    ("host containers api images operations registration router plugin proxy", "output", "commands print"),
+    ("images", "host api", "adapters do not use each other"),
+    ("router.sleeve", "router.wire router.mesh", "a program of its own that starts fast"),
+    ("router.ipam router.nameserver", "router.overlay", "they know nothing of frames"),
+)
 
 #: Library -> the only packages that may import it.
 LIBRARIES: Mapping[str, tuple[str, ...]] = {
@@ -163,7 +67,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "nacl": ("weave_cli.router.wire.session_keys", "weave_cli.router.overlay.sleeve_sealing"),
     "rich": ("weave_cli.output",),
     "click": ("weave_cli.commands",),
-    "sqlite3": ("weave_cli.router.controlplane.store", "weave_cli.plugin", "weave_cli.daemons.sqlite_wal"),
+    "sqlite3": ("weave_cli.router.store.database", "weave_cli.plugin", "weave_cli.daemons.sqlite_wal"),
 }
 
 #: Packages without I/O: time and randomness are arguments.
@@ -182,7 +86,7 @@ PURE = (
     "weave_cli.containers.extra_options",
     "weave_cli.api.answers",
     "weave_cli.api.endpoints",
-    "weave_cli.proxy.exchange",
+    "weave_cli.contracts.launch_options",
     "weave_cli.proxy.options",
     "weave_cli.proxy.rewriting.creation",
     "weave_cli.proxy.rewriting.documents",
@@ -210,26 +114,32 @@ PURE = (
 _IMPURE = ("asyncio", "socket", "select", "selectors", "threading", "time", "os", "subprocess", "http", "ssl")
 
 
-def test_imports_go_to_the_same_or_a_lower_layer() -> None:
-    wrong = [
-        f"{importer} (floor {_layer(importer)}) imports {imported} (floor {_layer(imported)})"
+@pytest.mark.parametrize(("top", "layers"), [("weave_cli", LAYERS), ("weave_cli.router", ROUTER_LAYERS)])
+def test_imports_go_to_lower_layers(top: str, layers: tuple[tuple[str, ...], ...]) -> None:
+    level = {name: number for number, names in enumerate(layers) for name in names}
+    directory = _ROOT.parent.joinpath(*top.split("."))
+    assert {path.parent.name for path in directory.glob("*/__init__.py")} - {"contracts"} <= set(level)
+
+    def folder(module: str) -> str:
+        name = module.removeprefix(f"{top}.").partition(".")[0]
+        return name if name in level else top
+
+    assert [
+        f"{importer} imports {imported}"
         for importer, imported in _imports()
-        if imported.startswith("weave_cli") and _layer(imported) > _layer(importer)
-    ]
-    assert wrong == []
+        if _is_in(importer, top) and _is_in(imported, top) and folder(importer) != folder(imported)
+        if level[folder(imported)] >= level[folder(importer)]
+    ] == []
 
 
-@pytest.mark.parametrize(("importer", "banned", "reason"), BANS, ids=lambda value: str(value)[:40])
-def test_packages_do_not_import_banned_ones(importer: str, banned: tuple[str, ...], reason: str) -> None:
-    wrong = [
+@pytest.mark.parametrize(("importers", "banned", "reason"), BANS)
+def test_packages_do_not_import_banned_ones(importers: str, banned: str, reason: str) -> None:
+    assert [
         f"{module} imports {imported}: {reason}"
         for module, imported in _imports()
-        if _is_in(module, importer)
-        and any(_is_in(imported, package) for package in banned)
-        and not _is_in(imported, importer)
-        and imported not in SHARED
-    ]
-    assert wrong == []
+        if any(_is_in(module, f"weave_cli.{name}") for name in importers.split())
+        and any(_is_in(imported, f"weave_cli.{name}") for name in banned.split())
+    ] == []
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
@@ -284,14 +194,10 @@ def test_no_package_is_a_catch_all() -> None:
 
 def test_tables_name_packages_that_exist() -> None:
     modules = {module for module, _ in _trees()}
-    packages = {*LAYERS, *PURE, *(package for _, banned, _ in BANS for package in banned)}
+    packages = {*PURE, *(f"weave_cli.{name}" for ban in BANS for name in f"{ban[0]} {ban[1]}".split())}
     assert {
         package for package in packages if not any(_is_in(module, package) for module in modules)
     } == set()
-
-
-def _layer(module: str) -> int:
-    return LAYERS[max((package for package in LAYERS if _is_in(module, package)), key=len)]
 
 
 def _is_in(module: str, package: str) -> bool:

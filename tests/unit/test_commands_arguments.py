@@ -10,11 +10,7 @@ from tests.fakes.router_http import FakeRouterApi
 from weave_cli.addresses import parse_cidr
 from weave_cli.commands import launch, root
 from weave_cli.commands.ps import AttachedInterface
-from weave_cli.contracts.launch_options import (
-    Component,
-    LaunchOptions,
-    make_daemon,
-)
+from weave_cli.contracts.launch_options import Component, LaunchOptions, make_daemon
 from weave_cli.errors import RouterProblem
 from weave_cli.operations import launch as operation
 from weave_cli.operations import router_call

@@ -2,13 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.contracts.networks import (
-    AUTOMATIC,
-    SHARED_VNI,
-    Network,
-    derive_isolated_network,
-    find_network,
-)
+from weave_cli.contracts.networks import AUTOMATIC, SHARED_VNI, Network, derive_isolated_network, find_network
 from weave_cli.errors import UsageProblem
 
 

@@ -10,7 +10,7 @@ import pytest
 from weave_cli.addresses import parse_address, parse_cidr
 from weave_cli.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.router.controlplane.kept_names import KeptName, KeptNames
-from weave_cli.router.controlplane.store import Store
+from weave_cli.router.store.database import Store
 
 PRINTER, GATE, BOX = map(parse_address, ("192.0.2.7", "10.32.0.1", "10.32.0.2"))
 ID = "a" * 64

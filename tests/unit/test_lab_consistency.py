@@ -6,15 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.lab.consistency import (
-    Container,
-    Endpoint,
-    Fault,
-    Host,
-    Interface,
-    RingPart,
-    find_faults,
-)
+from tests.lab.consistency import Container, Endpoint, Fault, Host, Interface, RingPart, find_faults
 from tests.lab.restarts import find_down, find_moved
 
 RANGE = "10.32.0.0/26"

@@ -9,12 +9,7 @@ from hypothesis import strategies as st
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
-from weave_cli.router.networks.withdrawals import (
-    MacsByVni,
-    Withdrawal,
-    WithdrawalChannel,
-    decode_withdrawal,
-)
+from weave_cli.router.networks.withdrawals import MacsByVni, Withdrawal, WithdrawalChannel, decode_withdrawal
 
 NOW = 1000.0
 PEER = PeerName(0x7A0000000001)

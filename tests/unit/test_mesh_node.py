@@ -21,14 +21,7 @@ from weave_cli.router.mesh.events import (
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Link, Peer
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
-from weave_cli.router.wire.messages import (
-    Gossip,
-    Tag,
-    Unicast,
-    decode_gossip,
-    encode_gossip,
-    encode_unicast,
-)
+from weave_cli.router.wire.messages import Gossip, Tag, Unicast, decode_gossip, encode_gossip, encode_unicast
 
 US = PeerName(10)
 UID = 1000

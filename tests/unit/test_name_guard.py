@@ -10,8 +10,8 @@ from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane import name_guard
 from weave_cli.router.controlplane.name_guard import NameGuard
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
+from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 
 NAME, THIRD = PeerName(0x7A0000000002), PeerName(0x7A0000000001)

@@ -14,9 +14,9 @@ import pytest
 from tests.unit.test_nameserver_registry import NOW, OTHER, US, bench, entry
 from weave_cli.addresses import parse_address
 from weave_cli.router.controlplane.former_names import save_former_names, take_former_names
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.dns.server import DnsServer
 from weave_cli.router.nameserver.recovery import RECOVERY_S, RecoveringNames
+from weave_cli.router.store.database import Store
 
 ADDRESS = parse_address("10.32.0.5")
 

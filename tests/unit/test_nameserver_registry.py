@@ -17,11 +17,7 @@ from weave_cli.router.nameserver import registry as registry_room
 from weave_cli.router.nameserver.entries import Entry, storage_order
 from weave_cli.router.nameserver.gossip import NameGossip, decode_message, encode_message
 from weave_cli.router.nameserver.pending_entries import KEPT_AFTER_LEAVING_S, KEPT_S
-from weave_cli.router.nameserver.registry import (
-    REPEAT_AFTER_S,
-    TOMBSTONE_LIFE_S,
-    NameRegistry,
-)
+from weave_cli.router.nameserver.registry import REPEAT_AFTER_S, TOMBSTONE_LIFE_S, NameRegistry
 
 US, OTHER, THIRD, STRANGER = (PeerName(0x7A0000000000 + number) for number in (1, 2, 3, 9))
 NOW = 1_700_000_000.5

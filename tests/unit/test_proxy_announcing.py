@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.operations import proxy_beacon
 from weave_cli.proxy import listening
 from weave_cli.proxy.listening import announce, open_beacon

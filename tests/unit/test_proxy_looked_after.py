@@ -11,15 +11,7 @@ import pytest
 from tests.fakes.docker_passage import Docker, passage
 from weave_cli.proxy import relay
 from weave_cli.proxy.connection import ClientTimeouts
-from weave_cli.proxy.exchange import (
-    BODY_LIMIT,
-    Answer,
-    Exchange,
-    Refusal,
-    Request,
-    Rewriter,
-    Target,
-)
+from weave_cli.proxy.exchange import BODY_LIMIT, Answer, Exchange, Refusal, Request, Rewriter, Target
 
 _HEAD = b"\r\n\r\n"
 

@@ -14,7 +14,7 @@ from tests.fakes.until import until
 from weave_cli.addresses import parse_cidr
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.events import ContainerEvent
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.registration.router_monitor import RouterMonitor
 

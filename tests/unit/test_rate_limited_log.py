@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from weave_cli.router.rate_limited_log import RateLimitedLog, kind_of
+from weave_cli.daemons.rate_limited_log import RateLimitedLog, kind_of
 
 log = logging.getLogger("tests.seldom")
 

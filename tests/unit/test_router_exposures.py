@@ -7,7 +7,6 @@ import pytest
 
 from weave_cli.addresses import parse_cidr
 from weave_cli.host.firewall.rules import Exposure
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.dataplane import exposures as room
 from weave_cli.router.dataplane.exposures import (
     ExposureManager,
@@ -15,6 +14,7 @@ from weave_cli.router.dataplane.exposures import (
     encode_exposures,
     merge_exposures,
 )
+from weave_cli.router.store.database import Store
 
 ONE, TWO, THREE = (parse_cidr(text) for text in ("10.1.0.1/16", "10.2.0.1/16", "10.3.0.1/16"))
 SAVED = (Exposure(ONE), Exposure(TWO, masquerades=False))

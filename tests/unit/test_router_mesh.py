@@ -14,7 +14,7 @@ from tests.fakes.until import until
 from weave_cli.host import own_addresses
 from weave_cli.router.controlplane import mesh_runner
 from weave_cli.router.controlplane.peer_contacts import PeerContacts
-from weave_cli.router.controlplane.store import Store
+from weave_cli.router.store.database import Store
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.messages import Tag
 

@@ -6,7 +6,7 @@ import pytest
 
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.peer_contacts import PeerContacts, UnreachablePeer
-from weave_cli.router.controlplane.store import Store
+from weave_cli.router.store.database import Store
 
 HOST2, HOST3 = PeerName(2), PeerName(3)
 

@@ -12,12 +12,12 @@ import pytest
 
 from tests.fakes.loopback_mesh import clock, connected_peers
 from tests.fakes.until import until
+from weave_cli.daemons.rate_limited_log import RateLimitedLog
 from weave_cli.errors import HostProblem
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane import transport
 from weave_cli.router.controlplane.mesh_runner import MeshRunner
 from weave_cli.router.controlplane.transport import Introduction, PeerLink, Transport
-from weave_cli.router.rate_limited_log import RateLimitedLog
 from weave_cli.router.wire.connection import Introduced
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.gob_encode import encode_stream

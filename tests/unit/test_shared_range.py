@@ -11,9 +11,9 @@ from weave_cli.errors import UsageProblem
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.name_history import find_replacement, replace_name
 from weave_cli.router.controlplane.shared_range import keep_shared_range
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.options import Options, parse_options
+from weave_cli.router.store.database import Store
 
 _US, _OTHER = PeerName(1), PeerName(2)
 

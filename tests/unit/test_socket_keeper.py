@@ -17,8 +17,8 @@ from tests.fakes.api_router import US, ApiRouter
 from tests.fakes.docker_passage import passage
 from tests.fakes.until import until
 from weave_cli.daemons import socket_keeper
-from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.socket_keeper import keep_socket
+from weave_cli.daemons.tasks import cancel
 from weave_cli.plugin.server import DriverServer
 from weave_cli.proxy import listening
 from weave_cli.proxy.listening import announce, open_beacon

@@ -15,7 +15,7 @@ from weave_cli.doctor.findings import Verdict
 from weave_cli.errors import StoreProblem
 from weave_cli.router.controlplane import pump
 from weave_cli.router.controlplane.pump import Pump
-from weave_cli.router.controlplane.storage import find_disk, find_storage_problem
+from weave_cli.router.store.disk import find_disk, find_storage_problem
 
 _MOUNTS = r"""
 600 500 0:70 / / rw,relatime master:1 - overlay overlay rw,lowerdir=/l

@@ -15,11 +15,11 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakeJournal, FakePeer
 from weave_cli.addresses import Cidr, Range, parse_cidr
 from weave_cli.errors import StoreProblem
 from weave_cli.names import PeerName
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import decode_state
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring
+from weave_cli.router.store.database import Store
 
 US, OTHER = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
 WHOLE = parse_cidr("10.32.0.0/24").network
@@ -245,9 +245,7 @@ def test_place_that_cannot_be_written_is_named(place: str) -> None:
 
 
 def test_second_process_is_kept_out(store: Store, path: Path) -> None:
-    program = (
-        "import sys, pathlib, weave_cli.router.controlplane.store as s; s.Store(pathlib.Path(sys.argv[1]))"
-    )
+    program = "import sys, pathlib, weave_cli.router.store.database as s; s.Store(pathlib.Path(sys.argv[1]))"
     done = subprocess.run([sys.executable, "-c", program, path], capture_output=True, text=True, check=False)
     assert done.returncode != 0
     assert f"StoreProblem: cannot open {path}: database is locked" in done.stderr

@@ -9,17 +9,9 @@ from typing import Any, Final
 
 import click
 
-from weave_cli.addresses import (
-    format_address,
-    parse_address,
-    parse_subnet,
-    parse_trusted_subnets,
-)
+from weave_cli.addresses import format_address, parse_address, parse_subnet, parse_trusted_subnets
 from weave_cli.commands.options import Function, duration_option, parsed_by
-from weave_cli.commands.suggestions import (
-    one_of,
-    weave_networks,
-)
+from weave_cli.commands.suggestions import one_of, weave_networks
 from weave_cli.commands.typed_words import OptionalValue
 from weave_cli.contracts.ipam_init import parse_ipam_init
 from weave_cli.errors import UsageProblem

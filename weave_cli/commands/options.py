@@ -7,17 +7,8 @@ from typing import Any, TypeVar
 
 import click
 
-from weave_cli.addresses import (
-    AddressSpec,
-    explain_invalid_address,
-    is_address_spec,
-    split_address_specs,
-)
-from weave_cli.commands.suggestions import (
-    addresses_then_container,
-    running_containers,
-    stopped_containers,
-)
+from weave_cli.addresses import AddressSpec, explain_invalid_address, is_address_spec, split_address_specs
+from weave_cli.commands.suggestions import addresses_then_container, running_containers, stopped_containers
 from weave_cli.commands.typed_words import OptionalValue
 from weave_cli.durations import looks_like_duration, parse_duration
 from weave_cli.errors import UsageProblem

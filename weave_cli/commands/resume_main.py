@@ -7,10 +7,7 @@ import sys
 from weave_cli.containers import lookup
 from weave_cli.containers.client import Docker, docker_errors, open_docker
 from weave_cli.containers.own_containers import remove_container
-from weave_cli.containers.resumer import (
-    read_record,
-    start_copy,
-)
+from weave_cli.containers.resumer import read_record, start_copy
 from weave_cli.errors import WeaveError
 from weave_cli.operations.lock import host_lock
 from weave_cli.operations.plugin_fallback import install_failfast_spec

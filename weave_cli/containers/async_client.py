@@ -13,7 +13,7 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 
 from weave_cli.containers.client import Docker, open_docker
 from weave_cli.containers.events import Event, EventStream
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import DockerProblem
 from weave_cli.settings import Settings
 

@@ -58,6 +58,20 @@ async def receive_event(events: socket.socket) -> bytes:
         return b""
 
 
+def receive_waiting(events: socket.socket) -> list[bytes]:
+    """The datagrams that have come already; the last one is empty if some were lost."""
+    received = []
+    try:
+        while True:
+            received.append(events.recv(LARGEST_DATAGRAM))
+    except BlockingIOError:
+        return received
+    except OSError as error:
+        if error.errno != errno.ENOBUFS:
+            raise
+        return [*received, b""]
+
+
 async def wait_for_change(events: socket.socket, on_any: Callable[[], None] = lambda: None) -> None:
     """Return once a chain that concerns us has changed, or may have. on_any: called after each change."""
     while True:

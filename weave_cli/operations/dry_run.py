@@ -15,11 +15,7 @@ from weave_cli.host.bridge import read_exposures
 from weave_cli.host.firewall.rules import wanted_chains
 from weave_cli.host.guest import read_guest
 from weave_cli.host.netns import is_in_our_namespace
-from weave_cli.names import (
-    BRIDGE,
-    EXPOSE_OWNER,
-    GUEST_LINK,
-)
+from weave_cli.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.operations.address_claims import find_addresses
 from weave_cli.operations.attach import naming_container
 from weave_cli.operations.bridge import firewall_facts

@@ -25,9 +25,7 @@ from weave_cli.containers.managed_plugin import (
     remove_managed,
 )
 from weave_cli.containers.managed_spec import make_config
-from weave_cli.containers.specs import (
-    find_mesh_network_name,
-)
+from weave_cli.containers.specs import find_mesh_network_name
 from weave_cli.contracts.control_socket import TcpChanges
 from weave_cli.contracts.host_files import real_host_path
 from weave_cli.contracts.launch_options import (
@@ -55,9 +53,7 @@ from weave_cli.names import (
 from weave_cli.operations import preflight, services
 from weave_cli.operations.bridge import accept_bridges, warn_of_firewall
 from weave_cli.operations.passwords import choose_password
-from weave_cli.operations.proxy import (
-    plan_proxy,
-)
+from weave_cli.operations.proxy import plan_proxy
 from weave_cli.operations.reporter import Reporter
 from weave_cli.operations.supervisors import Containers, Services, Supervisor, ensure_image
 from weave_cli.operations.swarm_plugin import enable_managed_plugin

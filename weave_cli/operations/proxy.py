@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from weave_cli.addresses import is_loopback
 from weave_cli.containers.client import Docker, read_engine_facts
 from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.launch_options import Daemon, LaunchOptions, make_daemon
@@ -85,18 +86,11 @@ def _uses_socket(settings: Settings) -> bool:
 
 def choose_addresses(client: str, docker: Sequence[str]) -> list[str]:
     """client: where the user reaches Docker; docker: where it listens."""
-    if _is_loopback(client):  # on this host, or through a tunnel
+    if is_loopback(client):  # on this host, or through a tunnel
         return [_LOOPBACK]
     if any(_is_any(address) for address in docker):
         return [ANYWHERE]
-    return sorted(dict.fromkeys(docker), key=_is_loopback)  # the first one is shown to clients
-
-
-def _is_loopback(address: str) -> bool:
-    try:
-        return ipaddress.ip_address(address).is_loopback
-    except ValueError:
-        return address == "localhost"
+    return sorted(dict.fromkeys(docker), key=is_loopback)  # the first one is shown to clients
 
 
 def _is_any(address: str) -> bool:

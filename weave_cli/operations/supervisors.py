@@ -37,11 +37,7 @@ from weave_cli.host.interfaces import find_dns_address
 from weave_cli.host.run_directory import prepare_run_directory
 from weave_cli.images.builder import build_image, find_image, restore_image
 from weave_cli.interrupts import uninterruptible
-from weave_cli.names import (
-    BRIDGE,
-    DOCKER_BRIDGE,
-    PLUGIN_STATE,
-)
+from weave_cli.names import BRIDGE, DOCKER_BRIDGE, PLUGIN_STATE
 from weave_cli.operations import services
 from weave_cli.operations.bridge import tear_down
 from weave_cli.operations.plugin_fallback import install_failfast_spec
@@ -49,13 +45,7 @@ from weave_cli.operations.plugin_sockets import is_plugin_listening, remove_dead
 from weave_cli.operations.proxy_beacon import find_proxy
 from weave_cli.operations.reporter import Reporter
 from weave_cli.operations.router_restore import registering_addresses
-from weave_cli.operations.service_units import (
-    SERVICE_PASSWORD,
-    SERVICE_STATE,
-    SOCKET_UNIT,
-    UNITS,
-    make_units,
-)
+from weave_cli.operations.service_units import SERVICE_PASSWORD, SERVICE_STATE, SOCKET_UNIT, UNITS, make_units
 from weave_cli.operations.stop import end_plugin
 from weave_cli.settings import Settings
 

@@ -12,12 +12,7 @@ from contextlib import nullcontext
 
 from weave_cli.containers import networks
 from weave_cli.containers.client import Docker
-from weave_cli.containers.managed_plugin import (
-    disable_managed,
-    enable_managed,
-    find_ours,
-    remove_managed,
-)
+from weave_cli.containers.managed_plugin import disable_managed, enable_managed, find_ours, remove_managed
 from weave_cli.containers.managed_spec import ManagedPlugin
 from weave_cli.containers.networks import WeaveNetwork
 from weave_cli.error_codes import NoticeCode

@@ -19,7 +19,7 @@ from typing import Final
 
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.engine_http import call
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import DockerProblem, StoreProblem
 from weave_cli.names import HOST_PROCESSES
 from weave_cli.plugin.journal import Journal

@@ -18,7 +18,7 @@ from weave_cli.addresses import Cidr, format_address
 from weave_cli.containers.assigned_addresses import list_unconnected
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.locked import find_locked
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import DockerProblem
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal

@@ -18,8 +18,8 @@ from weave_cli.containers.client import read_engine_facts
 from weave_cli.containers.events import Event
 from weave_cli.contracts.firewall_lock import keep_lock_shared
 from weave_cli.contracts.host_names import HOST_FILES, keep_copies
-from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import supervise
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
 from weave_cli.host.run_directory import keep_router_linked
 from weave_cli.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
@@ -38,10 +38,7 @@ from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.reconciler import RECONCILE_INTERVAL_S, Reconciler
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
-from weave_cli.plugin.shutdown import (
-    drain_endpoints,
-    is_docker_ending,
-)
+from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
 from weave_cli.plugin.start_detection import StartDetector
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.registration.router_monitor import RouterMonitor, StartupGrace

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import DockerProblem
 from weave_cli.proxy.exchange import (
     Exchange,

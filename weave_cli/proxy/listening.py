@@ -18,8 +18,8 @@ from typing import Final
 
 from weave_cli.contracts.host_files import on_host, real_host_path
 from weave_cli.contracts.proxy_listeners import ANYWHERE, Place
-from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.socket_keeper import keep_socket
+from weave_cli.daemons.tasks import cancel
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.listeners import find_listener

@@ -11,10 +11,10 @@ import asyncio
 import logging
 from typing import Final
 
-from weave_cli.daemons.netlink_events import receive_events
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import WeaveError
 from weave_cli.host.bridge_ports import open_device_events, read_changed
+from weave_cli.host.changes import receive_event, receive_waiting
 from weave_cli.host.guest_mtu import find_larger_mtus, lower_mtu
 
 log = logging.getLogger(__name__)
@@ -32,8 +32,8 @@ async def keep_mtus() -> None:
             await asyncio.sleep(_SHORTEST_INTERVAL_S)
             is_due = False
             while not is_due:
-                received, has_lost = await receive_events(events)
-                is_due = has_lost or any(map(_concerns_us, received))
+                received = [await receive_event(events), *receive_waiting(events)]
+                is_due = b"" in received or any(map(_concerns_us, received))
 
 
 def _concerns_us(event: bytes) -> bool:

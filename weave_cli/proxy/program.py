@@ -15,9 +15,8 @@ from weave_cli import __version__
 from weave_cli.api.presence import tell_router
 from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.proxy_listeners import parse_place
-from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import run_daemon, supervise
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import cancel, in_thread
 from weave_cli.host.run_directory import keep_router_linked
 from weave_cli.logs import LEVELS
 from weave_cli.proxy.entrypoint import install_wrapper

@@ -10,7 +10,7 @@ from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import Event
 from weave_cli.containers.facts import RunningContainer
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.host.guest import read_guest
 from weave_cli.registration.dns_names import DnsName, make_names

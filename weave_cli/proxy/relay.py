@@ -11,7 +11,7 @@ import logging
 from http import HTTPStatus
 from typing import Final
 
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.proxy.exchange import BODY_LIMIT, Answer, Exchange, Refusal, error_answer
 from weave_cli.proxy.http1 import (
     HEAD_LIMIT,

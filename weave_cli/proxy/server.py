@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.proxy.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.exchange import Rewriter

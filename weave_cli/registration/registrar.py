@@ -27,8 +27,8 @@ from weave_cli.containers.attachments import list_running_networks
 from weave_cli.containers.events import ContainerEvent, Event
 from weave_cli.containers.facts import RunningContainer
 from weave_cli.containers.lookup import find_running
-from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.program import supervise
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import DockerProblem, RouterProblem
 from weave_cli.registration.address_reaper import AddressReaper
 from weave_cli.registration.dns_names import DnsName, read_registered

@@ -18,6 +18,7 @@ from typing import Any, Final
 from weave_cli.contracts.host_names import renew_copies
 from weave_cli.contracts.rejoin import Rejoined
 from weave_cli.contracts.reports import Report
+from weave_cli.daemons.tasks import unless
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.controlplane.allocator_service import AllocatorService
 from weave_cli.router.controlplane.configured_peers import ConfiguredPeers
@@ -31,7 +32,6 @@ from weave_cli.router.controlplane.pump import Pump
 from weave_cli.router.controlplane.reporting import ReportSources, make_report
 from weave_cli.router.controlplane.responder import Responder
 from weave_cli.router.controlplane.shared_range import keep_shared_range
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.controlplane.subnet_survey import FREE_BLOCKS, survey_blocks, tell_free_blocks
 from weave_cli.router.controlplane.transport import Transport
 from weave_cli.router.dataplane.dataplane import DataPlane
@@ -56,7 +56,7 @@ from weave_cli.router.services import (
     make_registry,
     name_responder,
 )
-from weave_cli.router.tasks import unless
+from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 
 log = logging.getLogger(__name__)

@@ -7,13 +7,13 @@ from collections.abc import Awaitable, Callable
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.network_directory import NetworkDirectory
 from weave_cli.router.controlplane.pump import Pump
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.dataplane.dataplane import DataPlane
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.nameserver.registry import NameRegistry
 from weave_cli.router.networks.channel import CHANNEL, NetworkChannel
 from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router.options import Options
+from weave_cli.router.store.database import Store
 
 
 def make_networks(

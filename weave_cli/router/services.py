@@ -17,7 +17,6 @@ from weave_cli.router.controlplane.former_names import save_former_names, take_f
 from weave_cli.router.controlplane.kept_names import KeptNames
 from weave_cli.router.controlplane.name_history import find_replacement, joins_existing_mesh
 from weave_cli.router.controlplane.name_service import NameRecordService
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.controlplane.transport import Introduction
 from weave_cli.router.dns.address import DnsAddressFollower
 from weave_cli.router.dns.server import DnsServer
@@ -31,6 +30,7 @@ from weave_cli.router.nameserver.recovery import RecoveringNames
 from weave_cli.router.nameserver.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.nameserver.registry import NameRegistry
 from weave_cli.router.options import Options
+from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 
 

@@ -8,14 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from tests.machines.wireguard.hosts import (
-    Capture,
-    Conversation,
-    Host,
-    report,
-    run,
-    three_hosts,
-)
+from tests.machines.wireguard.hosts import Capture, Conversation, Host, report, run, three_hosts
 
 #: kmod reads it like /etc/modprobe.d.
 _BLOCKED_MODULE: Final = Path("/run/modprobe.d/no-wireguard.conf")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from ipaddress import ip_address
 
+from weave_cli.addresses import is_loopback
 from weave_cli.contracts.control_socket import TcpChanges, control_socket
 from weave_cli.contracts.proxy_listeners import Place, parse_place
 from weave_cli.contracts.refusals import RefusedProgram, explain_ways_out
@@ -39,7 +39,7 @@ def explain_refusal(told: RefusedProgram, process: str, socket: str) -> Finding:
 def _check_proxy(command: Sequence[str]) -> Finding:
     code = "access.proxy"
     places = [place for text in _values(command, "-H") if (place := _parse(text)) is not None]
-    opened = [place for place in places if place.path is None and not _is_loopback(place.address)]
+    opened = [place for place in places if place.path is None and not is_loopback(place.address)]
     verifies = bool(_values(command, "--tlscacert"))
     if not opened or verifies:
         return ok(code, "only clients with a certificate, or on this host, reach the proxy")
@@ -54,7 +54,7 @@ def _check_proxy(command: Sequence[str]) -> Finding:
 def _check_api(command: Sequence[str]) -> Finding:
     code = "access.http-api"
     address = next(iter(_values(command, "--http-addr")), "127.0.0.1:6784")
-    is_outside = not _is_loopback(address.rpartition(":")[0].strip("[]"))
+    is_outside = not is_loopback(address.rpartition(":")[0].strip("[]"))
     if TcpChanges.ANYONE in _values(command, "--http-changes"):
         return warning(
             code,
@@ -82,10 +82,3 @@ def _parse(text: str) -> Place | None:
         return parse_place(text)
     except UsageProblem:
         return None
-
-
-def _is_loopback(address: str) -> bool:
-    try:
-        return ip_address(address).is_loopback
-    except ValueError:
-        return address == "localhost"

@@ -24,8 +24,7 @@ from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.own_containers import kill_container
-from weave_cli.daemons.cancelling import cancel
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import cancel, in_thread
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.error_codes import Code
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, WeaveError

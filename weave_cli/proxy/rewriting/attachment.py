@@ -11,7 +11,7 @@ from weave_cli.addresses import Fixed
 from weave_cli.api.aio import ABSENT, AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.containers.client import Docker
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import RouterProblem
 from weave_cli.host.interfaces import find_interface_address

@@ -14,14 +14,7 @@ from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.creation import Creation, Naming, add_warnings
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.platforms import parse_platform
-from weave_cli.proxy.rewriting.proxied import (
-    NONE,
-    VARIABLE,
-    LeftAlone,
-    Member,
-    decide,
-    uses_other_namespace,
-)
+from weave_cli.proxy.rewriting.proxied import NONE, VARIABLE, LeftAlone, Member, decide, uses_other_namespace
 
 log = logging.getLogger(__name__)
 

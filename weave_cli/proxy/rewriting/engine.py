@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from weave_cli.api.sync import RouterClient, RouterUnreachable
 from weave_cli.containers.engine_http import call
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import DockerProblem, HostProblem, RouterProblem
 from weave_cli.names import DEFAULT_DOMAIN
 from weave_cli.operations.dns import get_dns_address

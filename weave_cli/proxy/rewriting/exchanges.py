@@ -10,7 +10,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from weave_cli.addresses import format_address
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import WeaveError
 from weave_cli.host.netns import is_in_our_namespace, read_interfaces
 from weave_cli.proxy.exchange import Answer, Exchange, Refusal, Request, describe

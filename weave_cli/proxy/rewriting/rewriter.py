@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import ContainerEvent, Event
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import WeaveError
 from weave_cli.host.netlink import open_netlink
 from weave_cli.proxy.exchange import Exchange, Rewriter, Target

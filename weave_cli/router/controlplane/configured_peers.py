@@ -16,12 +16,12 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from weave_cli.contracts.peer_targets import split_target
-from weave_cli.daemons.threads import in_thread
+from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import UsageProblem
 from weave_cli.host.own_addresses import is_own_address
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 

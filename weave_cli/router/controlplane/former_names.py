@@ -10,8 +10,8 @@ from weave_cli.host.identity import read_boot_id
 from weave_cli.names import PeerName
 
 if TYPE_CHECKING:
-    from weave_cli.router.controlplane.store import Store
     from weave_cli.router.nameserver.entries import Entry, Identity
+    from weave_cli.router.store.database import Store
 
 #: In the store: the names of a router that was stopped; `running` while it runs, or after it was killed.
 _KEY: Final = "former name entries"

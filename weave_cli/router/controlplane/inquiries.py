@@ -11,13 +11,13 @@ from typing import Any, Final
 
 from weave_cli import __version__
 from weave_cli.addresses import Cidr
+from weave_cli.daemons.tasks import Tasks
 from weave_cli.errors import UsageProblem, WeaveError
 from weave_cli.host.bridge import read_bridge
 from weave_cli.host.routes import list_routes
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.inquiry.messages import Answer, Question, decode_message, encode_message
 from weave_cli.router.mesh.gossip import Gossiper
-from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)
 

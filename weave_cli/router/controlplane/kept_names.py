@@ -19,7 +19,7 @@ from weave_cli.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.router.nameserver.entries import fold_name
 
 if TYPE_CHECKING:
-    from weave_cli.router.controlplane.store import Store
+    from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 

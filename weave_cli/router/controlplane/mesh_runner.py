@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from weave_cli.daemons.rate_limited_log import RateLimitedLog, kind_of
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.controlplane.name_guard import NameGuard
@@ -22,7 +23,6 @@ from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.overlay.control_messages import CONTROL_TAGS
 from weave_cli.router.overlay.trusted_subnets import choose_frame_key
-from weave_cli.router.rate_limited_log import RateLimitedLog, kind_of
 from weave_cli.router.wire.connection import Introduced
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag

@@ -18,7 +18,6 @@ from weave_cli.escaping import escape_line
 from weave_cli.host.own_addresses import find_source, is_own_address, list_outer_addresses
 from weave_cli.names import PeerName
 from weave_cli.router.controlplane.name_history import NameHistory
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.mesh.name_conflicts import (
     DuplicateNameDetector,
     EarlierConnection,
@@ -27,6 +26,7 @@ from weave_cli.router.mesh.name_conflicts import (
     has_had_name_longer,
     read_since,
 )
+from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 
 log = logging.getLogger(__name__)

@@ -12,7 +12,7 @@ from typing import Final
 
 from weave_cli.host.identity import derive_peer_name
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
-from weave_cli.router.controlplane.store import Store
+from weave_cli.router.store.database import Store
 
 _KEY: Final = "name_history"
 _REPLACED_KEY: Final = "replaced_name"

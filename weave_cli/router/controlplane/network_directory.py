@@ -15,7 +15,6 @@ from weave_cli.addresses import Cidr, Fixed, check_assignable
 from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
 from weave_cli.names import PeerName, format_peer_name
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
     MOST_NETWORKS,
@@ -36,6 +35,7 @@ from weave_cli.router.networks.placement import (
     find_free_parts,
     place_beside,
 )
+from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 

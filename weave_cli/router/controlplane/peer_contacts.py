@@ -15,8 +15,8 @@ from typing import Final
 from weave_cli.contracts.other_hosts import RefusedHost, SilentPeer
 from weave_cli.escaping import escape_line
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
+from weave_cli.router.store.database import Store
 
 _KEY: Final = "peer_contacts"
 #: Seconds that a refusal counts: hosts try again every minute or so.

@@ -14,9 +14,9 @@ from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
 from weave_cli.names import UNKNOWN_PEER, format_peer_name
 from weave_cli.router.controlplane.name_history import find_replacement
-from weave_cli.router.controlplane.store import Store
 from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.options import Options
+from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 

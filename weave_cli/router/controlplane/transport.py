@@ -16,13 +16,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from weave_cli.daemons.rate_limited_log import RateLimitedLog
 from weave_cli.errors import HostProblem, LocalProtocolError
 from weave_cli.host.listeners import find_listener
 from weave_cli.host.own_addresses import has_moved, is_own_address
 from weave_cli.host.tcp_info import Silence, enable_keepalive, read_round_trip_us, read_silence
 from weave_cli.host.tcp_owner import find_tcp_owner
 from weave_cli.names import UNKNOWN_PEER, PeerName
-from weave_cli.router.rate_limited_log import RateLimitedLog
 from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection
 from weave_cli.router.wire.intro import LOWEST_VERSION, Features
 

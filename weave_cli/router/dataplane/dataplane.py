@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable, Collection, Mapping
 
 from weave_cli.contracts.networks import Network
+from weave_cli.daemons.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.host_upkeep import HostUpkeep, follow_guests
@@ -19,7 +20,6 @@ from weave_cli.router.dataplane.overlay_connections import OverlayConnections
 from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config
 from weave_cli.router.overlay.sleeve import sleeve_features
 from weave_cli.router.overlay.vxlan_requirements import PORT_FEATURE
-from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)
 

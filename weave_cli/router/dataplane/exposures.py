@@ -20,7 +20,7 @@ from weave_cli.host.firewall.rules import Exposure
 from weave_cli.host.identity import read_boot_id
 
 if TYPE_CHECKING:
-    from weave_cli.router.controlplane.store import Store
+    from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 

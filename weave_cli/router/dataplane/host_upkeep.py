@@ -11,7 +11,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge_ports import adjust_mtus, open_device_events, read_changed
 from weave_cli.host.changes import (

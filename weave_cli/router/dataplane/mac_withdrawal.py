@@ -14,13 +14,13 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.contracts.networks import find_network
+from weave_cli.daemons.tasks import Tasks
 from weave_cli.host.changes import receive_event
 from weave_cli.host.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.interfaces import is_running
 from weave_cli.host.netlink_socket import LARGEST_DATAGRAM
 from weave_cli.names import PeerName
 from weave_cli.router.networks.withdrawals import MacsByVni, WithdrawalChannel
-from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)
 

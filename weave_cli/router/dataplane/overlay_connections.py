@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from weave_cli.daemons.tasks import Tasks
 from weave_cli.errors import HostProblem
 from weave_cli.host.network import HostNetwork
 from weave_cli.host.wireguard import Tunnel
@@ -37,7 +38,6 @@ from weave_cli.router.overlay.switch import BestChanged, NoneWorks, OverlaySwitc
 from weave_cli.router.overlay.vxlan import VXLAN
 from weave_cli.router.overlay.vxlan_requirements import find_obstacle
 from weave_cli.router.overlay.wireguard import SUB_TAG_KEY, WIREGUARD
-from weave_cli.router.tasks import Tasks
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features

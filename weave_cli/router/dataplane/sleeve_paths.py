@@ -19,12 +19,7 @@ from weave_cli.router.dataplane.paths import Paths
 from weave_cli.router.dataplane.sleeve_process import SleeveProcess
 from weave_cli.router.dataplane.tap_ports import TapPorts
 from weave_cli.router.overlay.interface import Failed, Neighbour, VxlanMode
-from weave_cli.router.overlay.sleeve import (
-    LinkChanged,
-    SleeveConnection,
-    SpecialReady,
-    completes_checksums,
-)
+from weave_cli.router.overlay.sleeve import LinkChanged, SleeveConnection, SpecialReady, completes_checksums
 from weave_cli.router.sleeve.messages import (
     BroadcastWanted,
     ForgetNeighbour,

@@ -15,13 +15,13 @@ from typing import Final, TypeVar
 
 from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.contracts.overlays import TunnelPeer
+from weave_cli.daemons.tasks import Tasks
 from weave_cli.errors import HostProblem
 from weave_cli.host.fdb import forget_hosts, forget_learned, read_fdb, reconcile_fdb
 from weave_cli.host.wireguard import read_endpoints, reconcile_peers
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.forwarding import ForwardingPlan
 from weave_cli.router.overlay.interface import Neighbour, VxlanMode
-from weave_cli.router.tasks import Tasks
 
 log = logging.getLogger(__name__)
 

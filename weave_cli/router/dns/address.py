@@ -12,13 +12,13 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.daemons.cancelling import cancel
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import HostProblem
 from weave_cli.host.interfaces import find_dns_address
 
 if TYPE_CHECKING:
-    from weave_cli.router.controlplane.store import Store
     from weave_cli.router.dns.server import DnsServer
+    from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 

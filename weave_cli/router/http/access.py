@@ -28,11 +28,6 @@ def is_change(method: str, path: str) -> bool:
     return method not in ("GET", "HEAD") or not _READS.fullmatch(path)
 
 
-def is_loopback(address: str) -> bool:
-    """Is an address to listen on reachable from this host only?"""
-    return address.startswith("127.") or address == "localhost"
-
-
 def find_page(headers: Mapping[str, str], *, is_local: bool) -> str | None:
     """Why the request looks as if a web page made it; None when it does not.
 

@@ -10,14 +10,7 @@ from aiohttp import web
 from weave_cli.addresses import Cidr, parse_address, parse_cidr, parse_subnet
 from weave_cli.contracts.allocation_pause import is_allocation_paused
 from weave_cli.router.controlplane.allocator_service import AllocatorService
-from weave_cli.router.http.parameters import (
-    CANCELLED,
-    cidr_text,
-    read_flag,
-    read_form,
-    text_answer,
-    to_json,
-)
+from weave_cli.router.http.parameters import CANCELLED, cidr_text, read_flag, read_form, text_answer, to_json
 
 _PAUSE_POLL_S: Final = 0.05
 

@@ -8,13 +8,7 @@ from weave_cli.addresses import Address, Cidr, format_address, parse_address, pa
 from weave_cli.errors import UsageProblem
 from weave_cli.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.router.controlplane.name_service import NameRecordService
-from weave_cli.router.http.parameters import (
-    accepts_json,
-    read_flag,
-    read_form,
-    text_answer,
-    to_json,
-)
+from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_answer, to_json
 
 
 class NameCalls:

@@ -12,16 +12,8 @@ from aiohttp import web
 from weave_cli.contracts.reports import Report
 from weave_cli.router.http import status_text
 from weave_cli.router.http.clients import ApiClients
-from weave_cli.router.http.parameters import (
-    accepts_json,
-    list_values,
-    read_flag,
-    read_form,
-    text_answer,
-)
-from weave_cli.router.http.roles import (
-    RouterService,
-)
+from weave_cli.router.http.parameters import accepts_json, list_values, read_flag, read_form, text_answer
+from weave_cli.router.http.roles import RouterService
 
 Pages = dict[str, Callable[[Report], str]]
 

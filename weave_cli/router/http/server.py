@@ -16,19 +16,13 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
+from weave_cli.addresses import is_loopback
 from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.daemons.cancelling import cancel
 from weave_cli.daemons.socket_keeper import keep_socket
+from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import HostProblem, WeaveError
 from weave_cli.host.listeners import find_listener
-from weave_cli.router.http.access import (
-    Callers,
-    explain_refusal,
-    find_page,
-    is_change,
-    is_loopback,
-    open_root_socket,
-)
+from weave_cli.router.http.access import Callers, explain_refusal, find_page, is_change, open_root_socket
 from weave_cli.router.http.address_calls import AddressCalls
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection

@@ -12,12 +12,7 @@ from typing import Final
 
 from weave_cli.errors import LocalProtocolError, RemoteProtocolError
 from weave_cli.router.overlay.sleeve import SLEEVE
-from weave_cli.router.wire.messages import (
-    OverlayControl,
-    Tag,
-    decode_overlay_control,
-    encode_overlay_control,
-)
+from weave_cli.router.wire.messages import OverlayControl, Tag, decode_overlay_control, encode_overlay_control
 
 #: Tags that belong to overlays.
 CONTROL_TAGS: Final = frozenset(

@@ -13,12 +13,7 @@ from typing import Final
 
 from weave_cli.host.interfaces import read_mtu
 from weave_cli.names import BRIDGE
-from weave_cli.router.overlay.checksum_offload import (
-    NO_OFFLOAD,
-    VIRTIO_HEADER_LEN,
-    Captured,
-    parse_captured,
-)
+from weave_cli.router.overlay.checksum_offload import NO_OFFLOAD, VIRTIO_HEADER_LEN, Captured, parse_captured
 from weave_cli.router.overlay.tcp_segments import SegmentJoiner
 
 log = logging.getLogger(__name__)

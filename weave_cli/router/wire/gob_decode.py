@@ -6,15 +6,7 @@ import functools
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from weave_cli.router.wire.gob_types import (
-    LOWEST_USER_ID,
-    Basic,
-    GobError,
-    GobType,
-    MapOf,
-    SliceOf,
-    StructOf,
-)
+from weave_cli.router.wire.gob_types import LOWEST_USER_ID, Basic, GobError, GobType, MapOf, SliceOf, StructOf
 
 #: Types of this protocol nest only a few levels.
 _MAX_DEPTH: Final = 32

@@ -17,9 +17,9 @@ from weave_cli.contracts.storage import Storage
 from weave_cli.daemons.sqlite_wal import reserve_log
 from weave_cli.errors import StoreProblem
 from weave_cli.names import PeerName
-from weave_cli.router.controlplane.storage import find_storage_problem
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
+from weave_cli.router.store.disk import find_storage_problem
 
 _VERSION: Final = 1
 _SCHEMA: Final = """
