@@ -129,4 +129,6 @@ def _does_all_or_nothing(host: LabHost, command: str, back: str, count: int) -> 
             assert state(host) == changed, f"run again {words}"
         host.run(back, timeout=120)
     if found == unchanged and "undone" not in result.stderr:
-        host.run(f"weave {command} && {back}", timeout=240)
+        host.run(f"weave {command}", timeout=120)
+        assert state(host) == changed, f"run again {words}"
+        host.run(back, timeout=120)

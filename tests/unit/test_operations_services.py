@@ -1,13 +1,18 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from weave_cli.contracts.launch_options import LaunchOptions, make_daemon
 from weave_cli.errors import HostProblem
-from weave_cli.operations import services
-from weave_cli.operations.install_service import find_obstacle
+from weave_cli.operations import launch, services
+from weave_cli.operations.install_service import _resuming, find_obstacle
+from weave_cli.operations.supervisors import Containers, Services
+from weave_cli.settings import read_settings
 
 
 @pytest.mark.parametrize("state", ["active", "activating", "reloading"])
@@ -40,3 +45,18 @@ def test_unremovable_state_is_reported(tmp_path: Path, monkeypatch: pytest.Monke
     with pytest.raises(HostProblem, match=str(state)) as caught:
         services.uninstall()
     assert "password" in (caught.value.hint or "")
+
+
+def test_units_and_password_stay_if_the_proxys_image_cannot_be_built() -> None:
+    units, containers = Mock(Services), Mock(Containers)
+    containers.prepare.side_effect = HostProblem("no space left on device")
+    with pytest.raises(HostProblem):
+        launch._start([(units, Mock()), (containers, Mock())], Mock())
+    assert units.mock_calls == []
+
+
+def test_a_router_that_moves_back_to_a_container_resumes_with_its_last_peers() -> None:
+    plugin = make_daemon("plugin", LaunchOptions(), read_settings({}))
+    router = _resuming(_resuming(replace(plugin, component="router", peers=("host2",))))
+    assert (router.peers, router.arguments.count("--resume")) == ((), 1)
+    assert _resuming(plugin) == plugin

@@ -42,7 +42,7 @@ from weave_cli.operations.service_units import (
 )
 from weave_cli.operations.stop import find_component
 from weave_cli.operations.supervisors import SENTINEL, Containers, Services, save_password
-from weave_cli.settings import Settings
+from weave_cli.settings import Settings, is_older
 
 _COMPONENTS: Final[tuple[Component, ...]] = ("router", "plugin")
 #: Files of the services that containers do not use.
@@ -124,7 +124,7 @@ def uninstall(client: Docker, settings: Settings, reporter: Reporter) -> None:
     if not services.are_installed():
         reporter.notice("No weave services are installed.", NoticeCode.NOTHING_TO_DO)
         return
-    daemons = [_resuming(daemon) for daemon in _read_units(_list_services(settings))]
+    daemons = [_resuming(daemon) for daemon in _read_units(_list_services(settings), with_password=True)]
     containers = Containers(client, settings, reporter)
     containers.prepare(daemons)
     for daemon in daemons:
@@ -201,7 +201,8 @@ def find_obstacle(info: dict[str, Any], state: str) -> HostProblem | None:
     )
 
 
-def _read_units(components: Iterable[Component]) -> list[Daemon]:
+def _read_units(components: Iterable[Component], *, with_password: bool = False) -> list[Daemon]:
+    """To write units again, it is enough to know that there is a password."""
     address = find_option(read_command(systemd.read_unit(ROUTER_UNIT) or ""), "--http-addr")
     daemons = []
     for component in components:
@@ -209,7 +210,8 @@ def _read_units(components: Iterable[Component]) -> list[Daemon]:
             command = read_command(text)
             daemon = parse_daemon(component, command, address, restarts=restarts(text))
             if find_option(command, "--password-file"):
-                daemon = replace(daemon, password=read_password_file(str(on_host(SERVICE_PASSWORD))))
+                password = read_password_file(str(on_host(SERVICE_PASSWORD))) if with_password else b""
+                daemon = replace(daemon, password=password)
             daemons.append(daemon)
     return daemons
 
@@ -230,6 +232,11 @@ def _read_containers(client: Docker, settings: Settings) -> dict[OurContainer, D
             hint="Launch it again with this one: weave stop && weave launch --resume",
         )
     daemon = parse_daemon("router", router.command, address, restarts=router.restarts)
+    if is_older(router.version or "0", "0.2") and {"--no-dns", "--dns-follows-bridge"}.isdisjoint(
+        daemon.arguments
+    ):
+        # Users could not choose weaveDNS's address then: it is where Docker's bridge was.
+        daemon = replace(daemon, arguments=(*daemon.arguments, "--dns-follows-bridge"))
     found = {router: replace(daemon, password=_read_password(client, router))}
     if plugin := find_component(client, PLUGIN_CONTAINER):
         found[plugin] = parse_daemon("plugin", plugin.command, address, restarts=plugin.restarts)

@@ -118,7 +118,8 @@ def launch(
 
 def _start(planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter) -> dict[Component, str]:
     """Start all or none."""
-    for supervisor in dict(planned):
+    # Services last: the image may take long or fail, and units that were written stay.
+    for supervisor in sorted(dict(planned), key=lambda one: isinstance(one, Services)):
         supervisor.prepare([daemon for one, daemon in planned if one is supervisor])
     started = {}
     with ExitStack() as stack:
