@@ -35,6 +35,24 @@ class Host:
     def event(self, action: str, old_name: str = "") -> None:
         self.registrar.on_event(ContainerEvent(action=action, container_id=self.web.id, old_name=old_name))
 
+    async def settle(self) -> None:
+        """Wait until the registrar has done what it was told so far."""
+        barrier = asyncio.Barrier(2)
+
+        async def meet() -> None:
+            await barrier.wait()
+
+        self.registrar._queue.put_nowait(meet)
+        await meet()
+
+    @asynccontextmanager
+    async def without_router(self) -> AsyncIterator[None]:
+        await self.router.stop()
+        await until(lambda: self.registrar._monitor.contact is None)
+        yield
+        await self.settle()
+        await self.router.start()
+
     async def has(self, *names: str) -> None:
         await until(lambda: self.router.fqdns(self.web.id) == list(names))
 
@@ -104,3 +122,42 @@ async def test_comparison_names_only_containers_of_the_proxy(wants_dns: bool) ->
         await host.registrar.track(host.web.id, is_attached=False)  # waits for the queue
         await host.has(*[WEB] * wants_dns)
         assert {name[0] for name in host.router.names} - {host.web.id} == {other.id}
+
+
+async def test_rename_while_the_router_is_away_removes_the_old_name_later() -> None:
+    async with running() as host:
+        await host.attach()
+        async with host.without_router():
+            host.web.name = "shop"
+            host.event("rename", "web")
+        await host.has("shop.weave.local.=10.32.0.9")
+
+
+async def test_restart_while_the_router_is_away_keeps_the_plugins_names() -> None:
+    async with running() as host:
+        await host.attach()
+        async with host.without_router():
+            host.event("die")
+            host.event("start")
+            host.router.names.clear()
+            host.router.add_name(host.web.id, "10.40.0.2", "web.weave.local.")
+        await host.has(WEB, "web.weave.local.=10.40.0.2")
+
+
+async def test_container_that_starts_during_a_comparison_keeps_its_names(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with running() as host:
+        await host.settle()
+        host.web.is_running = False
+        host.router.add_name(host.web.id, "10.32.0.9", "web.weave.local.")
+
+        async def start_meanwhile(_: object) -> list[str]:
+            host.web.is_running = True
+            await host.attach()
+            return []
+
+        monkeypatch.setattr(host.registrar, "_select", start_meanwhile)
+        host.registrar.resync()
+        await host.settle()
+        assert WEB in host.router.fqdns(host.web.id)

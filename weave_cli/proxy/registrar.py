@@ -51,6 +51,11 @@ class ProxyRegistrar(Registrar):
         if event.action == "destroy":
             self._tracked.discard(event.container_id)
 
+    async def _handle(self, event: Event) -> None:
+        if event.action == "start":  # a late removal would take the plugin's new names, too
+            self._unreported.discard(event.container_id)
+        await super()._handle(event)
+
     def _is_ours(self, container_id: str) -> bool:
         return container_id in self._tracked
 

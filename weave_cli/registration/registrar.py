@@ -61,6 +61,8 @@ class Registrar(ABC):
         #: Stopped containers whose names the router was not told to remove. After a restart it answers with
         #: former names for a while.
         self._unreported: set[str] = set()
+        #: Containers that were renamed while the router was away, and their former names.
+        self._renamed: list[tuple[str, str]] = []
         #: Names that we registered. Only these may be removed while a container runs.
         self._names: dict[str, Set[DnsName]] = {}
         monitor.add_listener(self.resync)
@@ -74,7 +76,7 @@ class Registrar(ABC):
         """The names that it should have."""
 
     def _is_ours(self, container_id: str) -> bool:
-        """Whether we remove its names when it stops, whoever registered them."""
+        """Whether we remove its names when it stops, also those that others registered."""
         return True
 
     def _has_names(self, container_id: str) -> bool:
@@ -151,6 +153,8 @@ class Registrar(ABC):
     async def _update(self, container_id: str, *, old_name: str = "") -> None:
         """Inspect one container and update its names."""
         domain = self._domain
+        if old_name and self._monitor.contact is None:
+            self._renamed.append((container_id, old_name))
         if domain is None or (found := await self._docker.call(find_running, container_id)) is None:
             return
         self._starting.discard(container_id)
@@ -190,21 +194,25 @@ class Registrar(ABC):
         unreported, self._unreported = self._unreported, set()
         for container_id in unreported:
             await self._remove_all(container_id)
+        renamed, self._renamed = self._renamed, []
+        for container_id, old_name in renamed:
+            await self._update(container_id, old_name=old_name)
         try:
             present = await read_registered(self._router)
         except RouterProblem as problem:
             log.warning("cannot compare names: %s", problem)
             self._monitor.report_failure()
             return
+        named = {name.container for name in present if self._is_ours(name.container)}
         running = await self._docker.call(list_running_networks)
         wanted: dict[str, Set[DnsName]] = {}
         for container_id in sorted(await self._select(running)):
             if (found := await self._docker.call(find_running, container_id)) is not None:
                 wanted[container_id] = await self._find_wanted(found, domain)
-        await self._replace_all(present, wanted, running)
+        await self._replace_all(present, wanted, stopped=named.difference(running))
 
     async def _replace_all(
-        self, present: Set[DnsName], wanted: dict[str, Set[DnsName]], running: Collection[str]
+        self, present: Set[DnsName], wanted: dict[str, Set[DnsName]], stopped: Set[str]
     ) -> None:
         """Add missing names; remove outdated ones of ours, and all names of stopped containers.
 
@@ -215,8 +223,7 @@ class Registrar(ABC):
         for container_id in self._names.keys() | wanted.keys():
             self._remember(container_id, wanted.get(container_id, frozenset()))
         self._names = wanted
-        stopped = {name.container for name in present}.difference(running)
-        for container_id in sorted(filter(self._is_ours, stopped)):
+        for container_id in sorted(stopped):
             await self._remove_all(container_id)
         for name in sorted((old - new) & present):
             await self._remove(name)
