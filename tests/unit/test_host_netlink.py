@@ -44,3 +44,13 @@ def test_a_list_of_devices_that_changed_meanwhile_is_asked_for_again() -> None:
         kernel.send(message(3, 0x12, b"\0\0\0\0"))
         kernel.send(message(GETLINK, 0x02, b"new!") + message(3, 0x02, b"\0\0\0\0"))
         assert dump_objects(ours, GETLINK, b"") == [b"new!"]
+
+
+def test_a_list_that_keeps_changing_is_an_error_where_it_must_be_whole(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("weave_cli.host.netlink_socket.MOST_DUMPS", 1)
+    ours, kernel = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+    with ours, kernel, pytest.raises(OSError, match="keep changing"):
+        kernel.send(HEADER.pack(HEADER.size + 4, 3, 0x12, 0, 0) + bytes(4))
+        dump_objects(ours, GETLINK, b"", must_be_whole=True)

@@ -244,3 +244,19 @@ def test_a_frame_too_large_for_the_bridge_is_answered_with_the_mark(host: Isolat
     ((address, _, (answer,)),) = host.sent()
     assert (address, answer.frame[:18]) == (ADDRESS_A, mac(7) + mac(1) + mark_of(RED))
     assert not any(host.injected().values())
+
+
+def test_frames_follow_a_mac_address_as_soon_as_it_moves() -> None:
+    host = IsolatedHost()
+    for neighbour_name, peer in ((A, A), (B, C)):
+        host.receive(packet(neighbour_name, PeerFrame(peer, US, red(arp(7)))))
+        host.captured_in(RED_FD, arp(1, mac(7)))
+        assert [frames[0].destination for _, _, frames in host.sent()] == [peer]
+
+
+def test_a_large_frame_that_gets_no_icmp_reply_is_left_to_the_bridge() -> None:
+    host = IsolatedHost()
+    tap = host.isolated_networks[RED_FD]
+    frame = ip_frame(bytes(tap.read_mtu()), flags=DF, macs=ALL + mac(7))
+    host.receive(packet(A, PeerFrame(A, US, red(frame))))
+    assert tap.written == [frame]

@@ -153,12 +153,14 @@ def get_link(name: str) -> Link:
 
 def list_links() -> list[Link]:
     with explained("list network devices"):
-        return dump_links()
+        return dump_links(must_be_whole=True)
 
 
-def dump_links() -> list[Link]:
+def dump_links(*, must_be_whole: bool = False) -> list[Link]:
     """All devices by index. Raises OSError."""
-    bodies = list_objects(GETLINK, encode_link({_IFLA_EXT_MASK: _SKIP_STATISTICS}))
+    bodies = list_objects(
+        GETLINK, encode_link({_IFLA_EXT_MASK: _SKIP_STATISTICS}), must_be_whole=must_be_whole
+    )
     return sorted(map(parse_link, bodies), key=lambda link: link.index)
 
 

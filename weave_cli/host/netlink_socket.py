@@ -13,6 +13,7 @@ linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import struct
@@ -69,16 +70,23 @@ def request(kind: int, body: bytes, flags: int = 0, protocol: int = socket.NETLI
 
 
 def list_objects(
-    kind: int, body: bytes, protocol: int = socket.NETLINK_ROUTE, *, is_strict: bool = False
+    kind: int,
+    body: bytes,
+    protocol: int = socket.NETLINK_ROUTE,
+    *,
+    is_strict: bool = False,
+    must_be_whole: bool = False,
 ) -> list[bytes]:
     """The bodies of all objects of a kind. Without is_strict the kernel ignores most filters in `body`."""
     with open_socket(protocol) as kernel:
         if is_strict:
             kernel.setsockopt(_SOL_NETLINK, _GET_STRICT_CHK, 1)
-        return dump_objects(kernel, kind, body)
+        return dump_objects(kernel, kind, body, must_be_whole=must_be_whole)
 
 
-def dump_objects(kernel: socket.socket, kind: int, body: bytes) -> list[bytes]:
+def dump_objects(
+    kernel: socket.socket, kind: int, body: bytes, *, must_be_whole: bool = False
+) -> list[bytes]:
     """Asks again if objects changed while the kernel listed them, as some may be missing then."""
     for _ in range(MOST_DUMPS):
         kernel.send(encode_request(kind, body, _DUMP))
@@ -88,6 +96,9 @@ def dump_objects(kernel: socket.socket, kind: int, body: bytes) -> list[bytes]:
             _raise_error(messages[-1][0], messages[-1][2])
         if not any(flags & _DUMP_INTERRUPTED for _, flags, _ in messages):
             break
+    else:
+        if must_be_whole:
+            raise OSError(errno.EBUSY, "they keep changing")
     return [found for _, _, found in messages[:-1]]
 
 

@@ -159,7 +159,10 @@ class NetworkPort:
         ):
             self.held.append(HeldBroadcast(source, link.name, frame, now, is_delivered=False))
             return None
+        former_peer = self.switch.macs.find(frame[6:12])
         verdict = self.switch.received(link.name, source, destination, frame[:12], now)
+        if self.switch.macs.find(frame[6:12]) != former_peer:
+            self._captured_plans.clear()
         plan = self._make_plan(verdict, is_unfinished=is_unfinished)
         if verdict.awaits is not None or frame[:12] == bytes(12):
             # Not cached: special frames have the same addresses, and replies change the decision.
@@ -278,8 +281,8 @@ class NetworkPort:
             self.inject(one, now)
         if fitted.answer is not None:
             self._answer(peers, fitted.answer, now)
-        elif fitted.why_dropped:
-            self._drops.count(f"a frame {fitted.why_dropped}", now)
+        elif fitted.why_dropped:  # nobody can be told, and a guest with a larger MTU may take it
+            self.inject(frame, now)
 
     def count_drop(self, verdict: Verdict, now: float) -> None:
         """The kernel floods frames to us that are not for us: those are not worth a log line."""
