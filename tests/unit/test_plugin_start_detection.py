@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDocker, FakeEngine
+from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from weave_cli.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
@@ -27,10 +27,13 @@ class Detector(StartDetector):
 
     async def _find_locked(self, containers: Collection[str], limit_s: float) -> frozenset[str]:
         self.asked.update(self.names[one] for one in containers)
+        if self.stopping.id in containers:
+            self.stopping.is_running = False
         return frozenset(one for one in containers if self.names[one] in self.locked)
 
     names: dict[str, str]
     asked: set[str]
+    stopping: FakeAttached
 
 
 class Docker(FakeDocker):
@@ -61,6 +64,7 @@ def find(
         engine.add_network("bridge", "bridge", config=[{"Subnet": "172.17.0.0/16"}])
         containers["elsewhere"] = engine.add("elsewhere", is_running=False, addresses={"bridge": ""})
         containers["joining"] = engine.add("joining", addresses={"bridge": "172.17.0.9"})
+        containers["restarting"] = engine.add("restarting", addresses={"bridge": "172.17.0.8"})
         containers["fixed"] = engine.add(
             "fixed", is_running=False, addresses={"net": "", "bridge": ""}, configured={"net": "10.32.0.9"}
         )
@@ -92,6 +96,7 @@ def find(
         docker.is_starting = is_docker_starting
         detector = Detector(read_settings({}), docker, journal, conflicts, drivers=("weavemesh",))
         detector.names = {one.id: name for name, one in containers.items()}
+        detector.stopping = containers["restarting"]
         detector.locked = frozenset(locked)
         detector.asked = set() if asked is None else asked
         try:
@@ -139,3 +144,7 @@ def test_docker_is_not_asked_while_it_starts(tmp_path: Path) -> None:
 def test_container_that_we_start_is_known(tmp_path: Path) -> None:
     assert find(tmp_path, expected="web") == WEB
     assert find(tmp_path, "new", expected="web") is None
+
+
+def test_a_container_that_is_just_stopping_is_waited_for(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", "restarting") == WEB

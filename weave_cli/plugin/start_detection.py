@@ -33,6 +33,8 @@ _ANSWER_S: Final = 0.25
 #: At boot, when we start the containers, Docker has much to do.
 _ANSWER_AT_BOOT_S: Final = 2.0
 _LIMIT_S: Final = 3.0
+_TRIES: Final = 8
+_PAUSE_S: Final = 0.15
 #: More are not asked about: each question costs Docker a little.
 _MOST_CANDIDATES: Final = 64
 
@@ -95,7 +97,7 @@ class StartDetector:
         ]
         return sorted(found, key=lambda one: kept.get(one.address, 0))[-_MOST_CANDIDATES:]
 
-    async def _find_starting(self, pool: Pool, stopped: Set[str]) -> str | None:
+    async def _find_starting(self, pool: Pool, stopped: Set[str], tries: int = _TRIES) -> str | None:
         unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers)
         found: Set[str] = unconnected.keys() & {self._expected} & stopped
         limit_s = _ANSWER_AT_BOOT_S if found else _ANSWER_S
@@ -107,8 +109,14 @@ class StartDetector:
             found = await self._find_locked(unconnected.keys() & stopped, limit_s)
         if not found:
             return None
-        if len(found) == 1 and not await self._find_locked(unconnected.keys() - found, limit_s):
-            return next(iter(found))
+        if len(found) == 1:
+            others = await self._find_locked(unconnected.keys() - found, limit_s)
+            if not others:
+                return next(iter(found))
+            if tries > 1 and all(unconnected[one] == "running" for one in others):
+                # They may be joining the network. More often they are stopping, which the list soon shows.
+                await asyncio.sleep(_PAUSE_S)
+                return await self._find_starting(pool, stopped, tries - 1)
         log.info("containers start together, and Docker does not say which one asks: it gets a new address")
         return None
 
