@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.contracts.control_socket import ROUTER_DIRECTORY
-from weave_cli.contracts.host_names import HOST_FILES
+from weave_cli.contracts.host_files import HOST_FILES
 from weave_cli.names import IPTABLES_LOCK
 
 log = logging.getLogger(__name__)

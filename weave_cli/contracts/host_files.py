@@ -7,9 +7,13 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from typing import Final
 
 from weave_cli.contracts.symbolic_links import follow_links
 from weave_cli.settings import host_root
+
+#: Where containers have files of the host, with their whole paths.
+HOST_FILES: Final = Path("/weave/host")
 
 
 def on_host(path: str | Path) -> Path:

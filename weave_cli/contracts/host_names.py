@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.contracts.host_files import HOST_FILES
 from weave_cli.contracts.symbolic_links import follow_links
 from weave_cli.names import STATE_DIRECTORY
 
@@ -24,8 +25,6 @@ log = logging.getLogger(__name__)
 
 _LOOK_EVERY_S: Final = 2.0
 
-#: Where containers have files of the host, with their whole paths.
-HOST_FILES: Final = Path("/weave/host")
 
 _RESOLV_CONF: Final = "/etc/resolv.conf"
 _HOSTS: Final = "/etc/hosts"

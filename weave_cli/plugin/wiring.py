@@ -17,7 +17,8 @@ from weave_cli.containers.attachments import has_endpoint
 from weave_cli.containers.client import read_engine_facts
 from weave_cli.containers.events import Event
 from weave_cli.contracts.firewall_lock import keep_lock_shared
-from weave_cli.contracts.host_names import HOST_FILES, keep_copies
+from weave_cli.contracts.host_files import HOST_FILES
+from weave_cli.contracts.host_names import keep_copies
 from weave_cli.daemons.program import supervise
 from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem

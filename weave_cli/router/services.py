@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from weave_cli.contracts.control_socket import RUN_DIRECTORY, TcpChanges, control_socket
-from weave_cli.contracts.host_names import HOST_FILES
+from weave_cli.contracts.host_files import HOST_FILES
 from weave_cli.contracts.password_file import read_password_file, split_passwords
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.controlplane.former_names import save_former_names, take_former_names
