@@ -91,7 +91,7 @@ class Host:
     def unplug(self) -> None:
         """Nothing is left of it but its disk, and nobody is told."""
         run(f"ip -n {self.name} link delete eth0")
-        run(f"ip netns pids {self.name} | xargs --no-run-if-empty kill -KILL")
+        run(f"ip netns pids {self.name} | xargs --no-run-if-empty kill -KILL || true")  # some end first
         if self._router is not None:
             self._router.wait()
             self._router = None
@@ -210,7 +210,7 @@ def three_hosts() -> Iterator[tuple[Host, Host, Host]]:
     finally:
         made = {"middle", "nat", *(name for host in hosts for name in (host.name, host.container))}
         for name in made.intersection(run("ip netns list").split()):
-            run(f"ip netns pids {name} | xargs --no-run-if-empty kill -KILL")
+            run(f"ip netns pids {name} | xargs --no-run-if-empty kill -KILL || true")  # some end first
             run(f"ip netns delete {name}")
         shutil.rmtree(_WORK)
 
