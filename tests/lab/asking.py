@@ -58,6 +58,13 @@ def launch_joined(hosts: Iterable[LabHost], words: str = "") -> None:
         meets(host, len(others))
 
 
+def write_password(host: LabHost, password: str) -> str:
+    """A password file on the host; the option that names it."""
+    # A file that an earlier test left would keep its mode.
+    host.run(f"rm -f /run/weave-password; umask 077; echo '{password}' > /run/weave-password")
+    return "--password-file /run/weave-password"
+
+
 def networks(host: LabHost) -> set[str]:
     """The names of Docker's networks of driver `weave`."""
     return set(host.run("docker network ls --filter driver=weave --format '{{.Name}}'").split())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.asking import meets, report, start
+from tests.lab.asking import meets, report, start, write_password
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
@@ -14,12 +14,6 @@ TwoHosts = tuple[LabHost, LabHost]
 
 PASSWORD = "corr3ct-h0rse"
 OTHER = "b4ttery-st4ple"
-
-
-def write(host: LabHost, password: str) -> str:
-    """A password file on the host; the option that names it."""
-    host.run(f"rm -f /run/weave-password; umask 077; echo '{password}' > /run/weave-password")
-    return "--password-file /run/weave-password"
 
 
 def kept(host: LabHost) -> str:
@@ -33,7 +27,7 @@ def is_encrypting(host: LabHost) -> bool:
 
 @every_engine
 def test_password_is_in_a_file_that_only_root_reads_and_nowhere_else(host: LabHost) -> None:
-    host.run(f"weave launch {write(host, PASSWORD)}", timeout=120)
+    host.run(f"weave launch {write_password(host, PASSWORD)}", timeout=120)
     assert kept(host) == PASSWORD
     stat = "import os; s = os.stat('/weave/password'); print(oct(s.st_mode), s.st_uid, s.st_gid)"
     assert host.run(f'docker exec weave python -c "{stat}"') == "0o100600 0 0"
@@ -56,7 +50,7 @@ def test_password_is_in_a_file_that_only_root_reads_and_nowhere_else(host: LabHo
 
 
 def test_password_survives_restarts_and_is_replaced_or_removed_by_the_next_launch(host: LabHost) -> None:
-    host.run(f"weave launch-router {write(host, PASSWORD)}", timeout=120)
+    host.run(f"weave launch-router {write_password(host, PASSWORD)}", timeout=120)
     process = host.run("docker inspect -f '{{.State.Pid}}' weave")
     host.run(f"kill -KILL {process}")
     until(lambda: is_encrypting(host), 30, "the router is back, with its password")
@@ -76,7 +70,7 @@ def test_password_survives_restarts_and_is_replaced_or_removed_by_the_next_launc
 
 
 def test_password_file_that_others_can_read_starts_nothing(host: LabHost) -> None:
-    option = write(host, PASSWORD)
+    option = write_password(host, PASSWORD)
     host.run("chmod 640 /run/weave-password")
     refused = host.sh(f"weave launch {option}")
     assert refused.status == 1
@@ -88,8 +82,8 @@ def test_password_file_that_others_can_read_starts_nothing(host: LabHost) -> Non
 
 def test_hosts_with_different_passwords_say_so(two_hosts: TwoHosts) -> None:
     one, two = two_hosts
-    one.run(f"weave launch-router {write(one, PASSWORD)}", timeout=120)
-    two.run(f"weave launch-router {write(two, OTHER)} $HOST1", timeout=120)
+    one.run(f"weave launch-router {write_password(one, PASSWORD)}", timeout=120)
+    two.run(f"weave launch-router {write_password(two, OTHER)} $HOST1", timeout=120)
     reason = "Unable to decrypt TCP msg: the password of the peer is not ours"
     until(lambda: reason in two.run("weave status connections"), 20, "the dialler tells the reason")
     until(lambda: reason in one.run("docker logs weave 2>&1"), 20, "so does the log of the other")
@@ -100,8 +94,8 @@ def test_hosts_with_different_passwords_say_so(two_hosts: TwoHosts) -> None:
 
 def test_containers_behind_the_same_password_meet_by_sealed_frames(two_hosts: TwoHosts) -> None:
     one, two = two_hosts
-    one.run(f"weave launch {write(one, PASSWORD)}", timeout=120)
-    two.run(f"weave launch {write(two, PASSWORD)} $HOST1", timeout=120)
+    one.run(f"weave launch {write_password(one, PASSWORD)}", timeout=120)
+    two.run(f"weave launch {write_password(two, PASSWORD)} $HOST1", timeout=120)
     meets(one, 1)
     meets(two, 1)
     start(one, "foo", "--net=weave -h foo.weave.local")
@@ -118,8 +112,8 @@ def test_containers_behind_the_same_password_meet_by_sealed_frames(two_hosts: Tw
 def test_trusted_hosts_talk_in_clear_behind_the_same_password(two_hosts: TwoHosts) -> None:
     one, two = two_hosts
     trusting = f"--trusted-subnets {one.ip}/32,{two.ip}/32"
-    one.run(f"weave launch-router {trusting} {write(one, PASSWORD)}", timeout=120)
-    two.run(f"weave launch-router {trusting} {write(two, PASSWORD)} $HOST1", timeout=120)
+    one.run(f"weave launch-router {trusting} {write_password(one, PASSWORD)}", timeout=120)
+    two.run(f"weave launch-router {trusting} {write_password(two, PASSWORD)} $HOST1", timeout=120)
     meets(one, 1)
     meets(two, 1)
     for host in (one, two):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from tests.lab.asking import established, launch_joined, meets, report
+from tests.lab.asking import established, launch_joined, meets, report, write_password
 from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
 from tests.lab.mesh_claims import NICKNAME
@@ -17,7 +17,7 @@ _ODD: Final = "a;id\x1b]0;title\x07"
 def test_nobody_is_a_peer_without_the_password(two_hosts: tuple[LabHost, LabHost]) -> None:
     one, two = two_hosts
     for host in two_hosts:
-        host.run("umask 077; echo corr3ct-h0rse > /run/weave-password")
+        write_password(host, "corr3ct-h0rse")
     launch_joined(two_hosts, "--password-file /run/weave-password --conn-limit 5")
     before = report(one)["Router"]
     name = report(two)["Router"]["Name"]
@@ -45,7 +45,7 @@ def test_names_of_peers_reach_no_shell_and_no_terminal(two_hosts: tuple[LabHost,
 def test_who_carries_frames_is_nobody(two_hosts: tuple[LabHost, LabHost]) -> None:
     one, two = two_hosts
     for host in two_hosts:
-        host.run("umask 077; echo corr3ct-h0rse > /run/weave-password")
+        write_password(host, "corr3ct-h0rse")
     launch_joined(two_hosts, "--password-file /run/weave-password")
     process = one.run("pgrep -f weave_cli.router.sleeve")
     status = one.run(f"grep -E '^(Uid|CapEff|NoNewPrivs)' /proc/{process}/status").split()
