@@ -15,12 +15,16 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from tests.bench.measure import BenchProblem
+from tests.interop.go_version import ENVIRONMENT, WEAVER
 from tests.kernel.namespaces import call_in
+from weave_cli.api.endpoints import Call
 from weave_cli.api.sync import RouterClient, RouterUnreachable
 from weave_cli.names import HTTP_ADDRESS
+
+T = TypeVar("T")
 
 _NAMESPACES: Final = Path("/run/netns")
 #: On a disk: /tmp may be memory.
@@ -65,16 +69,23 @@ class Node:
         """Start a router on the state of the one before; its process id."""
         # `ip netns exec` and `env` become the program, so this is the router's own process id.
         options = [f"--name=7a:00:00:00:00:{self._number:02x}", f"--nickname={self.name}"]
-        options += [f"--state-dir={self.directory}", "--dns-listen-address=127.0.0.1:53"]
+        options += ["--dns-listen-address=127.0.0.1:53"]
         with open(self.directory / "log", "wb") as log:
             self._router = subprocess.Popen(
-                [*self.entry, sys.executable, "-m", "weave_cli.router", *options, *peers],
+                [*self.entry, *self._program(), *options, *peers],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 cwd=self.directory,
             )
         return self._router.pid
+
+    def _program(self) -> list[str]:
+        return [sys.executable, "-m", "weave_cli.router", f"--state-dir={self.directory}"]
+
+    def ask(self, call: Call[T]) -> T:
+        """What the router's API answers."""
+        return call_in(self.name, lambda: RouterClient(HTTP_ADDRESS).send(call))
 
     def wait_until_ready(self) -> tuple[float, float]:
         """When its API answered first and when it said that all is up, by time.perf_counter.
@@ -120,6 +131,11 @@ class Node:
                 self._router.wait()
             self._router = None
 
+    def kill_router(self) -> None:
+        """End the router as a crash does."""
+        if self._router is not None:
+            self._router.kill()
+
     def remove(self) -> None:
         """Leave nothing."""
         self.stop_router()
@@ -127,14 +143,26 @@ class Node:
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
+class GoNode(Node):
+    """The same with the Go router that WEAVER names, 2.0 or later."""
+
+    def _program(self) -> list[str]:
+        return [
+            *("env", *(f"{name}={value}" for name, value in ENVIRONMENT.items()), os.environ[WEAVER]),
+            *("--no-fastdp", "--weave-bridge=weave", "--datapath=", "--docker-api=", "--conn-limit=0"),
+            *(f"--http-addr={HTTP_ADDRESS}", "--ipalloc-range=10.32.0.0/12", "--resolv-conf=/dev/null"),
+            f"--db-prefix={self.directory}/weave",
+        ]
+
+
 @contextlib.contextmanager
-def nodes(count: int) -> Iterator[list[Node]]:
+def nodes(count: int, kind: type[Node] = Node) -> Iterator[list[Node]]:
     """Namespaces on one bridge, gone with the context; raises BenchProblem when it cannot."""
     if os.geteuid() != 0:
         raise BenchProblem("needs root, for network namespaces")
     _remove_stale()
     hub = f"{_PREFIX}{os.getpid()}-hub"
-    made = [Node(number) for number in range(1, count + 1)]
+    made = [kind(number) for number in range(1, count + 1)]
     try:
         for node in made:
             node.directory.mkdir()
@@ -161,6 +189,9 @@ def nodes(count: int) -> Iterator[list[Node]]:
             subprocess.run(batch, input=table, check=True, text=True, capture_output=True)
         yield made
     finally:
+        # All at once: those that are left would be busy with each one that goes.
+        for node in made:
+            node.kill_router()
         for node in made:
             node.remove()
         subprocess.run(["ip", "netns", "delete", hub], check=False, capture_output=True)

@@ -1,0 +1,97 @@
+"""How the costs of one Docker host grow with its containers, beside a bridge network of Docker's.
+
+    python -m tests.bench.bench_containers [--engine VERSION] [CONTAINERS ...]
+
+All containers have `--restart=always`. Commands are medians of five; restarts are single runs, until all
+containers run again. 500 containers take half an hour.
+"""
+
+from __future__ import annotations
+
+import argparse
+import statistics
+import sys
+import time
+from collections.abc import Callable
+from typing import Final
+
+from tests.bench.docker_hosts import time_on
+from tests.bench.growth import Figures, render_growth
+from tests.bench.measure import BenchProblem, prepare_process
+from tests.lab import engines, needs
+from tests.lab.box import BoxBroken
+from tests.lab.hosts import EngineSilent, Lab, LabHost
+from tests.lab.shell import CommandFailed
+
+_SIZES: Final = (10, 100)
+_RUNS: Final = 5
+_DEADLINE_S: Final = 1800.0
+_OURS: Final = "--filter label=bench"
+
+
+def measure(host: LabHost, count: int, network: str) -> Figures:
+    """The figures with so many containers on that network, which exists."""
+    run = f"docker run -d --init --restart=always --label bench --net={network} busybox sleep 1d"
+    host.run(f"seq {count} | xargs -P4 -I. {run}", timeout=_DEADLINE_S)
+    commands = {"docker run": f"docker run --rm --net={network} busybox true", "docker ps": "docker ps"}
+    if network == "weave":
+        commands |= {"weave ps": "weave ps", "weave status": "weave status"}
+    figures = {
+        f"{name}, ms": statistics.median(time_on(host, command) for _ in range(_RUNS))
+        for name, command in commands.items()
+    }
+    if network == "weave":
+        figures["weave stop and launch, s"] = time_on(host, "{ weave stop && weave launch; }") / 1000
+    for name, down, up in (
+        ("engine restart", host.stop_engine, host.start_engine),
+        ("power cut", host.power_off, host.boot),
+    ):
+        before = _list_addresses(host)
+        figures[f"{name}, s"] = _time_restart(host, count, down, up)
+        figures[f"{name}, addresses changed"] = len(before - _list_addresses(host))
+        print(network, count, {key: round(value, 1) for key, value in figures.items()}, file=sys.stderr)
+    host.run(f"docker ps -aq {_OURS} | xargs docker rm -f", timeout=_DEADLINE_S)
+    return figures
+
+
+def _time_restart(host: LabHost, count: int, down: Callable[[], None], up: Callable[[], None]) -> float:
+    begun = time.monotonic()
+    down()
+    try:
+        up()
+    except EngineSilent:  # the lab is less patient than hundreds of containers need
+        host.run("until docker version; do sleep 1; done", timeout=_DEADLINE_S)
+    while (running := len(host.run(f"docker ps -q {_OURS} --filter status=running").split())) < count:
+        if (waited_s := time.monotonic() - begun) > _DEADLINE_S:
+            raise BenchProblem(f"{running} of {count} containers run after {waited_s:.0f} s")
+        time.sleep(0.1 + (count - running) / 100)
+    return time.monotonic() - begun
+
+
+def _list_addresses(host: LabHost) -> set[str]:
+    form = "{{.Id}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+    return set(host.run(f"docker inspect -f '{form}' $(docker ps -q {_OURS})").splitlines())
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("containers", type=int, nargs="*", default=_SIZES, help="how many")
+    parser.add_argument("--engine", default=engines.DEFAULT)
+    arguments = parser.parse_args()
+    prepare_process()
+    if reason := needs.unmet():
+        raise SystemExit(f"not measured: {reason}")
+    try:
+        with Lab(engines.prepare(arguments.engine)) as lab:
+            host = lab.host(1)
+            host.run("docker network create plain")
+            bridge = {f"bridge {count}": measure(host, count, "plain") for count in arguments.containers}
+            host.run("weave launch", timeout=300)
+            ours = {f"weave {count}": measure(host, count, "weave") for count in arguments.containers}
+    except (BenchProblem, CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken) as problem:
+        raise SystemExit(f"not measured: {problem}") from problem
+    print(render_growth("containers", ours | bridge))
+
+
+if __name__ == "__main__":
+    main()
