@@ -146,5 +146,9 @@ def test_container_that_we_start_is_known(tmp_path: Path) -> None:
     assert find(tmp_path, "new", expected="web") is None
 
 
+def test_container_that_we_start_is_known_however_many_stopped_after_it(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="old99", stopped_before=100) == parse_cidr("10.32.0.102/12")
+
+
 def test_a_container_that_is_just_stopping_is_waited_for(tmp_path: Path) -> None:
     assert find(tmp_path, "web", "restarting") == WEB

@@ -82,7 +82,9 @@ class StartDetector:
         return Cidr(entries[0].address, entries[0].prefix_len) if len(entries) == 1 else None
 
     def _list_candidates(self, pool: Pool) -> list[ContainerAddress]:
-        """Those of stopped containers for which Docker asks for any address; the last stopped at the end."""
+        """Those of stopped containers for which Docker asks for any address: the one that we start, and
+        those that stopped last.
+        """
         used = self._conflicts.list_connected()
         kept = {one.address: one.serial for one in self._journal.list_kept()}
         known = self._journal.list_container_addresses()
@@ -95,7 +97,8 @@ class StartDetector:
             and one.prefix_len == pool.subnet.prefix_len
             and format_address(one.address) not in used
         ]
-        return sorted(found, key=lambda one: kept.get(one.address, 0))[-_MOST_CANDIDATES:]
+        found.sort(key=lambda one: (one.container == self._expected, kept.get(one.address, 0)))
+        return found[-_MOST_CANDIDATES:]
 
     async def _find_starting(self, pool: Pool, stopped: Set[str], tries: int = _TRIES) -> str | None:
         unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers)
