@@ -145,3 +145,19 @@ def test_nicknames_of_owners_and_of_ourselves_are_kept() -> None:
     nicknames.forget([US, OTHER, THIRD], but=[OTHER])
     assert nicknames.as_dict() == {US: "host1", OTHER: "host2"}
     assert nicknames.label(THIRD) == "00:00:00:00:00:03"
+
+
+def test_messages_of_an_election_grow_like_the_number_of_peers(monkeypatch: pytest.MonkeyPatch) -> None:
+    mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
+    peers = [mesh.add(number, InitialRing(peer_count=40)) for number in range(1, 41)]
+    post, received = mesh.post, []
+
+    def count(source: PeerName, to: PeerName | None, data: bytes) -> None:
+        received.append(len(peers) - 1 if to is None else 1)
+        post(source, to, data)
+
+    monkeypatch.setattr(mesh, "post", count)
+    request = peers[0].wait_for_ring()
+    mesh.deliver()
+    assert request in peers[0].answers and all(peer.allocator.view().entries for peer in peers)
+    assert sum(received) <= 6 * len(peers)

@@ -31,6 +31,7 @@ from weave_cli.router.ipam.messages import (
 )
 from weave_cli.router.ipam.nicknames import Nicknames
 from weave_cli.router.ipam.operations import Operations, Outcome, PendingAllocation, PendingClaim
+from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.ipam.views import AllocatorView, make_view
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 
@@ -71,6 +72,8 @@ class Allocator(Gossiper):
         self._operations = Operations(name, self._pool, self, rng)
         self._rng = rng
         self._has_left = False
+        #: A copy of the state that was sent last, and its bytes: a broadcast asks once for each neighbour.
+        self._encoded: tuple[State, bytes] | None = None
         self._retry_at: float | None = None
         if setup.seeds and not self._pool.has_ring:
             self._pool.divide(setup.seeds)
@@ -259,16 +262,18 @@ class Allocator(Gossiper):
         """What we know now. Without a ring it has the election's claims; observers send neither and so ask
         for a ring.
         """
-        has_ring = self._pool.has_ring
-        return encode_state(
-            State(
-                now=int(now),
-                sender=self._us,
-                nicknames=self._nicknames.as_dict(),
-                paxos=None if has_ring else self._election.claims_to_send(),
-                ring=self._pool.ring if has_ring else None,
-            )
+        ring = self._pool.ring
+        claims = self._election.claims_to_send() if ring.is_empty else None
+        state = State(
+            now=int(now),
+            sender=self._us,
+            nicknames=self._nicknames.as_dict(),
+            paxos=None if claims is None else dict(claims),
+            ring=None if ring.is_empty else Ring(ring.whole, ring.entries, ring.seeds),
         )
+        if self._encoded is None or self._encoded[0] != state:
+            self._encoded = (state, encode_state(state))
+        return self._encoded[1]
 
     def next_event(self) -> Outcome | None:
         return self._operations.next_event()
@@ -334,7 +339,7 @@ class Allocator(Gossiper):
                 self._unicast(sender, UnicastKind.RING_UPDATE, self.encode_state(now))
         elif state.paxos is not None:
             if self._election.follow(state.paxos):
-                self._broadcast()
+                self._vote(now)
             self._finish_election(now)
         elif sender is not None and self._election.is_voter:
             self.begin_election(now)
@@ -354,6 +359,14 @@ class Allocator(Gossiper):
             self._operations.on_gained(now)
         elif news.updated:
             self._operations.retry(now)
+
+    def _vote(self, now: float) -> None:
+        """Only the proposer counts votes. Go routers tell everybody, which takes peers² messages a round."""
+        proposer, ours = self._election.vote()
+        nicknames = {self._us: self._nicknames.of(self._us)}
+        vote = encode_state(State(now=int(now), sender=self._us, nicknames=nicknames, paxos=ours))
+        if proposer == self._us or not self._unicast(proposer, UnicastKind.RING_UPDATE, vote):
+            self._broadcast()
 
     def _propose(self, now: float) -> None:
         self._election.propose()
@@ -380,8 +393,9 @@ class Allocator(Gossiper):
             self._unicast(asker, UnicastKind.SPACE_DENIED, encode_range(wanted))
         else:
             log.info("giving %s to %s", donation, self.label(asker))
-            self._broadcast()
         self._unicast(asker, UnicastKind.RING_UPDATE, self.encode_state(now))
+        if donation is not None:
+            self._broadcast()
 
     def _broadcast(self) -> None:
         self.channel.broadcast(CurrentState(self.encode_state))

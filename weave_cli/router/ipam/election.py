@@ -1,7 +1,7 @@
 """Which peers divide the range first: Paxos over gossip. See docs/protocol/addresses.md#election.
 
-Every peer sends all promises and acceptances that it knows of; whoever sees a quorum accept the same proposal
-knows the result.
+A proposer broadcasts all promises and acceptances that it knows of, and the others answer with their own.
+Whoever sees a quorum accept the same proposal knows the result.
 """
 
 from __future__ import annotations
@@ -202,11 +202,16 @@ class Election:
         return rng.random() < 1 / max(1, min(self._rounds, _RAREST_PROPOSAL))
 
     def follow(self, theirs: Mapping[NodeId, Claims]) -> bool:
-        """Merge the claims of others; True if ours changed and have to be broadcast."""
+        """Merge the claims of others; True if ours changed and have to be sent."""
         if not self.is_voter or not theirs:
             return False
         voting = self._voting()
         return voting.update(theirs) and voting.think()
+
+    def vote(self) -> tuple[PeerName, Mapping[NodeId, Claims]]:
+        """Whose proposal we follow, and our own claims."""
+        ours = self._voting().knows.get(self._node, Claims())
+        return ours.promise.proposer.name, {self._node: ours}
 
     def decision(self) -> tuple[PeerName, ...] | None:
         """The names that divide the range, once they are agreed."""
