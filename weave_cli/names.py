@@ -169,7 +169,7 @@ def parse_peer_name(text: str) -> PeerName:
 
 def format_peer_name(name: int) -> str:
     """Six lower-case two-digit hex groups."""
-    return ":".join(f"{byte:02x}" for byte in name.to_bytes(6, "big"))
+    return name.to_bytes(6, "big").hex(":")
 
 
 def pack_peer_name(name: int) -> bytes:

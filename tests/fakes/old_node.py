@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from weave_cli.names import PeerName
-from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Applied
 from weave_cli.router.mesh.topology import CHANNEL, TopologyData, TopologyUpdates
@@ -18,7 +17,10 @@ class _OldUpdates(TopologyUpdates):
     def announce(self, names: Iterable[PeerName], now: float) -> None:
         self._channels.broadcast(CHANNEL, self._us, TopologyData(self._peers, frozenset(names) | {self._us}))
 
-    def relay(self, names: Iterable[PeerName], source: LocalConnection | None, now: float) -> None:
+    def announce_later(self, now: float) -> None:
+        self.announce((), now)
+
+    def relay(self, names: Iterable[PeerName], now: float) -> None:
         self._channels.gossip(CHANNEL, TopologyData(self._peers, frozenset(names)))
 
 
@@ -27,8 +29,9 @@ class OldNode(MeshNode):
 
     def __init__(self, **facts: Any) -> None:
         super().__init__(**facts)
-        name, rng = self._local_peer.name, facts["rng"]
-        self._topology = _OldUpdates(name, self._peers, self._routes, self._channels, rng)
+        self._topology = _OldUpdates(
+            self._local_peer, self._peers, self._routes, self._channels, facts["rng"]
+        )
 
     def features(self) -> Mapping[str, str]:
         return {}
@@ -41,4 +44,4 @@ class OldNode(MeshNode):
             self._topology_changed(now)
         self._collect(now)
         if to_pass_on:
-            self._topology.relay(to_pass_on, None, now)
+            self._topology.relay(to_pass_on, now)

@@ -146,7 +146,9 @@ def tell_routes(start: Plane) -> None:
         us = PeerName(name)
         broadcast = {}
         for source in map(PeerName, known):
-            found, hops = find_routes(source, linked, len(known), stop=us)
+            found, hops = find_routes(
+                source, lambda name, among: among & linked(name), map(PeerName, known), stop=us
+            )
             broadcast[f"{source:x}"] = sorted(linked(us) - hops.keys()) if found else []
         unicast = {f"{name:x}": hop for name, hop in unicast_table(plane).items()}
         plane.order("routes", unicast=unicast, broadcast=broadcast)
@@ -156,7 +158,9 @@ def unicast_table(plane: Plane) -> dict[PeerName, PeerName]:
     """The plane's next hops, its own name included, as the mesh computes them."""
     known = _reachable(plane)
     _, hops = find_routes(
-        PeerName(plane.name), lambda name: frozenset(map(PeerName, known[name].neighbours)), len(known)
+        PeerName(plane.name),
+        lambda name, among: among.intersection(known[name].neighbours),
+        map(PeerName, known),
     )
     return hops
 

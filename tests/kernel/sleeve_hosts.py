@@ -320,12 +320,18 @@ class SleeveMesh:
             if end.is_established and end.other.ends[end.conn_id].is_established
         )
 
+    def _find_routes(
+        self, start: PeerName, stop: PeerName | None = None
+    ) -> tuple[bool, dict[PeerName, PeerName]]:
+        known = [host.name for host in self.hosts]
+        return find_routes(start, lambda name, among: among & self._neighbours(name), known, stop)
+
     def _broadcast(self, host: SleeveHost, source: PeerName) -> tuple[PeerName, ...]:
-        found, hops = find_routes(source, self._neighbours, len(self.hosts), stop=host.name)
+        found, hops = self._find_routes(source, stop=host.name)
         return tuple(sorted(self._neighbours(host.name) - hops.keys())) if found else ()
 
     def _route(self) -> None:
         for host in self.hosts:
-            _, hops = find_routes(host.name, self._neighbours, len(self.hosts))
+            _, hops = self._find_routes(host.name)
             unicast = {name: hop for name, hop in hops.items() if name != host.name}
             host.say(SetRoutes(unicast=unicast, broadcast=self._broadcast(host, host.name)))

@@ -7,10 +7,11 @@ from collections.abc import Callable
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 
-_COUNT = 8
+#: Enough for heartbeats to slow down.
+_COUNT = 13
 
 
-def test_all_get_to_know_each_other(router: Callable[..., Router]) -> None:
+def test_all_get_to_know_each_other_and_notice_a_blocked_port(router: Callable[..., Router]) -> None:
     first, *others = [router() for _ in range(_COUNT)]
     first.start()
     for one in others:
@@ -20,5 +21,16 @@ def test_all_get_to_know_each_other(router: Callable[..., Router]) -> None:
     eventually(
         lambda: all(all_links in one.ask("GET", "/status")[1] for one in everybody),
         lambda: "\n".join(f"{one.ask('GET', '/status/peers')[1]}\n{one.log()}" for one in everybody),
-        timeout_s=60,
+        timeout_s=120,
     )
+
+    last = others[-1]
+
+    def count(text: str) -> int:
+        return last.ask("GET", "/status/connections")[1].count(text)
+
+    eventually(lambda: count(" established vxlan ") == _COUNT - 1, last.log, timeout_s=60)
+    last.host.block_udp(6784)
+    eventually(lambda: count(" established sleeve ") == _COUNT - 1, last.log, timeout_s=90)
+    # The first ones fall silent at the long interval, which makes it check the others.
+    assert count(" for 14 s") and count(" for 8 s"), last.log()

@@ -130,7 +130,7 @@ def _is_stopped(one: Container) -> bool:
 
 def _can_leave(network: str) -> Condition:
     # Docker 28 tells nobody when a stopped one leaves, and its address is kept for up to a minute.
-    # Docker also lists a network that it failed to connect, without an endpoint, and refuses to disconnect it.
+    # Docker also lists a network that it failed to connect, and refuses to disconnect it.
     return lambda one: one.is_running and any(it.network == network and it.id for it in one.endpoints)
 
 

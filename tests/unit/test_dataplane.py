@@ -190,6 +190,7 @@ def test_host_that_moved_keeps_its_endpoint_when_others_come(monkeypatch: pytest
     """WireGuard follows it; the address that its connection began with is old then."""
     told: list[Mapping[str, TunnelPeer | None]] = []
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
+    monkeypatch.setattr(vxlan_fdb, "extend_fdb", lambda entries, device: None)
     monkeypatch.setattr(vxlan_fdb, "reconcile_peers", told.append)
     peers = {
         f"240.0.0.{number}": TunnelPeer(
@@ -252,3 +253,22 @@ def test_nothing_in_common_ends_the_connection() -> None:
         ]
 
     on_plane(scenario)
+
+
+async def test_new_connections_add_their_entries_and_only_trouble_reads_the_table(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    calls: list[str] = []
+    monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: calls.append("read"))
+    monkeypatch.setattr(vxlan_fdb, "extend_fdb", lambda entries, device: calls.append(f"add {len(entries)}"))
+    kernel = Plane().connections.kernel
+    for number in (2, 3):
+        name, address = PeerName(number), f"10.0.0.{number}"
+        await kernel.begin(
+            Neighbour(conn_id=number, uid=number, name=name, nickname="", address=address, udp_port=6784)
+        )
+        await kernel.carry(number)
+    assert calls == ["read", "add 1", "add 1", "add 1"]
+    kernel.hold(2)
+    await until(lambda: calls[4:] == ["read"])
+    await kernel.close()

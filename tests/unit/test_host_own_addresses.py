@@ -5,14 +5,9 @@ import pytest
 from weave_cli.addresses import Cidr, parse_address
 from weave_cli.errors import HostProblem
 from weave_cli.host import own_addresses
-from weave_cli.host.interfaces import Interface
 from weave_cli.host.own_addresses import has_moved, is_own_address
 
-_DEVICE = Interface(
-    name="eth0",
-    mac="00:00:00:00:00:01",
-    addresses=(Cidr(parse_address("10.0.0.1"), 24), Cidr(parse_address("10.0.0.5"), 24)),
-)
+_ADDRESSES = {2: [Cidr(parse_address("10.0.0.1"), 24), Cidr(parse_address("10.0.0.5"), 24)]}
 
 
 @pytest.mark.parametrize(
@@ -30,15 +25,15 @@ _DEVICE = Interface(
 def test_device_and_loopback_addresses_are_own(
     address: str, expected: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(own_addresses, "dump_interfaces", lambda: [_DEVICE])
+    monkeypatch.setattr(own_addresses, "dump_addresses", lambda: _ADDRESSES)
     assert is_own_address(address) is expected
 
 
 def test_loopback_is_own_without_kernel_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse() -> list[Interface]:
+    def refuse() -> None:
         raise HostProblem("cannot list network devices")
 
-    monkeypatch.setattr(own_addresses, "dump_interfaces", refuse)
+    monkeypatch.setattr(own_addresses, "dump_addresses", refuse)
     assert is_own_address("127.0.0.1") and not is_own_address("10.0.0.1")
 
 
@@ -56,5 +51,5 @@ def test_loopback_is_own_without_kernel_answer(monkeypatch: pytest.MonkeyPatch) 
 def test_host_has_moved_when_its_address_is_gone_and_another_one_works(
     own: str, remote: str, expected: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(own_addresses, "dump_interfaces", lambda: [_DEVICE])
+    monkeypatch.setattr(own_addresses, "dump_addresses", lambda: _ADDRESSES)
     assert has_moved(own, remote) is expected

@@ -6,7 +6,7 @@ from collections.abc import Collection
 import pytest
 
 from weave_cli.names import PeerName
-from weave_cli.router.mesh.connection_maker import find_discovered, find_unconnected
+from weave_cli.router.mesh.connection_maker import Discovery, find_unconnected
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
 from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.outbox import Outbox
@@ -92,7 +92,7 @@ def test_status_has_state_error_and_next_try(targets: Targets) -> None:
     assert due(targets, 10) == [A]
     (view,) = targets.views()
     assert (view.state, view.last_error, view.next_try) == ("retrying", "refused", None)
-    targets.connected(A, PeerName(2))
+    targets.connected(A, PeerName(2), 0.0)
     assert targets.views() == ()
 
 
@@ -100,7 +100,7 @@ def test_stable_connection_is_redialled_at_once(targets: Targets) -> None:
     due(targets, 0)
     targets.failed(A, "refused", 0)
     due(targets, 10)
-    targets.connected(A, PeerName(2))
+    targets.connected(A, PeerName(2), 0.0)
     targets.ended(A, "reset", 31)
     assert due(targets, 31) == [A]
     targets.failed(A, "refused", 31)
@@ -110,7 +110,7 @@ def test_stable_connection_is_redialled_at_once(targets: Targets) -> None:
 
 def test_host_that_was_connected_is_dialled_often_for_a_minute(targets: Targets) -> None:
     due(targets, 0)
-    targets.connected(A, PeerName(2))
+    targets.connected(A, PeerName(2), 0.0)
     targets.ended(A, "reset", 100)
     now, waits = 100.0, dict[float, float]()
     while now < 300:
@@ -125,7 +125,7 @@ def test_host_that_was_connected_is_dialled_often_for_a_minute(targets: Targets)
 
 def test_short_connection_counts_as_a_failure(targets: Targets) -> None:
     due(targets, 0)
-    targets.connected(A, PeerName(2))
+    targets.connected(A, PeerName(2), 0.0)
     targets.ended(A, "reset", 20)
     assert due(targets, 20) == []
     assert 21 <= (targets.next_try or 0) <= 23
@@ -180,7 +180,7 @@ def test_target_of_a_connected_peer_is_suspended(targets: Targets) -> None:
 
 def test_results_for_unknown_addresses_are_ignored(targets: Targets) -> None:
     targets.failed(A, "refused", 0)
-    targets.connected(A, PeerName(2))
+    targets.connected(A, PeerName(2), 0.0)
     targets.ended(A, "reset", 0)
     targets.refused(A, PeerName(2), "limit", 0)
     targets.give_up(A, None, "ourself")
@@ -212,8 +212,7 @@ def test_direct_peer_without_port_is_not_dialled_while_connected_inbound() -> No
 def found(links: list[Link], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:
     table = PeerTable(Peer(name=PeerName(1)))
     table.apply([Peer(name=PeerName(2), version=1, links=tuple(links))])
-    connections = [local(remote, "10.0.0.9:1", outbound=True) for remote in connected]
-    return sorted(find_discovered(PeerName(1), table, connections, 7000))
+    return sorted(Discovery(table, 7000).find(table.names - {1, *connected}))
 
 
 def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
@@ -232,3 +231,45 @@ def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
 )
 def test_discovery_ignores_invalid_addresses(address: str) -> None:
     assert found([Link(remote=PeerName(3), address=address, outbound=True, established=True)]) == []
+
+
+def test_discovery_follows_changes_of_descriptions() -> None:
+    table = PeerTable(Peer(name=PeerName(1)))
+    discovery = Discovery(table, 6783)
+    for version, address in enumerate((A, B), 1):
+        link = Link(remote=PeerName(3), address=address, outbound=True, established=True)
+        table.apply([Peer(name=PeerName(2), version=version, links=(link,))])
+        assert discovery.find({PeerName(3)}) == [(address, 3)]
+    table.collect()
+    assert discovery.find({PeerName(3)}) == []
+
+
+MANY = [f"10.0.1.{number}:6783" for number in range(40)]
+
+
+def test_hosts_that_are_down_delay_the_others_only_briefly(targets: Targets) -> None:
+    assert len(due(targets, 0, MANY)) == 4
+    assert due(targets, 0.1, MANY) == []
+    assert targets.next_try == 0.2
+    assert len(due(targets, 0.2, MANY)) == 4
+
+
+@pytest.mark.parametrize(("round_trip_s", "at_once", "later"), [(0.001, 0, 1), (0.25, 4, 4)])
+def test_busy_routers_are_dialled_one_by_one_after_a_pause_but_distant_ones_are_not(
+    targets: Targets, round_trip_s: float, at_once: int, later: int
+) -> None:
+    first = due(targets, 0, MANY)
+    for address in first:
+        targets.answered(address, round_trip_s)
+    assert due(targets, 0.5, MANY) == []
+    for number, address in enumerate(first):
+        targets.connected(address, PeerName(number + 2), 0.5)
+    others = set(MANY) - set(first)
+    assert [len(due(targets, now, others)) for now in (0.5, 11)] == [at_once, later]
+
+
+def test_peers_that_are_to_dial_us_get_more_time_while_they_do(targets: Targets) -> None:
+    for second in range(len(MANY) - 1):
+        left = MANY[second:]
+        assert targets.due(left, (), NOBODY.__contains__, second, left) == []
+    assert targets.due(left, (), NOBODY.__contains__, second + 3, left) == sorted(left)

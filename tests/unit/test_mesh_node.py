@@ -20,6 +20,7 @@ from weave_cli.router.mesh.events import (
 )
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Link, Peer
+from weave_cli.router.mesh.topology import topology_features
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 from weave_cli.router.wire.messages import Gossip, Tag, Unicast, decode_gossip, encode_gossip, encode_unicast
 
@@ -250,7 +251,7 @@ def test_peer_known_by_pending_links_gets_the_complete_state(node: MeshNode) -> 
     assert "words" in {message.channel for message in messages}
     # But of the topology only the news: gossip reaches it by peer 2 already.
     (topology,) = [message for message in messages if message.channel == "topology"]
-    assert {peer.name for peer in decode_peers(topology.data)} == {3, US}
+    assert {peer.name for peer in decode_peers(topology.data)} == {US}
 
 
 def test_restarted_peer_gets_the_complete_state(node: MeshNode) -> None:
@@ -314,13 +315,14 @@ def test_only_new_descriptions_are_relayed(node: MeshNode) -> None:
 def test_changes_are_not_relayed_to_neighbours_of_their_sender(node: MeshNode) -> None:
     for conn_id, remote in enumerate((2, 3, 4), 1):
         add(node, conn_id, remote)
-    node.on_wake(1)
+    node.on_wake(9)
     for conn_id in (1, 2, 3):
-        node.send_pending(conn_id, 1)
+        node.send_pending(conn_id, 9)
     # From itself: its neighbour 3 has heard it too.
     node.receive(1, Tag.GOSSIP, topology_message(2, described(2, 10, 3, version=5)), 10)
-    assert [set(sent_topology(node, conn_id, 10)) for conn_id in (1, 2, 3)] == [set(), set(), {2}]
-    # Of others: nobody knows who has heard it.
+    node.on_wake(11)
+    assert [set(sent_topology(node, conn_id, 11)) for conn_id in (1, 2, 3)] == [set(), set(), {2}]
+    # Peer 5 is no neighbour of ours: nobody knows who has heard of it.
     update = topology_message(2, described(2, 10, 3, 5, version=6), described(5, 2, 3, version=5))
     node.receive(1, Tag.GOSSIP, update, 20)
     assert [set(sent_topology(node, conn_id, 20)) for conn_id in (1, 2, 3)] == [{5}, {5}, {2, 5}]
@@ -522,3 +524,68 @@ def test_channel_sends_along_the_routes(node: MeshNode) -> None:
         (4, gossip_message(US, b"g")),
         (6, gossip_message(US, b"b")),
     ]
+
+
+# Large meshes
+
+
+def well_connected_node() -> MeshNode:
+    """With neighbours 1 to 4, the first of which is connected to 5 to 9 as well."""
+    node = new_node(discovery=False)
+    for remote in range(1, 5):
+        add(node, remote, remote, established=True)
+    node.receive(1, Tag.GOSSIP, topology_message(1, described(1, *range(2, 11))), 0)
+    node.on_wake(5)
+    for conn_id in range(1, 5):
+        node.send_pending(conn_id, 5)
+    return node
+
+
+def add_with_connections(node: MeshNode, remote: int, connections: int, now: float) -> None:
+    features = features_of(PeerName(remote), remote, extra=topology_features(connections))
+    node.add_connection(remote, features, address="10.0.0.5:1", outbound=False, connection_uid=1, now=now)
+
+
+def test_further_connections_are_announced_together_when_no_more_come() -> None:
+    node = well_connected_node()
+    for remote, now in ((5, 6.0), (6, 6.2), (7, 6.4)):
+        add_with_connections(node, remote, 4, now)
+        assert sent_topology(node, 2, now) == {}
+    node.on_wake(6.7)
+    assert sent_topology(node, 2, 6.7)[US].linked == set(range(1, 8))
+
+
+def test_the_first_connections_of_a_peer_are_announced_at_once() -> None:
+    node = well_connected_node()
+    add_with_connections(node, 5, 3, 6)
+    assert 5 in sent_topology(node, 2, 6)[US].linked
+
+
+def test_a_peer_that_was_only_mentioned_is_not_sent_the_whole_topology() -> None:
+    node = well_connected_node()
+    add_with_connections(node, 5, 3, 6)
+    assert set(sent_topology(node, 5, 6)) == {US}
+
+
+def test_periodic_gossip_of_a_full_mesh_goes_to_few_and_repeats_nothing_that_they_were_told() -> None:
+    node, everybody = new_node(), set(range(1, 41))
+    for remote in everybody - {US}:
+        add(node, remote, remote)
+        node.receive(
+            remote, Tag.GOSSIP, topology_message(remote, described(remote, *everybody - {remote})), 0
+        )
+    node.on_wake(31)
+    for remote in everybody:
+        node.send_pending(remote, 31)
+    node.on_wake(62)
+    sent = {remote: set(peers) for remote in everybody if (peers := sent_topology(node, remote, 62))}
+    assert len(sent) == 4
+    assert all(names == {US, remote} for remote, names in sent.items())
+
+
+def test_nobody_is_dialled_while_a_neighbour_is_busy_with_many_newcomers(node: MeshNode) -> None:
+    add(node, 1, 20)
+    for now, is_established in ((1, False), (2, True)):
+        hub = described(20, *range(1, 11), version=now, established=is_established)
+        node.receive(1, Tag.GOSSIP, topology_message(20, hub), now)
+        assert any(isinstance(event, Dial) for event in events(node)) is is_established

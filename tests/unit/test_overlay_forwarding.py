@@ -40,25 +40,25 @@ def plan() -> ForwardingPlan:
 
 def test_a_new_connection_is_reached_but_carries_nothing(plan: ForwardingPlan) -> None:
     assert plan.wanted() == Forwarding(entries=frozenset({BEAT}), heard=frozenset({heartbeat_mac(TWO)}))
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.NOTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
 
 
 def test_one_that_carries_is_flooded(plan: ForwardingPlan) -> None:
     plan.carry(1)
     assert plan.wanted().entries == {BEAT, FLOOD}
     assert plan.wanted().carried == {"10.0.0.2"}
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.EVERYTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
 def test_a_relay_is_not_flooded(plan: ForwardingPlan) -> None:
     plan.set_relays(frozenset({TWO}))
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.NOTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
     plan.carry(1)
     assert plan.wanted().entries == {BEAT, RELAY}
     assert plan.wanted().carried == {"10.0.0.2"}
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.UNICAST
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.UNICAST
     plan.set_relays(frozenset())
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.EVERYTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
 def test_an_address_stays_as_long_as_one_connection_needs_it(plan: ForwardingPlan) -> None:
@@ -93,12 +93,14 @@ def test_what_an_earlier_run_carried_is_carried_on(mark: FdbEntry, vxlan_mode: V
     plan = ForwardingPlan()
     plan.inherit({BEAT, mark})
     assert plan.wanted().entries == {BEAT, mark}
-    assert plan.vxlan_mode("10.0.0.2") is vxlan_mode
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is vxlan_mode
     plan.add(neighbour(1, TWO, "10.0.0.2"))
-    assert plan.vxlan_mode("10.0.0.2") is vxlan_mode, "until the new connection tells"
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is vxlan_mode, (
+        "until the new connection tells"
+    )
     plan.inherit(())
     assert plan.wanted().entries == {BEAT}
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.NOTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
 
 
 def test_a_held_path_ends_what_earlier_connections_and_runs_left(plan: ForwardingPlan) -> None:
@@ -107,9 +109,9 @@ def test_a_held_path_ends_what_earlier_connections_and_runs_left(plan: Forwardin
     plan.add(neighbour(2, TWO, "10.0.0.2"))
     plan.hold(2)
     assert plan.wanted().entries == {BEAT}
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.NOTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
     plan.carry(2)
-    assert plan.vxlan_mode("10.0.0.2") is VxlanMode.EVERYTHING
+    assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
 def test_a_peer_that_others_lead_to_is_left_when_its_connection_has_ended(plan: ForwardingPlan) -> None:

@@ -367,3 +367,38 @@ def test_no_input_does_harm(inputs: list[tuple[str, bytes, int]]) -> None:
         while alone.next_event() is not None:
             pass
     assert 68 <= alone.link.mtu <= 65535 and alone.link.max_payload <= 65507
+
+
+def test_slowed_down_it_survives_behind_a_nat_that_forgets_and_speeds_up_at_once() -> None:
+    pair = Pair()
+    pair.start("a", "b")
+    pair.loses = lambda now, sender, length: sender == "b" and now - START - pair.beats("a")[-1] > 30
+    for end in pair.ends.values():
+        end.slow_down(10, pair.now)
+    pair.run_until(2000)
+    assert pair.told == {"a": [Established()], "b": [Established()]}
+    assert len(pair.beats("a")) < 25
+    pair.loses = lambda now, sender, length: True
+    pair.ends["a"].slow_down(1, pair.now)
+    pair.settle()
+    assert pair.beats("a")[-1] == 2000
+    pair.run_until(2061)
+    assert isinstance(pair.told["a"][-1], Failed)
+
+
+def test_a_late_answer_to_the_first_size_ends_the_search_there() -> None:
+    search = PathMtuSearch(overhead=62, mtu=65535)
+    search.on_path_mtu(1500, START)
+    while search.test_mtu == 1438 and (wake := search.next_wake) is not None:
+        search.on_wake(wake)
+    search.on_verified(1438, START + 5)
+    assert search.mtu == 1438 and not search.is_searching
+
+
+def test_a_path_that_became_wider_is_noticed_while_its_former_size_is_verified() -> None:
+    search = PathMtuSearch(overhead=62, mtu=65535)
+    search.on_path_mtu(1200, START)
+    search.on_verified(1138, START)
+    search.verify(START + 1)
+    search.on_path_mtu(1500, START + 1)
+    assert search.test_mtu == 1438

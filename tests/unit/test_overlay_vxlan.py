@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import pairwise
@@ -16,11 +17,13 @@ from weave_cli.router.overlay.heartbeat import (
     decode_heartbeat,
     encode_acknowledgement,
 )
+from weave_cli.router.overlay.heartbeat_pace import HeartbeatPace
 from weave_cli.router.overlay.interface import (
     BlackHole,
     ControlReady,
     Established,
     Held,
+    IntervalChanged,
     Neighbour,
     PathMtuChanged,
 )
@@ -455,9 +458,9 @@ def test_nonsense_from_a_peer_acknowledges_nothing(pair: Pair, sub_tag: int, bod
     end = pair.ends["a"]
     end.start(START)
     end.receive_control(sub_tag, body, START + 1)
-    end.on_wake(START + 10)
-    events = list(iter(end.next_event, None))
-    assert isinstance(events[-1], Held)
+    pair.loses = lambda now, sender, kind: True
+    pair.run_until(10)
+    assert isinstance(pair.told["a"][-1], Held)
 
 
 def test_a_heartbeat_between_other_peers_is_ignored(pair: Pair) -> None:
@@ -505,3 +508,87 @@ def test_what_can_never_work_is_told(
     changes: dict[str, object], offered: tuple[str, ...], is_sealed: bool, told: str | None
 ) -> None:
     assert find_obstacle(neighbour(2, **changes), offered, own_port=6784, is_sealed=is_sealed) == told
+
+
+# Many neighbours, and busy routers
+
+
+def slow_pair(a_wants: int = 50, b_wants: int = 50) -> Pair:
+    pair = Pair()
+    pair.ends["a"].want_interval(a_wants, START)
+    pair.ends["b"].want_interval(b_wants, START)
+    pair.start("a", "b")
+    pair.run_until(100)
+    pair.told, pair.beats = {"a": [], "b": []}, {"a": [], "b": []}
+    return pair
+
+
+@pytest.mark.parametrize(("b_wants", "interval_s"), [(50, 50), (20, 20), (5, 5)])
+def test_both_ends_use_the_shorter_interval(b_wants: int, interval_s: int) -> None:
+    """A router of an earlier release asks for none, which means 5 s."""
+    pair = slow_pair(50, b_wants)
+    pair.run_until(1100)
+    for name in "ab":
+        assert 900 / interval_s <= sum(kind is PLAIN for _, kind in pair.beats[name]) <= 1120 / interval_s
+        assert pair.told[name] == []
+
+
+def test_a_slow_path_that_breaks_is_held_and_watched_closely() -> None:
+    pair = slow_pair()
+    pair.loses = lambda now, sender, kind: sender == "a"
+    pair.run_until(100 + 58 + 8)
+    for name in "ab":
+        assert IntervalChanged(1) in pair.told[name]
+        assert any(isinstance(event, Held) for event in pair.told[name])
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_asking_for_the_shortest_interval_checks_the_path_at_once(is_broken: bool) -> None:
+    pair = slow_pair()
+    pair.loses = lambda now, sender, kind: is_broken and sender == "b"
+    pair.ends["a"].want_interval(5, pair.now)
+    pair.settle()
+    pair.run_until(108.1)
+    assert [end.is_working for end in pair.ends.values()] == [not is_broken] * 2
+
+
+def test_a_router_that_did_not_run_reads_what_has_come_before_it_blames_the_port(pair: Pair) -> None:
+    pair.start("a", "b")
+    pair.now += 20
+    for end in pair.ends.values():
+        end.on_wake(pair.now)
+    pair.settle()
+    pair.run_until(60)
+    assert pair.told == {"a": [Established()], "b": [Established()]}
+
+
+def test_slow_answers_cause_neither_a_flood_of_heartbeats_nor_doubts_about_the_mtu() -> None:
+    ends = connection(1, neighbour(2)), connection(2, neighbour(1))
+    on_the_way: deque[tuple[float, VxlanConnection, object]] = deque()
+    told, beats = [], 0
+    for end in ends:
+        end.start(0)
+    for now in (step / 10 for step in range(1200)):
+        while on_the_way and on_the_way[0][0] <= now:
+            match on_the_way.popleft():
+                case _, end, HeartbeatReady(frame=frame) if heartbeat := decode_heartbeat(frame):
+                    end.receive_heartbeat(heartbeat, now)
+                case _, end, ControlReady(sub_tag=sub_tag, body=body):
+                    end.receive_control(sub_tag, body, now)
+        for end, other in (ends, ends[::-1]):
+            end.on_wake(now)
+            for event in iter(end.next_event, None):
+                beats += isinstance(event, HeartbeatReady)
+                if isinstance(event, HeartbeatReady | ControlReady):
+                    on_the_way.append((now + 2, other, event))
+                else:
+                    told.append(event)
+    assert told == [Established()] * 2
+    assert beats < 2 * 120 / 2
+
+
+def test_pace_falls_with_the_number_of_neighbours_until_several_paths_fail() -> None:
+    pace = HeartbeatPace()
+    assert [pace.interval_s(count, 0) for count in (1, 11, 12, 199)] == [5, 5, 10, 50]
+    assert [pace.on_silence(now) for now in (0, 20, 21, 22, 23)] == [False, False, False, True, False]
+    assert [pace.interval_s(199, now) for now in (23, 38)] == [5, 50]

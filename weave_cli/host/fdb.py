@@ -1,6 +1,6 @@
 """Forwarding entries of VXLAN devices and bridges, as `bridge fdb` shows, changes and monitors them.
 
-    bridge fdb append MAC dev weave-vxlan dst HOST self permanent     reconcile_fdb
+    bridge fdb append MAC dev weave-vxlan dst HOST self permanent     reconcile_fdb, extend_fdb
     bridge fdb del MAC dev weave-vxlan dst HOST self                  forget_learned
     bridge fdb replace MAC dev weave-tap master extern_learn          TapEntries
     bridge monitor fdb                                                read_removed
@@ -99,6 +99,13 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
     if any(change.verb == "del" for change in changes):
         with changing(f"make the bridge forget what it learned through {device}") as netlink:
             netlink.brport("set", index=index, flush=True)
+
+
+def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:
+    """Add entries without reading those that are there. Raises HostProblem."""
+    index = get_link(device).index
+    for change in plan_changes((), Forwarding(entries)):
+        _add(index, change)
 
 
 def plan_changes(present: Iterable[PresentEntry], wanted: Forwarding) -> list[FdbChange]:

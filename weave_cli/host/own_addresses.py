@@ -9,6 +9,7 @@ from typing import Final
 from weave_cli.addresses import format_address
 from weave_cli.errors import HostProblem
 from weave_cli.host.interfaces import dump_interfaces
+from weave_cli.host.netlink import dump_addresses
 
 #: Devices for containers and virtual machines: their addresses are the same on many hosts.
 _INNER_PREFIXES: Final = ("lo", "weave", "docker", "br-", "veth", "virbr", "cni", "podman", "lxcbr", "lxdbr")
@@ -60,7 +61,7 @@ def is_own_address(address: str) -> bool:
     if parsed.is_loopback or parsed.is_unspecified:
         return True
     try:
-        devices = dump_interfaces()
-    except HostProblem:
+        by_device = dump_addresses()
+    except (HostProblem, OSError):
         return False
-    return str(parsed) in {format_address(one.address) for device in devices for one in device.addresses}
+    return any(one.address == int(parsed) for addresses in by_device.values() for one in addresses)

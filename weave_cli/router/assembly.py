@@ -104,7 +104,8 @@ class Router:
             list_targets=lambda: self._targets.wanted(),
         )
         self._registry = make_registry(options, self._name, self._node)
-        parts = (self._node, self._allocator, self._registry)
+        self._contacts = PeerContacts(self._store, _clock, self._node.is_known, self._list_owners)
+        parts = (self._node, self._allocator, self._registry, self._contacts)
         self._pump = Pump([part for part in parts if part is not None], _clock, self._settle)
         self._dataplane = DataPlane(
             DataPlaneSettings(
@@ -147,7 +148,6 @@ class Router:
             self._pump.run,
             prepare=renew_copies if options.follows_host_names else lambda: None,
         )
-        self._contacts = PeerContacts(self._store, _clock, self._node.is_known, self._list_owners)
         self._contacts.recall()
         if self._allocator:
             self._allocator.learn_nicknames(self._contacts.nicknames())

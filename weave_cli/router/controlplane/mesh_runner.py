@@ -55,13 +55,17 @@ class MeshRunner:
         self._on_forgotten = on_forgotten
         self._trusts = trusts
         self._links: dict[int, PeerLink] = {}
-        self._pending: set[int] = set()
+        #: Links with something to send, in order: an answer leaves before the broadcast that follows it.
+        self._pending: dict[int, None] = {}
         self.transport: Transport | None = None
         self.terminations = 0
         self._will_pump = False
         self._refusals = RateLimitedLog(log, logging.INFO)
 
     # Events of links
+
+    def link_answered(self, link: PeerLink) -> None:
+        self._node.dial_answered(link.address, (link.round_trip_us() or 0) / 1e6)
 
     def link_introduced(self, link: PeerLink, introduced: Introduced) -> None:
         now = self._clock()
@@ -156,7 +160,7 @@ class MeshRunner:
     def link_writable(self, link: PeerLink) -> None:
         # Sent by the pump, not at once: gossip is encoded when it is sent, and must not contain what is not
         # committed.
-        self._pending.add(link.number)
+        self._pending[link.number] = None
         self._pump_soon()
 
     def link_closed(self, link: PeerLink, reason: str) -> None:
@@ -229,7 +233,7 @@ class MeshRunner:
         while event := self._node.next_event():
             match event:
                 case DataPending(conn_id=conn_id):
-                    self._pending.add(conn_id)
+                    self._pending[conn_id] = None
                 case Dial(address=address):
                     assert self.transport is not None
                     if refusal is None:
@@ -246,7 +250,7 @@ class MeshRunner:
 
     def send_all(self) -> None:
         """Send what waits, on every connection that can take more."""
-        pending, self._pending = self._pending, set()
+        pending, self._pending = self._pending, {}
         for number in pending:
             link = self._links.get(number)
             if link is None:

@@ -16,6 +16,7 @@ from weave_cli.contracts.other_hosts import RefusedHost, SilentPeer
 from weave_cli.escaping import escape_line
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
+from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.store.database import Store
 
 _KEY: Final = "peer_contacts"
@@ -27,6 +28,8 @@ _MOST_REFUSALS: Final = 200
 _SILENCE_S: Final = 3600.0
 #: Seconds by which a clock is set, not adjusted.
 _SET_S: Final = 2.0
+#: While a mesh forms, new contacts are written together, as each write waits for the disk.
+_SAVE_GAP_PER_HOST_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,6 +86,7 @@ class PeerContacts:
     _silences: dict[PeerName, _Silence] = field(default_factory=dict)
     """Of these, and of those that have left the mesh since."""
     _clock_lead_s: float = 0.0
+    _saves: RateLimiter = field(default_factory=lambda: RateLimiter(0))
 
     def recall(self) -> None:
         """At the start, when nobody is connected yet."""
@@ -106,7 +110,9 @@ class PeerContacts:
         contact = self._contacts.setdefault(name, _Contact())
         if (contact.nickname, contact.address) != (nickname, ip):
             contact.nickname, contact.address = nickname, ip
-            self._save()
+            self._saves.gap_s = _SAVE_GAP_PER_HOST_S * len(self._contacts)
+            self._saves.request(self.clock())
+            self.on_wake(self.clock())
 
     def refused(self, ip: str, reason: str) -> None:
         """A router runs at this address, but does not have our password."""
@@ -149,6 +155,16 @@ class PeerContacts:
             self._contacts[name].since = None
         if back:
             self._save()
+
+    def next_wake(self) -> float | None:
+        return self._saves.due
+
+    def on_wake(self, now: float) -> None:
+        if self._saves.take(now):
+            self._save()
+
+    def set_back(self, by_s: float) -> None:
+        self._saves.set_back(by_s)
 
     def find_refusal(self, name: PeerName) -> str:
         """Why a connection with the peer's host was refused in the last minutes; empty if none was."""

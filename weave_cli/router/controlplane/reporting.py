@@ -83,6 +83,9 @@ def make_report(sources: ReportSources) -> Report:
 
 def _router(sources: ReportSources) -> Router:
     node, options = sources.node, sources.options
+    # Each of them is in the lists of all others.
+    names = {peer.name: format_peer_name(peer.name) for peer in node.peers()}
+    nicknames = {peer.name: escape_line(peer.nickname) for peer in node.peers()}
     report: Router = {
         "Protocol": "weave",
         "ProtocolMinVersion": options.lowest_protocol_version,
@@ -101,8 +104,8 @@ def _router(sources: ReportSources) -> Router:
                 "Version": peer.version,
                 "Connections": [
                     {
-                        "Name": format_peer_name(link.remote),
-                        "NickName": escape_line(node.nickname_of(link.remote)),
+                        "Name": names.get(link.remote) or format_peer_name(link.remote),
+                        "NickName": nicknames.get(link.remote, ""),
                         "Address": escape_line(link.address),
                         "Outbound": link.outbound,
                         "Established": link.established,

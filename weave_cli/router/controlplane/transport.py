@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from weave_cli.daemons.rate_limited_log import RateLimitedLog
+from weave_cli.daemons.timeouts import align_timer
 from weave_cli.errors import HostProblem, LocalProtocolError
 from weave_cli.host.listeners import find_listener
 from weave_cli.host.own_addresses import has_moved, is_own_address
@@ -99,6 +100,7 @@ class PeerLink(asyncio.Protocol):
         self._socket: socket.socket | None = None
         self._local_ip = ""
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
         self._closed = False
 
     def send(self, *messages: tuple[int, bytes]) -> None:
@@ -163,7 +165,9 @@ class PeerLink(asyncio.Protocol):
         self.remote_ip = host
         self._local_ip = connection.getsockname()[0]
         self.address = self.address or f"{host}:{port}"
-        if not self.outbound:
+        if self.outbound:
+            self._owner.link_answered(self)
+        else:
             self._on_accepted(self)
             if self._closed:
                 return
@@ -226,16 +230,19 @@ class PeerLink(asyncio.Protocol):
     def _flush(self) -> None:
         if self._closed or self._transport is None or self._wire is None:
             return
-        if data := self._wire.data_to_send():
+        if (data := self._wire.data_to_send()) and not self._transport.is_closing():
             self._transport.write(data)
-        if self._timer:
-            self._timer.cancel()
         wake = self._wire.next_wake()
-        if wake is not None:
-            delay_s = max(0.0, wake - self._clock())
-            self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
+        # Most messages postpone the deadline. A timer that is early then costs less than a new one for each.
+        if wake is not None and (self._timer is None or wake < self._timer_at):
+            if self._timer:
+                self._timer.cancel()
+            self._timer_at = wake
+            now = self._clock()
+            self._timer = asyncio.get_running_loop().call_later(align_timer(wake, now) - now, self._on_timer)
 
     def _on_timer(self) -> None:
+        self._timer = None
         if self._wire is not None:
             self._wire.on_wake(self._clock())
             self._settle()

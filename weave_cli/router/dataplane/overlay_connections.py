@@ -25,13 +25,16 @@ from weave_cli.router.dataplane.settings import DataPlaneSettings
 from weave_cli.router.dataplane.sleeve_paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.dataplane.vxlan_fdb import VxlanFdb
 from weave_cli.router.dataplane.vxlan_paths import VxlanPaths
+from weave_cli.router.overlay.heartbeat_pace import Latency
 from weave_cli.router.overlay.interface import (
     BlackHole,
     ControlReady,
     Established,
     Failed,
     Held,
+    IntervalChanged,
     PathMtuChanged,
+    VxlanMode,
 )
 from weave_cli.router.overlay.sleeve import SLEEVE, SleeveConnection
 from weave_cli.router.overlay.switch import BestChanged, NoneWorks, OverlaySwitch, SwitchEvent
@@ -56,13 +59,15 @@ class OverlayConnections:
     ) -> None:
         """mtu: returns that of bridge and containers, once the host's network is made."""
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)
-        self.vxlan = VxlanPaths(settings.name, rng=rng, act=self._act_in_kernel)
+        latency = Latency()
+        self.vxlan = VxlanPaths(settings.name, rng=rng, act=self._act_in_kernel, latency=latency)
         self.sleeve = SleevePaths(
             settings.name,
             udp_port=settings.mesh_port,
             host=settings.host,
             trusted_subnets=settings.clear_sources,
             act=lambda conn_id, event: self._act(conn_id, SLEEVE, event),
+            latency=latency,
         )
         self.kernel = VxlanFdb(
             linger_s=settings.linger_s,
@@ -200,6 +205,7 @@ class OverlayConnections:
         indirect = frozenset(name for name, hop in hops.items() if hop != name)
         self.kernel.set_indirect(indirect)
         self._leading = frozenset(hops[name] for name in indirect)
+        self.vxlan.set_relays(self._leading)
         self._choose_relays()
 
     def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
@@ -222,13 +228,14 @@ class OverlayConnections:
 
     def diagnostics(self) -> dict[str, Any]:
         """By overlay, for experts: what the kernel carries to whom. Empty for sleeve, as in Go routers."""
+        modes = self.kernel.modes()
         vxlan_mode = [
             {
                 "Name": format_peer_name(one.neighbour.name),
                 "Address": one.neighbour.address,
-                "Carries": self.kernel.at(one.vxlan_end.address).name.lower(),
+                "Carries": modes.get(conn_id, VxlanMode.NOTHING).name.lower(),
             }
-            for one in self._connections.values()
+            for conn_id, one in self._connections.items()
         ]
         return {VXLAN: {"Port": self._settings.vxlan_port, "Carriage": vxlan_mode}, SLEEVE: None}
 
@@ -294,6 +301,8 @@ class OverlayConnections:
                 self._send_control(conn_id, tag, payload)
             case PathMtuChanged(text=text, has_lower_mtu=has_lower_mtu):
                 log.log(logging.WARNING if has_lower_mtu else logging.INFO, "%s", text)
+            case IntervalChanged(factor=factor):
+                self.sleeve.drive(conn_id, lambda sleeve, now: sleeve.slow_down(factor, now))
             case Established() if overlay != SLEEVE:
                 self._tasks.begin(self._carry(conn_id, connection))
             case Established():

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
+from weave_cli.daemons.timeouts import align_timer
+from weave_cli.router.overlay.heartbeat_pace import Latency
 from weave_cli.router.overlay.sleeve import SleeveConnection
 from weave_cli.router.overlay.vxlan import VxlanConnection
 
@@ -15,10 +17,11 @@ Overlay = TypeVar("Overlay", bound=VxlanConnection | SleeveConnection)
 class Paths(Generic[Overlay]):
     """By connection number; those of connections that have ended are ignored."""
 
-    def __init__(self, on_event: Callable[[int, Any], None]) -> None:
+    def __init__(self, on_event: Callable[[int, Any], None], latency: Latency | None) -> None:
         """`on_event` may release the connection."""
         self.overlays: dict[int, Overlay] = {}
         self._on_event = on_event
+        self._latency = latency
         self._timers: dict[int, asyncio.TimerHandle] = {}
 
     def drive(self, conn_id: int, call: Callable[[Overlay, float], object]) -> None:
@@ -29,9 +32,12 @@ class Paths(Generic[Overlay]):
         call(overlay, loop.time())  # monotonic, so that a changed system time does not look like silence
         while conn_id in self.overlays and (event := overlay.next_event()) is not None:
             self._on_event(conn_id, event)
-        self._cancel_timer(conn_id)
-        if conn_id in self.overlays and (wake := overlay.next_wake()) is not None:
-            self._timers[conn_id] = loop.call_at(wake, self._wake, conn_id)
+        wake, timer = overlay.next_wake() if conn_id in self.overlays else None, self._timers.get(conn_id)
+        wake = None if wake is None else align_timer(wake, loop.time())
+        if timer is None or timer.when() != wake:
+            self._cancel_timer(conn_id)
+            if wake is not None:
+                self._timers[conn_id] = loop.call_at(wake, self._wake, conn_id)
 
     def start(self, conn_id: int) -> None:
         self.drive(conn_id, lambda overlay, now: overlay.start(now))
@@ -48,6 +54,7 @@ class Paths(Generic[Overlay]):
         self._cancel_timer(conn_id)
 
     def _wake(self, conn_id: int) -> None:
+        self._timers.pop(conn_id, None)
         self.drive(conn_id, lambda overlay, now: overlay.on_wake(now))
 
     def _cancel_timer(self, conn_id: int) -> None:

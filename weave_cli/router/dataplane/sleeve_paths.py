@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import socket
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr
@@ -18,6 +18,7 @@ from weave_cli.names import PeerName
 from weave_cli.router.dataplane.paths import Paths
 from weave_cli.router.dataplane.sleeve_process import SleeveProcess
 from weave_cli.router.dataplane.tap_ports import TapPorts
+from weave_cli.router.overlay.heartbeat_pace import Latency
 from weave_cli.router.overlay.interface import Failed, Neighbour, VxlanMode
 from weave_cli.router.overlay.sleeve import LinkChanged, SleeveConnection, SpecialReady, completes_checksums
 from weave_cli.router.sleeve.messages import (
@@ -66,8 +67,9 @@ class SleevePaths(Paths[SleeveConnection]):
         host: str | None = None,
         trusted_subnets: tuple[Cidr, ...] | None = None,
         act: Callable[[int, Any], None],
+        latency: Latency | None = None,
     ) -> None:
-        super().__init__(self._do)
+        super().__init__(self._do, latency)
         self._us = us
         self._udp_address = (host or "0.0.0.0", udp_port)
         self._act = act
@@ -127,7 +129,11 @@ class SleevePaths(Paths[SleeveConnection]):
         """Prepare a connection, which starts later; `neighbour.udp_port` is that of its sleeve."""
         conn_id = neighbour.conn_id
         overlay = self.overlays[conn_id] = SleeveConnection(
-            neighbour, us=self._us, is_initiator=is_initiator, is_sealed=session_key is not None
+            neighbour,
+            us=self._us,
+            is_initiator=is_initiator,
+            is_sealed=session_key is not None,
+            latency=self._latency,
         )
         told = SetNeighbour(
             conn_id=conn_id,
@@ -135,7 +141,7 @@ class SleevePaths(Paths[SleeveConnection]):
             session_key=session_key,
             is_initiator=is_initiator,
             completes_checksums=completes_checksums(features),
-            **asdict(overlay.link),
+            **overlay.link._asdict(),
         )
         self._paths[conn_id] = _Path(told, vxlan_address, vxlan_source)
 
@@ -177,7 +183,7 @@ class SleevePaths(Paths[SleeveConnection]):
         path = self._paths[conn_id]
         match event:
             case LinkChanged(link=link):
-                self._tell(path, replace(path.told, **asdict(link)))
+                self._tell(path, replace(path.told, **link._asdict()))
             case SpecialReady(frame=frame, dont_fragment=dont_fragment):
                 self.process.send(SendSpecial(conn_id=conn_id, frame=frame, dont_fragment=dont_fragment))
             case _:

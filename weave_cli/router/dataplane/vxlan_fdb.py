@@ -14,10 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
 from weave_cli.contracts.networks import AUTOMATIC, Network
-from weave_cli.contracts.overlays import TunnelPeer
+from weave_cli.contracts.overlays import Forwarding, TunnelPeer
 from weave_cli.daemons.tasks import Tasks
 from weave_cli.errors import HostProblem
-from weave_cli.host.fdb import forget_hosts, forget_learned, read_fdb, reconcile_fdb
+from weave_cli.host.fdb import extend_fdb, forget_hosts, forget_learned, read_fdb, reconcile_fdb
 from weave_cli.host.wireguard import read_endpoints, reconcile_peers
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.forwarding import ForwardingPlan
@@ -34,6 +34,8 @@ _SECOND_LOOKS_S: Final = (1.0, 4.0)
 _LAST_LOOKS_S: Final = (*_SECOND_LOOKS_S, 15.0, 75.0)
 #: How long a peer without a connection is not reached through others: it may be coming back.
 _RETURN_S: Final = 5.0
+#: For so long after reading the kernel's entries, those of new connections are simply added.
+_TRUSTED_S: Final = 30.0
 
 
 class VxlanFdb:
@@ -63,6 +65,9 @@ class VxlanFdb:
         self._speaking = asyncio.Lock()
         self._turn: asyncio.Task[None] | None = None
         self._rests_until = 0.0
+        #: What the devices were told last, and until when we rely on their having it.
+        self._applied: dict[Network, Forwarding] = {}
+        self._trusted_until = 0.0
         self._has_tunnel = False
         #: What the WireGuard device was told last.
         self._admitted: dict[str, TunnelPeer | None] = {}
@@ -96,12 +101,12 @@ class VxlanFdb:
         """A connection began; heartbeats can be sent when this returns."""
         self._neighbours[neighbour.conn_id] = neighbour
         self._plan.add(neighbour)
-        await self.apply()
+        await self._update()
 
     async def admit(self, conn_id: int, peer: TunnelPeer) -> None:
         """The neighbour may use the tunnel."""
         self._plan.admit(conn_id, peer)
-        await self.apply()
+        await self._update()
 
     def expel(self, host: str) -> None:
         """Remove from the tunnel what ended connections left to the host at this IP address."""
@@ -114,7 +119,7 @@ class VxlanFdb:
     async def carry(self, conn_id: int) -> None:
         """VXLAN works on this connection."""
         self._plan.carry(conn_id)
-        await self.apply()
+        await self._update()
 
     def hold(self, conn_id: int) -> None:
         """VXLAN is silent on this connection."""
@@ -178,11 +183,17 @@ class VxlanFdb:
             for network in self._networks:
                 self._tasks.begin(self._in_thread(forget_hosts, addresses, network.vxlan))
 
-    def at(self, address: str) -> VxlanMode:
-        """What the kernel carries to that address."""
-        return self._plan.vxlan_mode(address)
+    def modes(self) -> dict[int, VxlanMode]:
+        """What the kernel is to carry, by connection."""
+        modes, nothing = self._plan.vxlan_modes(), VxlanMode.NOTHING
+        return {conn_id: modes.get(one.address, nothing) for conn_id, one in self._neighbours.items()}
 
     async def apply(self) -> None:
+        """Read the kernel's entries, and make them the planned ones."""
+        self._trusted_until = 0.0
+        await self._update()
+
+    async def _update(self) -> None:
         """Update the kernel, and tell the sleeve process what is left for it.
 
         The sleeve process takes over before an entry is removed, and stops after one was added: for a moment
@@ -204,8 +215,12 @@ class VxlanFdb:
             self._rests_until = 2 * clock() - began
 
     async def _apply_now(self) -> None:
-        aim = self._aim()
-        for conn_id, vxlan_mode in aim.items():
+        now = asyncio.get_running_loop().time()
+        if now >= self._trusted_until:
+            self._applied.clear()
+            self._trusted_until = now + _TRUSTED_S
+        aim = self.modes()
+        for conn_id, vxlan_mode in aim.items() - self._told.items():
             self._tell_if_new(conn_id, min(vxlan_mode, self._told.get(conn_id, VxlanMode.NOTHING)))
         peers = self._plan.wanted_peers()
         if self._has_tunnel and peers != self._admitted:
@@ -218,15 +233,24 @@ class VxlanFdb:
             self._admitted = peers
         for network in self._networks:
             try:
-                await self._in_thread(reconcile_fdb, self._plan.wanted(network), network.vxlan)
+                await self._update_device(network)
             except (HostProblem, OSError) as problem:
                 if network.is_automatic:  # without its entries there are no heartbeats
                     raise
                 # A device that somebody removed must not block the others; it is made again elsewhere.
                 log.warning("%s", problem)
-        for conn_id, vxlan_mode in self._aim().items():
-            # later changes have an `apply` of their own
+        for conn_id, vxlan_mode in self.modes().items() - self._told.items():
+            # later changes have an update of their own
             self._tell_if_new(conn_id, min(vxlan_mode, aim.get(conn_id, VxlanMode.NOTHING)))
+
+    async def _update_device(self, network: Network) -> None:
+        """Removals depend on what the kernel has learned, so they read its entries; as after a failure."""
+        wanted, before = self._plan.wanted(network), self._applied.pop(network, None)
+        if before is None or not before.entries <= wanted.entries:
+            await self._in_thread(reconcile_fdb, wanted, network.vxlan)
+        elif added := wanted.entries - before.entries:
+            await self._in_thread(extend_fdb, added, network.vxlan)
+        self._applied[network] = wanted
 
     async def _in_thread(self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
@@ -234,12 +258,10 @@ class VxlanFdb:
     def _find_addresses(self, peers: Container[PeerName]) -> frozenset[str]:
         return frozenset(one.address for one in self._neighbours.values() if one.name in peers)
 
-    def _aim(self) -> dict[int, VxlanMode]:
-        return {conn_id: self._plan.vxlan_mode(one.address) for conn_id, one in self._neighbours.items()}
-
     def _tell_if_new(self, conn_id: int, vxlan_mode: VxlanMode) -> None:
-        if self._told.get(conn_id, VxlanMode.NOTHING) is not vxlan_mode:
-            self._told[conn_id] = vxlan_mode
+        before = self._told.get(conn_id, VxlanMode.NOTHING)
+        self._told[conn_id] = vxlan_mode
+        if before is not vxlan_mode:
             self._tell(conn_id, vxlan_mode)
 
     def _leave(self) -> None:

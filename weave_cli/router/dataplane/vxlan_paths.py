@@ -7,7 +7,8 @@ import errno
 import os
 import random
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from weave_cli.errors import HostProblem
@@ -15,6 +16,8 @@ from weave_cli.names import BRIDGE, VXLAN_DEVICE, PeerName
 from weave_cli.router.dataplane.connection import Connection
 from weave_cli.router.dataplane.paths import Paths
 from weave_cli.router.overlay.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, decode_heartbeat
+from weave_cli.router.overlay.heartbeat_pace import CHECK_S, SHORTEST_INTERVAL_S, HeartbeatPace, Latency
+from weave_cli.router.overlay.interface import Held
 from weave_cli.router.overlay.vni_header import VXLAN_HEADER
 from weave_cli.router.overlay.vxlan import HeartbeatReady, VxlanConnection
 
@@ -25,13 +28,24 @@ _SENT_TOGETHER: Final = 10
 class VxlanPaths(Paths[VxlanConnection]):
     """The vxlan side of all connections. `act(conn_id, event)` gets events other than heartbeats."""
 
-    def __init__(self, us: PeerName, *, rng: random.Random, act: Callable[[int, Any], None]) -> None:
-        super().__init__(self._do)
+    def __init__(
+        self,
+        us: PeerName,
+        *,
+        rng: random.Random,
+        act: Callable[[int, Any], None],
+        latency: Latency | None = None,
+    ) -> None:
+        super().__init__(self._do, latency)
         self._us = us
         self._rng = rng
         self._act = act
         self._probes: dict[int, PathProbe] = {}
         self._socket: HeartbeatSocket | None = None
+        self._by_uid: dict[int, int] = {}
+        self._pace = HeartbeatPace()
+        self._interval_s = SHORTEST_INTERVAL_S
+        self._relays: Collection[PeerName] = ()
 
     def open(self) -> None:
         """Listen for heartbeats, on new devices if they were made anew. Raises HostProblem."""
@@ -49,11 +63,28 @@ class VxlanPaths(Paths[VxlanConnection]):
         end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else ""
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
         self.overlays[end.conn_id] = VxlanConnection(
-            connection.neighbour, us=self._us, mtu=mtu, rng=self._rng, overlay=connection.kernel_overlay
+            connection.neighbour,
+            us=self._us,
+            mtu=mtu,
+            rng=self._rng,
+            overlay=connection.kernel_overlay,
+            latency=self._latency,
         )
+        self._by_uid[end.uid] = end.conn_id
+        self._ask_for_interval(end.conn_id)
+        self._follow_pace()
+
+    def set_relays(self, names: frozenset[PeerName]) -> None:
+        """Sleeve carries frames for others to these neighbours, so it is not only in reserve there."""
+        changed, self._relays = names.symmetric_difference(self._relays), names
+        for conn_id in [one for one, overlay in self.overlays.items() if overlay.neighbour.name in changed]:
+            self._ask_for_interval(conn_id)
 
     def release(self, conn_id: int) -> None:
+        if (overlay := self.overlays.get(conn_id)) and self._by_uid.get(overlay.neighbour.uid) == conn_id:
+            del self._by_uid[overlay.neighbour.uid]
         super().release(conn_id)
+        asyncio.get_running_loop().call_soon(self._follow_pace)
         if probe := self._probes.pop(conn_id, None):
             probe.close()
 
@@ -65,6 +96,11 @@ class VxlanPaths(Paths[VxlanConnection]):
 
     def _do(self, conn_id: int, event: Any) -> None:
         refusal = None
+        if isinstance(event, Held) and self.overlays[conn_id].has_worked:
+            loop = asyncio.get_running_loop()
+            if self._pace.on_silence(loop.time()):
+                loop.call_soon(self._follow_pace)
+                loop.call_later(CHECK_S + 1, self._follow_pace)
         if not isinstance(event, HeartbeatReady):
             self._act(conn_id, event)
         elif event.kind is HeartbeatKind.FULL_SIZE:
@@ -75,6 +111,20 @@ class VxlanPaths(Paths[VxlanConnection]):
             refusal = self._socket.send(event.frame)
         if refusal is not None:
             self.overlays[conn_id].on_refusal(refusal)
+
+    def _follow_pace(self) -> None:
+        interval_s = self._pace.interval_s(len(self.overlays), asyncio.get_running_loop().time())
+        if interval_s != self._interval_s:
+            self._interval_s = interval_s
+            for conn_id in list(self.overlays):
+                self._ask_for_interval(conn_id)
+
+    def _ask_for_interval(self, conn_id: int) -> None:
+        def ask(overlay: VxlanConnection, now: float) -> None:
+            is_relay = overlay.neighbour.name in self._relays
+            overlay.want_interval(SHORTEST_INTERVAL_S if is_relay else self._interval_s, now)
+
+        self.drive(conn_id, ask)
 
     def _wake(self, conn_id: int) -> None:
         super()._wake(conn_id)
@@ -94,9 +144,8 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._send_heartbeats_together()
 
     def _hear(self, heartbeat: Heartbeat) -> None:
-        for conn_id, one in list(self.overlays.items()):
-            if one.neighbour.uid == heartbeat.uid:
-                self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
+        if (conn_id := self._by_uid.get(heartbeat.uid)) is not None:
+            self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
 
     def _close_socket(self) -> None:
         if self._socket is not None:
@@ -105,11 +154,14 @@ class VxlanPaths(Paths[VxlanConnection]):
             self._socket = None
 
 
-# From linux/in.h; the socket module does not have them.
+# From linux/in.h and socket.h; the socket module does not have them.
 _IP_MTU_DISCOVER: Final = 10
 _IP_PMTUDISC_PROBE: Final = 3
 _IP_MTU: Final = 14
+_SO_RCVBUFFORCE: Final = 33
 
+#: Room for large heartbeats of hundreds of neighbours while the router is busy; the default holds about 80.
+_BUFFER_BYTES: Final = 2 << 20
 _LARGEST_FRAME: Final = 65_600
 #: Frames read before other work gets its turn.
 _BATCH: Final = 64
@@ -133,6 +185,8 @@ class HeartbeatSocket:
             # protocol 0: this socket only sends
             self._sender.bind((VXLAN_DEVICE, 0))
             self._receiver.bind((BRIDGE, ETHERTYPE))
+            with suppress(PermissionError):  # in a user namespace
+                self._receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
         except OSError as error:
             self.close()
             raise HostProblem(

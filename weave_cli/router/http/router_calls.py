@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from aiohttp import web
@@ -16,6 +17,9 @@ from weave_cli.router.http.parameters import accepts_json, list_values, read_fla
 from weave_cli.router.http.roles import RouterService
 
 Pages = dict[str, Callable[[Report], str]]
+
+#: The report of more peers is encoded in a thread: with 200 it takes long enough to delay heartbeats.
+_LARGE_MESH: Final = 30
 
 STATUS_PAGES: Final[Pages] = {
     "/status": status_text.overview,
@@ -113,7 +117,9 @@ class RouterCalls:
         report = self._router.report()
         self._clients.add_to(report)
         if accepts_json(request):
-            text = json.dumps(report, indent=4, ensure_ascii=False)
+            encode = partial(json.dumps, report, indent=4, ensure_ascii=False)
+            is_large = len(report["Router"]["Peers"]) > _LARGE_MESH
+            text = await asyncio.to_thread(encode) if is_large else encode()
             return web.Response(body=text.encode("utf-8", "replace"), content_type="application/json")
         formats = request.query.getall("format", [])
         if len(formats) != 1:

@@ -29,6 +29,9 @@ _log = logging.getLogger(__name__)
 
 #: Every router gossips its complete state this often, in seconds.
 GOSSIP_INTERVAL_S = 30.0
+#: What is not urgent goes to so many of the neighbours that hear it from many others as well. Such a peer is
+#: left out of one round in 55 (e ** 4).
+_FEW = 4
 
 
 class Channels:
@@ -97,9 +100,18 @@ class Channels:
     def gossip_complete_states(self, now: float) -> None:
         """The periodic gossip: send everything to some neighbours."""
         for name, gossiper in self._gossipers.items():
-            state = gossiper.complete_state(now)
-            if state is not None:
-                self.gossip(name, state)
+            for connection in self.few_neighbours():
+                if (state := gossiper.periodic_state(connection.remote, now)) is not None:
+                    connection.outbox.add_gossip(name, state)
+
+    def few_neighbours(self) -> list[LocalConnection]:
+        """Random neighbours for what is not urgent."""
+        chosen, ours = self._random_neighbours(None), len(self._local_peer.peer.links)
+        supplied = [
+            one for one in chosen if one.is_shortcut or 2 * self._routes.count_links(one.remote) >= ours
+        ]
+        skipped = self._rng.sample(supplied, max(0, len(supplied) - _FEW))
+        return [one for one in chosen if one not in skipped]
 
     def _receive_unicast(self, payload: bytes, now: float) -> None:
         message = decode_unicast(payload)

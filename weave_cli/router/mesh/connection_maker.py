@@ -5,25 +5,35 @@ See docs/protocol/mesh.md#dialing.
 
 from __future__ import annotations
 
+import functools
 import random
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from weave_cli.contracts.report_states import OURSELF
 from weave_cli.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets, TargetStatus
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
-from weave_cli.router.mesh.peers import PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
 
 #: Evaluating all connections of all peers is expensive, so there are at least this many seconds between two
 #: rounds.
 _EVALUATION_GAP_S = 0.1
 
+#: So many new peers and pending connections of a neighbour pause dialling, for so long at most.
+_MANY_NEWCOMERS: Final = 5
+_LONGEST_PAUSE_S: Final = 10.0
+#: On a busy host, rounds are up to this far apart.
+_LONGEST_EVALUATION_GAP_S: Final = 2.0
+
 #: Other peers send these addresses, so anything else is ignored. That includes IPv6, which routers since 2.6
 #: may report.
-_ADDRESS: Final = re.compile(r"(?P<ip>[0-9A-Za-z.-]{1,253}):(?P<port>\d{1,5})", re.ASCII)
+_is_address: Final = functools.lru_cache(1024)(
+    re.compile(r"[0-9A-Za-z.-]{1,253}:\d{1,5}", re.ASCII).fullmatch
+)
 
 
 class ConnectionMaker:
@@ -35,8 +45,10 @@ class ConnectionMaker:
         self._local_peer = local_peer
         self._peers = peers
         self._port = port
-        self._discovery = discovery
+        self._discovery = Discovery(peers, port) if discovery else None
         self._targets = Targets(rng)
+        self._known = 0
+        self._grew_at = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
         self._evaluations = RateLimiter(_EVALUATION_GAP_S)
 
@@ -82,6 +94,9 @@ class ConnectionMaker:
         """
         self._targets.give_up(address, remote, reason)
 
+    def dial_answered(self, address: str, round_trip_s: float) -> None:
+        self._targets.answered(address, round_trip_s)
+
     def dial_failed(self, address: str, reason: str, now: float) -> None:
         """An attempt failed before the peer introduced itself."""
         self._targets.failed(address, reason, now)
@@ -92,8 +107,8 @@ class ConnectionMaker:
         self._targets.refused(address, remote, reason, now)
         self.refresh(now)
 
-    def connected(self, address: str, remote: PeerName) -> None:
-        self._targets.connected(address, remote)
+    def connected(self, address: str, remote: PeerName, now: float) -> None:
+        self._targets.connected(address, remote, now)
 
     def ended(self, address: str, reason: str, now: float) -> None:
         """A connection that we dialled has ended."""
@@ -121,7 +136,16 @@ class ConnectionMaker:
         deferred = {address for address, remote in wanted.items() if remote > self._local_peer.name} - direct
         # Try the first address of a name before the others.
         deferred |= direct - {target.dialled(self._port) for target in self._direct.values()}
-        due = self._targets.due(wanted, direct, self._local_peer.is_connected_to, now, deferred)
+        due = self._targets.due(
+            wanted,
+            direct,
+            self._local_peer.is_connected_to,
+            now,
+            deferred,
+            paused_until=self._find_pause(now),
+        )
+        gap_s = max(_EVALUATION_GAP_S, 4 * self._targets.pace.delay_s)
+        self._evaluations.gap_s = min(gap_s, _LONGEST_EVALUATION_GAP_S)
         problem = self._local_peer.limit_problem()
         if problem is None:
             return due
@@ -129,9 +153,23 @@ class ConnectionMaker:
             self._targets.failed(address, problem, now)
         return []
 
+    def _find_pause(self, now: float) -> float:
+        """Until when only direct peers are dialled.
+
+        While many hosts join, connections between them can wait: the one that all have dialled has to get
+        through its queue first, perhaps on the same machine.
+        """
+        before, self._known = self._known, len(self._peers)
+        if self._known - before >= _MANY_NEWCOMERS:
+            self._grew_at = now
+        neighbours = filter(None, map(self._peers.get, self._local_peer.peer.linked))
+        is_busy = any(len(one.linked) - len(one.established) >= _MANY_NEWCOMERS for one in neighbours)
+        return self._grew_at + _LONGEST_PAUSE_S if is_busy else 0.0
+
     def set_back(self, by_s: float) -> None:
         self._evaluations.set_back(by_s)
         self._targets.set_back(by_s)
+        self._grew_at -= by_s
 
     def targets(self) -> tuple[TargetStatus, ...]:
         """Addresses that are waiting for an attempt or being dialled."""
@@ -182,7 +220,8 @@ class ConnectionMaker:
         unmet = find_unconnected(self._direct.values(), connections, self._port)
         wanted = {address: UNKNOWN_PEER for target in unmet for address in target.all_dialled(self._port)}
         if self._discovery:
-            wanted.update(find_discovered(self._local_peer.name, self._peers, connections, self._port))
+            us = self._local_peer.peer
+            wanted.update(self._discovery.find(self._peers.names - us.linked - {us.name}))
         for connection in connections:
             wanted.pop(connection.address, None)
         return wanted
@@ -204,21 +243,50 @@ def find_unconnected(
             yield target
 
 
-def find_discovered(
-    us: PeerName, peers: PeerTable, connections: Iterable[LocalConnection], port: int
-) -> Iterator[tuple[str, PeerName]]:
-    """Addresses and names of unconnected peers, as other peers report them.
+class Discovery:
+    """Addresses of peers as others report them.
 
     An address that a peer has dialled is used as it is. The port of an inbound connection is meaningless, so
-    ours is used.
+    ours is used. A full mesh of 200 has 40,000 reports, so only changed descriptions are read again.
     """
-    unconnected = peers.names - {us} - {connection.remote for connection in connections}
-    if not unconnected:
-        return
-    for peer in peers:
-        for link in peer.links:
-            if link.remote in unconnected and (match := _ADDRESS.fullmatch(link.address)):
-                yield link.address if link.outbound else f"{match['ip']}:{port}", link.remote
+
+    def __init__(self, peers: PeerTable, port: int) -> None:
+        self._peers = peers
+        self._port = port
+        self._read: dict[PeerName, tuple[Peer, frozenset[tuple[str, PeerName]]]] = {}
+        self._reports: Counter[tuple[str, PeerName]] = Counter()
+
+    def find(self, unconnected: Collection[PeerName]) -> list[tuple[str, PeerName]]:
+        """Addresses and names of these peers."""
+        if not unconnected:
+            self._read.clear()
+            self._reports.clear()
+            return []
+        for name in self._read.keys() - self._peers.names:
+            self._withdraw(self._read.pop(name)[1])
+        for peer in self._peers:
+            read, before = self._read.get(peer.name, (None, frozenset[tuple[str, PeerName]]()))
+            if read is not peer:
+                found = self._read_links(peer)
+                self._read[peer.name] = (peer, found)
+                self._reports.update(sorted(found - before))
+                self._withdraw(before - found)
+        return [report for report in self._reports if report[1] in unconnected and _is_address(report[0])]
+
+    def _read_links(self, peer: Peer) -> frozenset[tuple[str, PeerName]]:
+        port = f":{self._port}"
+        return frozenset(
+            [
+                (link.address if link.outbound else link.address.rpartition(":")[0] + port, link.remote)
+                for link in peer.links
+            ]
+        )
+
+    def _withdraw(self, reports: Iterable[tuple[str, PeerName]]) -> None:
+        for report in reports:
+            self._reports[report] -= 1
+            if not self._reports[report]:
+                del self._reports[report]
 
 
 def _host_of(address: str) -> str:

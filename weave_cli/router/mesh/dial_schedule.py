@@ -1,8 +1,12 @@
 """Known addresses, and when to dial each of them next (docs/protocol/mesh.md#dialing).
 
-Go routers lack two of the rules. A target whose peer is already connected through another address is not
-dialled: that would only create a duplicate connection. And of two peers that discover each other, only the
-one with the higher name dials immediately; otherwise each pair of a forming mesh would connect twice.
+Go routers lack three of the rules:
+
+- Only a few addresses are dialled at a time (dial_pace.py).
+- A target whose peer is already connected through another address is not dialled: that would only create a
+  duplicate connection.
+- Of two peers that discover each other, only the one with the higher name dials immediately; otherwise each
+  pair of a forming mesh would connect twice.
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.names import PeerName
+from weave_cli.router.mesh.dial_pace import DialPace
 
 FIRST_INTERVAL_S: Final = 2.0
 #: Go routers wait up to six minutes, which is long for a host that has just come back.
@@ -99,6 +104,8 @@ class _Target:
     lost_at: float | None = None
     error: str | None = None
     given_up: bool = False
+    #: Known once the host has accepted the current attempt.
+    round_trip_s: float | None = None
     remote: PeerName | None = None
 
     @property
@@ -113,6 +120,8 @@ class Targets:
         self._rng = rng
         self._targets: dict[str, _Target] = {}
         self._next_try: float | None = None
+        self.pace = DialPace()
+        self._deferred = 0
 
     @property
     def next_try(self) -> float | None:
@@ -126,29 +135,68 @@ class Targets:
         is_connected: Callable[[PeerName], bool],
         now: float,
         deferred: Collection[str] = (),
+        *,
+        paused_until: float = 0.0,
     ) -> list[str]:
         """Return the addresses to dial now, and mark them as being dialled.
 
         `wanted` are the currently valid targets, `direct` all addresses of direct peers, and `deferred` those
-        of peers that are expected to dial us.
+        of peers that are expected to dial us. Before `paused_until` only direct peers are dialled.
         """
         deferral_s = DEFERRAL_S * (1 + len(deferred) / _DEFERRAL_DOUBLES_AT)
-        for address in sorted(wanted):
-            if address not in self._targets:
-                wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in deferred else 0
-                self._targets[address] = _Target(address, next_try=now + wait_s, since=now)
+        for address in sorted(set(wanted) - self._targets.keys()):
+            wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in deferred else 0
+            self._targets[address] = _Target(address, next_try=now + wait_s, since=now)
         for target in [target for target in self._targets.values() if target.is_idle]:
             if target.state is _State.SUSPENDED:  # its host was connected in another way
                 target.since = now
             self._settle(target, wanted, direct, is_connected)
-        waiting = [target for target in self._targets.values() if target.state is _State.WAITING]
-        due = [target for target in waiting if target.next_try is not None and target.next_try <= now]
-        for target in due:
-            target.state = _State.ATTEMPTING
-            target.tried_at = now
-        later = [target.next_try for target in waiting if target.state is _State.WAITING]
-        self._next_try = min((moment for moment in later if moment is not None), default=None)
-        return [target.address for target in due]
+        self.pace.update(len(wanted), now)
+        if len(deferred) < self._deferred:
+            self._defer_again(deferred, now)
+        self._deferred = len(deferred)
+        paused_until = max(paused_until, self.pace.paused_until)
+        tries = {
+            target: max(target.next_try, 0 if target.address in direct else paused_until)
+            for target in self._targets.values()
+            if target.state is _State.WAITING and target.next_try is not None
+        }
+        return self._begin_attempts(tries, now)
+
+    def _begin_attempts(self, tries: dict[_Target, float], now: float) -> list[str]:
+        """tries: when each waiting target may be dialled."""
+        due = [target for target, at in tries.items() if at <= now]
+        # Shuffled, or all routers would dial the same one first.
+        self._rng.shuffle(due)
+        due.sort(key=lambda target: target.next_try or 0.0)
+        dialled = due[: max(0, self.pace.at_once - len(self._list_attempts(now)))]
+        for target in dialled:
+            target.state, target.tried_at, target.round_trip_s = _State.ATTEMPTING, now, None
+            del tries[target]
+        later = self._list_attempts(now) if len(dialled) < len(due) else tries.values()
+        self._next_try = min(later, default=None)
+        return sorted(target.address for target in dialled)
+
+    def _list_attempts(self, now: float) -> list[float]:
+        """For each attempt that counts against the limit, when it will no longer."""
+        ends = (
+            # A router that has failed before may hang, and must not keep others waiting again and again.
+            one.tried_at + self.pace.patience_s(is_answered=one.round_trip_s is not None and not one.error)
+            for one in self._targets.values()
+            if one.state is _State.ATTEMPTING
+        )
+        return [at for at in ends if at > now]
+
+    def answered(self, address: str, round_trip_s: float) -> None:
+        """The host has accepted our TCP connection."""
+        if target := self._targets.get(address):
+            target.round_trip_s = round_trip_s
+
+    def _defer_again(self, deferred: Iterable[str], now: float) -> None:
+        """One of them has dialled us, so the others are likely to: they may have many to dial."""
+        for target in filter(None, map(self._targets.get, deferred)):
+            if target.error is None and target.next_try is not None:
+                target.next_try = max(target.next_try, now + DEFERRAL_S + self.pace.pause_s)
 
     def _settle(
         self,
@@ -202,9 +250,11 @@ class Targets:
         if target := self._targets.get(address):
             self._back_off(target, reason, now)
 
-    def connected(self, address: str, remote: PeerName) -> None:
+    def connected(self, address: str, remote: PeerName, now: float) -> None:
         """The attempt became a connection to this peer."""
         if target := self._targets.get(address):
+            if target.round_trip_s is not None:
+                self.pace.add(now - target.tried_at, target.round_trip_s, now)
             target.state = _State.CONNECTED
             target.error = None
             target.given_up = False

@@ -73,6 +73,10 @@ class Gossiper:
         """Everything we know, for new neighbours and the periodic gossip; None if there is nothing."""
         return None
 
+    def periodic_state(self, neighbour: PeerName, now: float) -> GossipData | None:
+        """What the periodic gossip tells this neighbour."""
+        return self.complete_state(now)
+
 
 class PeerDirectory(Protocol):
     """The peers that are in the mesh now."""

@@ -30,6 +30,8 @@ class LocalConnection:
     sends_to_all: bool = False
     #: Since when the remote has its name at its address, in Unix seconds; None if it does not tell.
     name_since: int | None = None
+    #: Does it only shorten routes, between peers that have several other connections?
+    is_shortcut: bool = False
     #: The connection as described to other peers.
     link: Link = field(init=False)
 
@@ -104,7 +106,7 @@ class LocalPeer:
 
     def establish(self, connection: LocalConnection) -> None:
         connection.established = True
-        connection.link = replace(connection.link, established=True)
+        connection.link = connection.link._replace(established=True)
         self._new_version()
 
     def remove(self, connection: LocalConnection) -> None:

@@ -34,13 +34,20 @@ from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.mesh.peers import Applied, Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.routes import Routes
-from weave_cli.router.mesh.topology import TopologyChannel, TopologyUpdates, sends_to_all, topology_features
+from weave_cli.router.mesh.topology import (
+    TopologyChannel,
+    TopologyUpdates,
+    are_well_connected,
+    sends_to_all,
+    topology_features,
+)
 from weave_cli.router.wire.intro import Features
 
 _log = logging.getLogger(__name__)
 
 _COLLECT_GAP_S = 1.0
 _ROUTES_GAP_S = 0.1
+_ROUTES_GAP_PER_PEER_S = 0.005
 
 
 class MeshNode:
@@ -66,14 +73,14 @@ class MeshNode:
         self._channels = Channels(self._local_peer, self._routes, rng)
         self._maker = ConnectionMaker(self._local_peer, self._peers, port=port, discovery=discovery, rng=rng)
         self._events: deque[MeshEvent] = deque()
-        self._topology = TopologyUpdates(name, self._peers, self._routes, self._channels, rng)
-        #: The sender of the message being handled.
-        self._source: LocalConnection | None = None
+        self._topology = TopologyUpdates(self._local_peer, self._peers, self._routes, self._channels, rng)
         self._collection_limit = RateLimiter(_COLLECT_GAP_S)
         self._route_reports = RateLimiter(_ROUTES_GAP_S)
         # spread out, for routers that start together
         self._next_gossip = now + rng.uniform(0, GOSSIP_INTERVAL_S)
-        self._channels.open(topology.CHANNEL, TopologyChannel(self._peers, self._on_applied))
+        self._channels.open(
+            topology.CHANNEL, TopologyChannel(self._local_peer, self._peers, self._on_applied)
+        )
 
     # Gossip channels
 
@@ -99,7 +106,7 @@ class MeshNode:
 
     def features(self) -> Mapping[str, str]:
         """Features to announce (docs/protocol/mesh.md#features)."""
-        return topology_features()
+        return topology_features(len(self._local_peer.peer.links))
 
     def check_introduction(self, features: Features, address: str, outbound: bool) -> None:
         """Raise RemoteProtocolError for a peer that must be refused (docs/protocol/mesh.md#features)."""
@@ -170,16 +177,21 @@ class MeshNode:
                 self._collect(now)
             raise RemoteProtocolError(decision.refusal)
         known = self._peers.get(features.name)
-        is_new = known is None or known.uid != features.uid
-        needs_state = is_new or features.name not in self._routes.unicast
-        is_reached = not is_new and features.name in self._routes.unicast_all
-        if known is None:
+        is_undescribed = known is None or known.uid == 0
+        has_restarted = known is not None and known.uid not in (0, features.uid)
+        needs_state = is_undescribed or has_restarted or features.name not in self._routes.unicast
+        is_reached = not has_restarted and features.name in self._routes.unicast_all
+        candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
+        if is_undescribed:
             self._peers.put(described)
         self._local_peer.add(candidate)
         if candidate.outbound:
-            self._maker.connected(candidate.address, candidate.remote)
+            self._maker.connected(candidate.address, candidate.remote, now)
         self._topology_changed(now)
-        self._topology.announce({candidate.remote}, now)
+        if candidate.is_shortcut:
+            self._topology.announce_later(now)
+        else:
+            self._topology.announce(() if is_reached else {candidate.remote}, now)
         if needs_state:
             # A peer that gossip already reaches through others gets topology updates. Sending all of the
             # topology on each new connection would be most of the traffic while a mesh forms.
@@ -192,7 +204,10 @@ class MeshNode:
         if connection is not None and not connection.established:
             self._local_peer.establish(connection)
             self._topology_changed(now)
-            self._topology.announce((), now)
+            if connection.is_shortcut:
+                self._topology.announce_later(now)
+            else:
+                self._topology.announce((), now)
         self._do_due_work(now)
 
     def receive(self, conn_id: int, tag: int, payload: bytes, now: float) -> None:
@@ -200,7 +215,6 @@ class MeshNode:
         connection = self._local_peer.connection(conn_id)
         if connection is None:
             return
-        self._source = connection
         try:
             self._channels.receive(tag, payload, now)
         except RemoteProtocolError as problem:
@@ -256,6 +270,10 @@ class MeshNode:
             _log.info("Peer %s has the address %s now", target.text, " or ".join(target.addresses))
         self._do_due_work(now)
 
+    def dial_answered(self, address: str, round_trip_s: float) -> None:
+        """The TCP connection of a Dial is open."""
+        self._maker.dial_answered(address, round_trip_s)
+
     def dial_failed(self, address: str, reason: str, now: float) -> None:
         """A Dial failed before `add_connection`."""
         self._maker.dial_failed(address, reason, now)
@@ -270,7 +288,7 @@ class MeshNode:
     def next_wake(self) -> float:
         moments = (
             self._next_gossip,
-            self._topology.limiter.due,
+            self._topology.next_wake(),
             self._collection_limit.due,
             self._route_reports.due,
             self._maker.next_wake(),
@@ -287,16 +305,16 @@ class MeshNode:
     def set_back(self, by_s: float) -> None:
         """The clock was set back by this many seconds; timers are moved accordingly."""
         self._next_gossip -= by_s
-        for part in (self._topology.limiter, self._collection_limit, self._route_reports, self._maker):
+        for part in (self._topology, self._collection_limit, self._route_reports, self._maker):
             part.set_back(by_s)
 
     def _do_due_work(self, now: float) -> None:
         """Do rate-limited work that is due. Every public method that may request some ends with this."""
         if self._collection_limit.take(now):
             self._collect(now)
-        if self._topology.limiter.take(now):
+        if (due := self._topology.next_wake()) is not None and due <= now:
             self._collect_first(now)
-            self._topology.send()
+            self._topology.send(now)
         self._events.extend(Dial(address) for address in self._maker.evaluate(now))
         if self._route_reports.take(now):
             self._events.append(RoutesChanged())
@@ -307,14 +325,17 @@ class MeshNode:
         if applied.stale_self is not None:
             self._local_peer.exceed_version(applied.stale_self)
             self._topology.announce((), now)
-        if to_pass_on:
-            self._topology.relay(to_pass_on, self._source, now)
+        if to_pass_on and applied.has_only_shortcuts:
+            self._topology.relay_later(to_pass_on, now)
+        elif to_pass_on:
+            self._topology.relay(to_pass_on, now)
         if applied.improved:
             self._topology_changed(now)
         self._collection_limit.request(now)
 
     def _topology_changed(self, now: float) -> None:
         self._routes.invalidate()
+        self._route_reports.gap_s = max(_ROUTES_GAP_S, _ROUTES_GAP_PER_PEER_S * len(self._peers))
         self._route_reports.request(now)
         self._maker.refresh(now)
         if self._local_peer.resolve_short_id_conflict():

@@ -7,6 +7,7 @@ order.
 
 from __future__ import annotations
 
+import functools
 import logging
 from collections import deque
 from collections.abc import Callable
@@ -23,6 +24,9 @@ _log = logging.getLogger(__name__)
 _RAW_LIMIT: Final = 32 * 1024 * 1024
 #: Memory that a message takes besides its payload.
 _RAW_OVERHEAD: Final = 200
+
+#: The same message often goes to all neighbours.
+_encode = functools.lru_cache(4)(encode_gossip)
 
 
 class _ChannelQueue:
@@ -87,8 +91,7 @@ class Outbox:
                 items.insert(0, (Tag.GOSSIP, self._us, waiting.gossip))
             for tag, source, data in items:
                 for part in data.split():
-                    gossip = Gossip(channel=channel, source=source, data=part.encode(now))
-                    messages.append((tag, encode_gossip(gossip)))
+                    messages.append((tag, _encode(Gossip(channel, source, part.encode(now)))))
         return messages
 
     def _notify(self) -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Final, NamedTuple
 
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName, format_peer_name
@@ -19,8 +20,7 @@ SHORT_IDS: Final = 4096
 MOST_PEERS: Final = 1 << 14
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Link:
+class Link(NamedTuple):
     """A connection in a peer's own list; `address` is the other end as that peer sees it."""
 
     remote: PeerName
@@ -29,7 +29,7 @@ class Link:
     established: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Peer:
     """A peer's description of itself. A peer that others only mentioned has uid 0 and version 0."""
 
@@ -39,6 +39,17 @@ class Peer:
     version: int = 0
     short_id: int | None = None
     links: tuple[Link, ...] = ()
+
+    @cached_property
+    def linked(self) -> frozenset[PeerName]:
+        """The peers that it lists a connection to."""
+        return frozenset([link.remote for link in self.links])
+
+    @cached_property
+    def established(self) -> frozenset[PeerName]:
+        """The peers that it lists an established connection to."""
+        names = [link.remote for link in self.links if link.established]
+        return self.linked if len(names) == len(self.links) else frozenset(names)
 
     def __hash__(self) -> int:
         # Lists of links are long, and descriptions that agree on these three are nearly always equal.
@@ -56,6 +67,8 @@ class Applied:
 
     received: frozenset[PeerName]
     improved: frozenset[PeerName]
+    #: Whether all that is new is further connections between known peers.
+    has_only_shortcuts: bool = field(default=False, compare=False)
     stale_self: int | None
 
 
@@ -99,17 +112,20 @@ class PeerTable:
         """
         # Peers that known descriptions mention are known already, or were removed as unreachable.
         unread = [peer for peer in update if not self._has(peer)]
-        mentioned = {link.remote for peer in unread for link in peer.links}
+        mentioned = set[PeerName]().union(*(peer.linked for peer in unread))
         unknown = mentioned.union(peer.name for peer in unread) - self._peers.keys()
         if len(self._peers) + len(unknown) > MOST_PEERS:
             raise RemoteProtocolError(f"topology update with {len(unknown)} new peers, too many for a mesh")
         improved: set[PeerName] = set()
+        has_only_shortcuts = not unknown
         stale_self: int | None = None
         for peer in unread:
             if peer.name == self._our_name:
                 if self._is_earlier_self(peer):
                     stale_self = max(peer.version, stale_self or 0)
             elif self._is_newer(peer):
+                known = self._peers.get(peer.name, peer)
+                has_only_shortcuts &= known.uid in (0, peer.uid) and known.linked <= peer.linked
                 self._peers[peer.name] = peer
                 self.changes += 1
                 improved.add(peer.name)
@@ -120,6 +136,7 @@ class PeerTable:
         return Applied(
             received=frozenset(peer.name for peer in update),
             improved=frozenset(improved),
+            has_only_shortcuts=has_only_shortcuts,
             stale_self=stale_self,
         )
 
@@ -147,14 +164,13 @@ class PeerTable:
 
         All connections count, established or not. Our own entry must be up to date.
         """
-        reached = {self._our_name}
+        unreached = self._peers.keys() - {self._our_name}
         waiting = [self._our_name]
-        while waiting and len(reached) < len(self._peers):
-            for link in self._peers[waiting.pop()].links:
-                if link.remote not in reached and link.remote in self._peers:
-                    reached.add(link.remote)
-                    waiting.append(link.remote)
-        lost = tuple(peer for name, peer in self._peers.items() if name not in reached)
+        while waiting and unreached:
+            found = unreached & self._peers[waiting.pop()].linked
+            unreached -= found
+            waiting += found
+        lost = tuple(peer for name, peer in self._peers.items() if name in unreached)
         for peer in lost:
             del self._peers[peer.name]
             self.changes += 1

@@ -41,3 +41,29 @@ class RateLimiter:
     def take(self, now: float) -> bool:
         """True once for each round that is due; the caller does it then."""
         return self._due is not None and self._due <= now and self.take_early(now)
+
+
+class Debouncer:
+    """Work that waits until its requests have stopped coming."""
+
+    def __init__(self) -> None:
+        self._first: float | None = None
+        #: When the work may be done; None if it was not requested.
+        self.due: float | None = None
+
+    def request(self, now: float, *, quiet_s: float, longest_s: float) -> None:
+        """It is due `quiet_s` after the last request, and at the latest `longest_s` after the first."""
+        self._first = now if self._first is None else self._first
+        self.due = min(now + quiet_s, self._first + longest_s)
+
+    def is_due(self, now: float) -> bool:
+        return self.due is not None and self.due <= now
+
+    def cancel(self) -> None:
+        """The work was done."""
+        self._first = self.due = None
+
+    def set_back(self, by_s: float) -> None:
+        if self._first is not None and self.due is not None:
+            self._first -= by_s
+            self.due -= by_s

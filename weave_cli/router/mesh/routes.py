@@ -5,39 +5,40 @@ Tables are computed on demand. Routers with the same data compute the same ones.
 
 from __future__ import annotations
 
+import itertools
 import math
 import random
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from weave_cli.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.peers import PeerTable
 
-#: Returns the peers that a peer has a link to, for one of the two kinds of links.
-Neighbours = Callable[[PeerName], frozenset[PeerName]]
+#: Returns those of some peers that a peer has a link to, for one of the two kinds of links.
+Neighbours = Callable[[PeerName, set[PeerName]], set[PeerName]]
 
 
 def find_routes(
-    start: PeerName, neighbours: Neighbours, known: int, stop: PeerName | None = None
+    start: PeerName, neighbours: Neighbours, known: Iterable[PeerName], stop: PeerName | None = None
 ) -> tuple[bool, dict[PeerName, PeerName]]:
-    """Breadth first from `start`: whether `stop` was met, and every peer reached with its next hop.
+    """Breadth first from `start`: whether `stop` was met, and every known peer reached with its next hop.
 
-    Peers of a level are visited in ascending order of their names. `known` is the number of peers, after
-    which the search can end.
+    Peers of a level are visited in ascending order of their names.
     """
     hops = {start: UNKNOWN_PEER}
+    unreached = set(known) - {start}
     level = [start]
     while level:
         following: list[PeerName] = []
         for name in sorted(level):
             if name == stop:
                 return True, hops
-            if len(hops) == known:
+            found = neighbours(name, unreached)
+            hops.update(zip(found, found if name == start else itertools.repeat(hops[name]), strict=False))
+            unreached -= found
+            if not unreached:
                 return stop in hops, hops
-            for linked in neighbours(name):
-                if linked not in hops:
-                    hops[linked] = linked if name == start else hops[name]
-                    following.append(linked)
+            following += found
         level = following
     return False, hops
 
@@ -45,9 +46,9 @@ def find_routes(
 class _Tree:
     """Unicast and broadcast tables for one kind of links."""
 
-    def __init__(self, us: PeerName, known: int, neighbours: Neighbours) -> None:
+    def __init__(self, us: PeerName, peers: PeerTable, neighbours: Neighbours) -> None:
         self._us = us
-        self._known = known
+        self._peers = peers
         self._neighbours = neighbours
         self._unicast: dict[PeerName, PeerName] | None = None
         self._broadcast: dict[PeerName, tuple[PeerName, ...]] = {}
@@ -55,13 +56,14 @@ class _Tree:
     @property
     def unicast(self) -> Mapping[PeerName, PeerName]:
         if self._unicast is None:
-            _, self._unicast = find_routes(self._us, self._neighbours, self._known)
+            _, self._unicast = find_routes(self._us, self._neighbours, self._peers.names)
         return self._unicast
 
     def broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
         if source not in self._broadcast:
-            found, hops = find_routes(source, self._neighbours, self._known, stop=self._us)
-            onwards = self._neighbours(self._us) - hops.keys() if found else ()
+            known = self._peers.names
+            found, hops = find_routes(source, self._neighbours, known, stop=self._us)
+            onwards = self._neighbours(self._us, set(known) - hops.keys()) if found else ()
             self._broadcast[source] = tuple(sorted(onwards))
         return self._broadcast[source]
 
@@ -76,10 +78,8 @@ class Routes:
 
     def invalidate(self) -> None:
         """Drop the tables."""
-        self._linked: dict[PeerName, frozenset[PeerName]] = {}
-        self._established: dict[PeerName, frozenset[PeerName]] = {}
-        self._frames = _Tree(self._us, len(self._peers), self._symmetric_neighbours)
-        self._gossip = _Tree(self._us, len(self._peers), self._all_neighbours)
+        self._frames = _Tree(self._us, self._peers, self._symmetric_neighbours)
+        self._gossip = _Tree(self._us, self._peers, self._all_neighbours)
 
     @property
     def unicast(self) -> Mapping[PeerName, PeerName]:
@@ -109,27 +109,13 @@ class Routes:
         draws = {name: rng.random() ** (1 / weight) for name, weight in sorted(weights.items())}
         return sorted(draws, key=draws.__getitem__, reverse=True)[:wanted]
 
-    def is_linked(self, name: PeerName, other: PeerName) -> bool:
-        """Whether that peer lists a connection to the other one."""
-        return name in self._peers and other in self._all_neighbours(name)
+    def count_links(self, name: PeerName) -> int:
+        """How many connections that peer lists."""
+        return len(self._peers[name].links) if name in self._peers else 0
 
-    def _all_neighbours(self, name: PeerName) -> frozenset[PeerName]:
-        linked = self._linked.get(name)
-        if linked is None:
-            linked = frozenset(link.remote for link in self._peers[name].links if link.remote in self._peers)
-            self._linked[name] = linked
-        return linked
+    def _all_neighbours(self, name: PeerName, among: set[PeerName]) -> set[PeerName]:
+        return among & self._peers[name].linked
 
-    def _symmetric_neighbours(self, name: PeerName) -> frozenset[PeerName]:
-        return frozenset(other for other in self._established_at(name) if name in self._established_at(other))
-
-    def _established_at(self, name: PeerName) -> frozenset[PeerName]:
-        established = self._established.get(name)
-        if established is None:
-            established = frozenset(
-                link.remote
-                for link in self._peers[name].links
-                if link.established and link.remote in self._peers
-            )
-            self._established[name] = established
-        return established
+    def _symmetric_neighbours(self, name: PeerName, among: set[PeerName]) -> set[PeerName]:
+        peers = self._peers
+        return {other for other in among & peers[name].established if name in peers[other].established}

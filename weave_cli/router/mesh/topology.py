@@ -2,24 +2,22 @@
 
 Go routers send their changes, and relay those of others, to a few random neighbours. In a full mesh everybody
 then hears everything several times. Our routers send their own changes to all neighbours, and announce this
-with a feature. Changes that came from the peer itself are relayed only to those that are not its neighbours.
-On two cores with twenty routers this saved 83 % of the messages and 73 % of the CPU time while the mesh
-formed.
+with a feature. So their descriptions are relayed and repeated only to those that are not their neighbours.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Self
 
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.gossip import Gossiper
-from weave_cli.router.mesh.local_peer import LocalConnection
-from weave_cli.router.mesh.peers import Applied, PeerTable
-from weave_cli.router.mesh.rate_limit import RateLimiter
+from weave_cli.router.mesh.local_peer import LocalPeer
+from weave_cli.router.mesh.peers import Applied, Peer, PeerTable
+from weave_cli.router.mesh.rate_limit import Debouncer, RateLimiter
 from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 
@@ -28,11 +26,20 @@ CHANNEL = "topology"
 #: Announces that we send our own changes to all neighbours; Go routers ignore it.
 _FEATURE: Final = "TopologyNews"
 _ALL: Final = "all"
-#: Every update costs each peer work, so the interval grows with the mesh. Seconds per known peer, and the
-#: limits; Go routers always wait for the upper one.
+#: Announces that we have at least _WELL_CONNECTED connections.
+_CONNECTIONS_FEATURE: Final = "WellConnected"
+#: The first connections of a peer are announced at once: without them, others would forget it when its only
+#: known neighbour fails.
+_WELL_CONNECTED: Final = 4
+#: Every update costs each peer work, so the interval grows with the mesh: seconds per known peer, and the
+#: limits.
 _GAP_PER_PEER_S: Final = 0.025
 _SHORTEST_GAP_S: Final = 0.1
-_LONGEST_GAP_S: Final = 1.0
+_LONGEST_GAP_S: Final = 5.0
+#: For changes of who can be reached; Go routers always wait that long.
+_LONGEST_URGENT_GAP_S: Final = 1.0
+#: Further connections are announced when there was no new one for an interval, or else after this many.
+_MOST_GAPS: Final = 12
 
 
 class TopologyData:
@@ -65,8 +72,12 @@ class TopologyChannel(Gossiper):
     """
 
     def __init__(
-        self, peers: PeerTable, on_applied: Callable[[Applied, frozenset[PeerName], float], None]
+        self,
+        local_peer: LocalPeer,
+        peers: PeerTable,
+        on_applied: Callable[[Applied, frozenset[PeerName], float], None],
     ) -> None:
+        self._local_peer = local_peer
         self._peers = peers
         self._on_applied = on_applied
 
@@ -86,9 +97,27 @@ class TopologyChannel(Gossiper):
     def complete_state(self, now: float) -> TopologyData | None:
         return TopologyData(self._peers, self._peers.names)
 
+    def periodic_state(self, neighbour: PeerName, now: float) -> TopologyData | None:
+        """All descriptions of a full mesh of 200 take more than a megabyte."""
+        untold = (peer.name for peer in self._peers if neighbour not in _told_by(peer, self._local_peer))
+        return TopologyData(self._peers, frozenset(untold))
 
-def topology_features() -> Mapping[str, str]:
-    return {_FEATURE: _ALL}
+
+def _told_by(peer: Peer, local_peer: LocalPeer) -> frozenset[PeerName]:
+    """Those who get this description from the peer itself, as far as we know."""
+    connection = local_peer.connection_to(peer.name)
+    if connection is None or not connection.sends_to_all or connection.remote_uid != peer.uid:
+        return frozenset()
+    return peer.linked
+
+
+def topology_features(connections: int = 0) -> Mapping[str, str]:
+    return {_FEATURE: _ALL} | ({_CONNECTIONS_FEATURE: "true"} if connections >= _WELL_CONNECTED else {})
+
+
+def are_well_connected(local_peer: Peer, features: Mapping[str, str]) -> bool:
+    """Do we and a peer with these features have so many connections that another one is no urgent news?"""
+    return len(local_peer.links) >= _WELL_CONNECTED and _CONNECTIONS_FEATURE in features
 
 
 def sends_to_all(features: Mapping[str, str]) -> bool:
@@ -100,51 +129,85 @@ class TopologyUpdates:
     """Collects changes for the next update, and limits the rate of updates."""
 
     def __init__(
-        self, us: PeerName, peers: PeerTable, routes: Routes, channels: Channels, rng: random.Random
+        self, local_peer: LocalPeer, peers: PeerTable, routes: Routes, channels: Channels, rng: random.Random
     ) -> None:
-        self._us = us
+        self._local_peer = local_peer
+        self._us = local_peer.name
         self._peers = peers
         self._routes = routes
         self._channels = channels
         self._rng = rng
-        self.limiter = RateLimiter(_SHORTEST_GAP_S)
-        #: Ourselves, and peers involved in our changes.
-        self._own_changes: set[PeerName] = set()
-        #: Peers to relay news about, and whether all of their neighbours have heard it.
-        self._relayed: dict[PeerName, bool] = {}
+        self._urgent = RateLimiter(_SHORTEST_GAP_S)
+        self._routine = Debouncer()
+        self._relays = RateLimiter(_SHORTEST_GAP_S)
+        #: Peers that our changes have brought into the mesh.
+        self._introduced: set[PeerName] = set()
+        self._relayed: set[PeerName] = set()
+        self._late_relays = Debouncer()
+        self._relayed_late: set[PeerName] = set()
 
     def announce(self, names: Iterable[PeerName], now: float) -> None:
-        """Something about us has changed that involves these peers."""
-        self._own_changes.update(names, (self._us,))
-        self._request(now)
+        """Something about us has changed that others have to know soon, with descriptions of these peers."""
+        self._introduced.update(names)
+        self._urgent.gap_s = min(self._gap_s, _LONGEST_URGENT_GAP_S)
+        self._urgent.request(now)
 
-    def relay(self, names: Iterable[PeerName], source: LocalConnection | None, now: float) -> None:
-        """The source sent something new about these peers."""
-        for name in names:
-            self._relayed[name] = source is not None and source.sends_to_all and source.remote == name
-        self._request(now)
+    def announce_later(self, now: float) -> None:
+        """A connection has changed that only shortens routes. More of them are likely to follow."""
+        self._routine.request(now, quiet_s=self._gap_s, longest_s=_MOST_GAPS * self._gap_s)
 
-    def send(self) -> None:
-        """Queue the update for our neighbours."""
-        ours, heard = frozenset(self._own_changes), self._relayed
-        self._own_changes.clear()
-        self._relayed = {}
-        some = frozenset(self._routes.random_neighbours(self._rng, excluding=self._us))
+    def relay(self, names: Iterable[PeerName], now: float) -> None:
+        """A neighbour sent something new about these peers."""
+        self._relayed.update(names)
+        self._relays.gap_s = self._gap_s
+        self._relays.request(now)
+
+    def relay_later(self, names: Iterable[PeerName], now: float) -> None:
+        """These peers have further connections. Most neighbours will soon hear it from them directly."""
+        self._relayed_late.update(names)
+        self._late_relays.request(now, quiet_s=self._gap_s, longest_s=_MOST_GAPS * self._gap_s)
+
+    def next_wake(self) -> float | None:
+        others = (
+            (self._relays.due, self._late_relays.due) if self._urgent.due is None else (self._urgent.due,)
+        )
+        moments = (self._routine.due, *others)
+        return min((moment for moment in moments if moment is not None), default=None)
+
+    def set_back(self, by_s: float) -> None:
+        for timer in (self._urgent, self._routine, self._relays, self._late_relays):
+            timer.set_back(by_s)
+
+    def send(self, now: float) -> None:
+        """Queue what is due for our neighbours."""
+        if self._urgent.take(now) or self._routine.is_due(now):
+            self._routine.cancel()
+            ours = TopologyData(self._peers, frozenset({self._us, *self._introduced}))
+            self._introduced.clear()
+            self._channels.gossip_to_each(CHANNEL, lambda neighbour: ours)
+        # Not before our own news: a peer that nobody is known to be connected to is forgotten at once.
+        if self._urgent.due is not None:
+            return
+        if self._relays.take(now):
+            self._send_relayed(self._relayed, self._routes.random_neighbours(self._rng, excluding=self._us))
+        if self._late_relays.is_due(now):
+            self._late_relays.cancel()
+            self._send_relayed(self._relayed_late, [one.remote for one in self._channels.few_neighbours()])
+
+    def _send_relayed(self, waiting: set[PeerName], neighbours: Collection[PeerName]) -> None:
+        told = {
+            name: _told_by(self._peers[name], self._local_peer) for name in waiting if name in self._peers
+        }
+        waiting.clear()
 
         def choose(neighbour: PeerName) -> TopologyData | None:
-            names = ours | self._relayed_to(neighbour, heard) if neighbour in some else ours
+            if neighbour not in neighbours:
+                return None
+            names = frozenset(name for name in told if name != neighbour and neighbour not in told[name])
             return TopologyData(self._peers, names) if names else None
 
         self._channels.gossip_to_each(CHANNEL, choose)
 
-    def _relayed_to(self, neighbour: PeerName, heard: Mapping[PeerName, bool]) -> frozenset[PeerName]:
-        return frozenset(
-            name
-            for name, all_heard in heard.items()
-            if name != neighbour and not (all_heard and self._routes.is_linked(name, neighbour))
-        )
-
-    def _request(self, now: float) -> None:
-        gap_s = _GAP_PER_PEER_S * len(self._peers)
-        self.limiter.gap_s = min(max(gap_s, _SHORTEST_GAP_S), _LONGEST_GAP_S)
-        self.limiter.request(now)
+    @property
+    def _gap_s(self) -> float:
+        return min(max(_GAP_PER_PEER_S * len(self._peers), _SHORTEST_GAP_S), _LONGEST_GAP_S)

@@ -11,8 +11,8 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any, Final
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName, pack_peer_name, unpack_peer_name
@@ -44,10 +44,11 @@ _LINKS: Final = SliceOf(
 _HIGHEST_SHORT_ID: Final = 2**16 - 1
 
 
-#: The same descriptions arrive from every neighbour and every 30 s. So the results for this many peers are
-#: cached, except for very long ones.
-_CACHED_PEERS: Final = 1024
-_LONGEST_CACHED: Final = 2**14
+#: The same descriptions arrive from every neighbour and every 30 s. So they are cached for as long as they
+#: are in use.
+_DECODED: Final[WeakValueDictionary[tuple[bytes, bytes], Peer]] = WeakValueDictionary()
+_ENCODED: Final[WeakKeyDictionary[Peer, tuple[bytes, bytes]]] = WeakKeyDictionary()
+_CACHED_NAMES: Final = 1024
 #: Type definitions differ between programs, but hardly within one.
 _CACHED_SENDERS: Final = 64
 
@@ -64,13 +65,13 @@ _MARKS: Final = {
     b"\1\1\1\1\0": (True, True),
     b"\2\1\0": (False, True),
 }
-#: A mesh of a few hundred peers has this many entries.
-_CACHED_LINKS: Final = 1 << 16
+#: A mesh of two hundred peers has this many entries, as those of outbound connections repeat.
+_CACHED_LINKS: Final = 1 << 15
 
 
 def encode_peers(peers: Iterable[Peer]) -> bytes:
     """Encode an update about these peers; an empty one has no bytes."""
-    parts = [part for peer in peers for part in _encode_peer(_PeerKey(peer))]
+    parts = [part for peer in peers for part in _encode_peer(peer)]
     if parts:
         _, summary_definitions, links_definitions = _encoder()
         parts[:1] = [summary_definitions, parts[0], links_definitions]
@@ -93,8 +94,10 @@ def decode_peers(data: bytes) -> list[Peer]:
             # Definitions between the two values do not apply to the first one.
             GobDecoder(definitions + summary).decode(_SUMMARY)
             definitions += data[links_after:links_at]
-        decode = _decode_peer if end - summary_at <= _LONGEST_CACHED else _decode_peer.__wrapped__
-        peers.append(decode(definitions, summary + data[links_at:end]))
+        key = (definitions, summary + data[links_at:end])
+        if (peer := _DECODED.get(key)) is None:
+            peer = _DECODED[key] = _decode_peer(*key)
+        peers.append(peer)
         at = end
     return peers
 
@@ -117,28 +120,15 @@ def _links_prefix() -> bytes:
     return encoder.encode(_LINKS, [])[1:-1]
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class _PeerKey:
-    """Compares by identity, because comparing long lists of links costs more than it saves."""
-
-    peer: Peer
-
-    def __hash__(self) -> int:
-        return id(self.peer)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, _PeerKey) and other.peer is self.peer
-
-
-@functools.lru_cache(_CACHED_PEERS)
-def _encode_peer(this: _PeerKey) -> tuple[bytes, bytes]:
+def _encode_peer(peer: Peer) -> tuple[bytes, bytes]:
     """Summary and links of a peer, without type definitions."""
-    encoder, _, _ = _encoder()
-    body = _links_prefix() + encode_uint(len(this.peer.links)) + write_entries(this.peer.links)
-    return encoder.encode(_SUMMARY, _summary_of(this.peer)), encode_uint(len(body)) + body
+    if (known := _ENCODED.get(peer)) is None:
+        encoder, _, _ = _encoder()
+        body = _links_prefix() + encode_uint(len(peer.links)) + write_entries(peer.links)
+        known = _ENCODED[peer] = encoder.encode(_SUMMARY, _summary_of(peer)), encode_uint(len(body)) + body
+    return known
 
 
-@functools.lru_cache(_CACHED_PEERS)
 def _decode_peer(definitions: bytes, messages: bytes) -> Peer:
     decoder = _decoder_for(definitions).begin(messages)
     summary = decoder.decode(_SUMMARY)
@@ -241,15 +231,14 @@ def _read_entry(data: bytes) -> Link:
     if marks is None:
         # Some bytes of the address look like flags, or its length is wrong.
         raise UncommonEntry
-    return Link(
-        remote=unpack_peer_name(data[_NAME_AT : _SIZE_AT - 1]),
-        address=data[_ADDRESS_AT:end].decode("ascii"),
-        outbound=marks[0],
-        established=marks[1],
-    )
+    return Link(_read_name(data[_NAME_AT : _SIZE_AT - 1]), data[_ADDRESS_AT:end].decode("ascii"), *marks)
 
 
-@functools.lru_cache(_CACHED_LINKS)
+#: One object for each name saves memory, and sets find it without comparing.
+_read_name = functools.lru_cache(_CACHED_NAMES)(unpack_peer_name)
+
+
+@functools.lru_cache(_CACHED_NAMES)  # for our own, which are written most often
 def _write_entry(link: Link) -> bytes:
     address = link.address.encode("utf-8", "surrogateescape")
     data = bytearray(b"\1\6" + pack_peer_name(link.remote))

@@ -110,11 +110,10 @@ class ForwardingPlan:
         left = self._inherited_at(names)
         self._inherited = frozenset(entry for entry in self._inherited if entry.address not in left)
 
-    def vxlan_mode(self, address: str) -> VxlanMode:
-        """What the kernel carries to that address with these entries."""
-        if address not in self._carried_addresses():
-            return VxlanMode.NOTHING
-        return VxlanMode.UNICAST if address in self._relay_addresses() else VxlanMode.EVERYTHING
+    def vxlan_modes(self) -> dict[str, VxlanMode]:
+        """What the kernel carries with these entries, by address; to others, nothing."""
+        modes = dict.fromkeys(self._carried_addresses(), VxlanMode.EVERYTHING)
+        return modes | dict.fromkeys(modes.keys() & self._relay_addresses(), VxlanMode.UNICAST)
 
     def wanted(self, network: Network = AUTOMATIC) -> Forwarding:
         """All entries. Of two connections to one peer, the later one receives the heartbeats."""

@@ -92,3 +92,10 @@ class PathMtuChanged:
 
     text: str
     has_lower_mtu: bool
+
+
+@dataclass(frozen=True, slots=True)
+class IntervalChanged:
+    """Both ends send heartbeats this many times less often from now on than they do at first."""
+
+    factor: float

@@ -18,10 +18,11 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from typing import Final
+from dataclasses import dataclass
+from typing import Final, NamedTuple
 
 from weave_cli.names import PeerName
+from weave_cli.router.overlay.heartbeat_pace import Latency
 from weave_cli.router.overlay.interface import ControlReady, Established, Failed, Neighbour
 from weave_cli.router.overlay.sleeve_packets import (
     ETHERNET_HEADER_LEN,
@@ -64,8 +65,7 @@ def completes_checksums(features: Mapping[str, str]) -> bool:
     return features.get(_CHECKSUM_FEATURE) == _RECEIVER
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SleeveLink:
+class SleeveLink(NamedTuple):
     """How to send frames to the neighbour.
 
     `address`: IPv4 address and UDP port, None until the neighbour has been heard. `mtu`: largest IP packet
@@ -104,8 +104,17 @@ class SleeveConnection:
     `neighbour.udp_port`. Otherwise its address is learned from its first heartbeat.
     """
 
-    def __init__(self, neighbour: Neighbour, *, us: PeerName, is_initiator: bool, is_sealed: bool) -> None:
+    def __init__(
+        self,
+        neighbour: Neighbour,
+        *,
+        us: PeerName,
+        is_initiator: bool,
+        is_sealed: bool,
+        latency: Latency | None = None,
+    ) -> None:
         self.neighbour = neighbour
+        self._latency = latency or Latency()
         self._us = us
         self._overhead = path_overhead(is_sealed)
         self._events: deque[SleeveEvent] = deque()
@@ -116,7 +125,8 @@ class SleeveConnection:
             max_payload=LARGEST_PAYLOAD,
             fragments_pass=False,
         )
-        self._interval_s = FAST_INTERVAL_S
+        self._slowdown = 1.0
+        self._beat_at = 0.0
         self._has_started = False
         self._next_beat: float | None = None
         self._next_fragmentation_test: float | None = None
@@ -135,6 +145,15 @@ class SleeveConnection:
         self._events.append(LinkChanged(self.link))
         self._beat(now)
 
+    def slow_down(self, factor: float, now: float) -> None:
+        """Both ends have agreed on intervals and time-outs that are this many times the usual ones."""
+        before, self._slowdown = self._slowdown, factor
+        if self._has_heard:
+            deadline = now + SILENCE_TIMEOUT_S * factor
+            self._deadline = deadline if factor > before else min(self._deadline, deadline)
+        if factor < before and self.is_working:
+            self._beat(now)
+
     def receive_special(self, frame: bytes, address: tuple[str, int], now: float) -> None:
         """A special frame from the neighbour to us."""
         if not self._has_started or self._has_failed:
@@ -142,7 +161,7 @@ class SleeveConnection:
         if len(frame) == HEARTBEAT_LEN:
             self._hear(int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big"), address, now)
         elif len(frame) == FRAGMENTATION_TEST_LEN:
-            if not any(frame):
+            if frame == zero_frame(FRAGMENTATION_TEST_LEN):
                 self._events.append(ControlReady(SUB_TAG_FRAGMENTS_PASS, b""))
         elif len(frame) >= ETHERNET_HEADER_LEN:
             mtu = (len(frame) - ETHERNET_HEADER_LEN) & 0xFFFF
@@ -155,7 +174,7 @@ class SleeveConnection:
         if sub_tag == SUB_TAG_ESTABLISHED:
             self._settle(now)
         elif sub_tag == SUB_TAG_FRAGMENTS_PASS:
-            self._change(replace(self.link, fragments_pass=True))
+            self._change(self.link._replace(fragments_pass=True))
         elif sub_tag == SUB_TAG_MTU_VERIFIED and len(body) >= 2:
             self._search.on_verified(int.from_bytes(body[:2], "big"), now)
             self._follow_search()
@@ -230,9 +249,18 @@ class SleeveConnection:
     def _who(self) -> str:
         return self.neighbour.nickname or self.neighbour.address
 
+    @property
+    def _interval_s(self) -> float:
+        return (
+            SLOW_INTERVAL_S * self._slowdown
+            if self._is_established
+            else self._latency.stretch(FAST_INTERVAL_S)
+        )
+
     def _beat(self, now: float) -> None:
         if self.link.address is None:
             return
+        self._beat_at = now
         self._next_beat = now + self._interval_s
         self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid), True))
 
@@ -240,39 +268,42 @@ class SleeveConnection:
         if uid != self.neighbour.uid:
             return
         if self.link.address is None:
-            self._change(replace(self.link, address=address))
+            self._change(self.link._replace(address=address))
             self._beat(now)
         elif address != self.link.address:
             # a NAT on the path lost its mapping, or the neighbour uses another path
             log.info(
                 "the UDP address of %s changed from %s:%d to %s:%d", self._who, *self.link.address, *address
             )
-            self._change(replace(self.link, address=address))
+            self._change(self.link._replace(address=address))
         if not self._has_heard:
             self._has_heard = True
             self._events.append(ControlReady(SUB_TAG_ESTABLISHED, b""))
-        self._deadline = now + SILENCE_TIMEOUT_S
+        self._deadline = now + SILENCE_TIMEOUT_S * self._slowdown
+        if self._slowdown > 1 and now - self._beat_at > SLOW_INTERVAL_S:
+            # A NAT forgets a flow between rare heartbeats, but lets an answer through.
+            self._beat(now)
 
     def _settle(self, now: float) -> None:
         """Our heartbeats arrive. Only the first time starts the tests, which are 60 kB each."""
         if self._is_established:
             return
         self._is_established = True
-        self._interval_s = SLOW_INTERVAL_S
-        self._next_beat = now + SLOW_INTERVAL_S
+        self._search.round_trip_s = self._latency.seconds
+        self._next_beat = now + self._interval_s
         self._events.append(Established())
         self.measure(now)
 
     def _test_fragmentation(self, now: float) -> None:
-        self._next_fragmentation_test = now + FRAGMENTATION_TEST_INTERVAL_S
-        self._change(replace(self.link, fragments_pass=False))
+        self._next_fragmentation_test = now + FRAGMENTATION_TEST_INTERVAL_S * self._slowdown
+        self._change(self.link._replace(fragments_pass=False))
         self._events.append(SpecialReady(zero_frame(FRAGMENTATION_TEST_LEN), False))
 
     def _follow_search(self) -> None:
         search = self._search
         if search.mtu != self.link.mtu:
             payload = search.mtu + self._overhead - UDP_OVERHEAD
-            self._change(replace(self.link, mtu=search.mtu, max_payload=payload))
+            self._change(self.link._replace(mtu=search.mtu, max_payload=payload))
         if search.test_mtu is not None:
             test = zero_frame(search.test_mtu + ETHERNET_HEADER_LEN)
             search.test_mtu = None

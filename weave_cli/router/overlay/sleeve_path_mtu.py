@@ -33,6 +33,9 @@ class PathMtuSearch:
         self._highest_good = SURE_MTU
         self._lowest_bad = mtu + 1
         self._attempts = 0
+        self._is_verifying = False
+        #: How long the neighbour took for an answer. The first size is nearly always right, and waited for.
+        self.round_trip_s = 0.0
         self._give_up_at: float | None = None
         self.test_mtu: int | None = None
 
@@ -48,8 +51,10 @@ class PathMtuSearch:
     def on_path_mtu(self, path_mtu: int, now: float) -> None:
         """The kernel refused a packet: the path carries IP packets of this size."""
         mtu = max(path_mtu - self._overhead, LEAST_PATH_MTU)
-        if self._candidate is not None and mtu >= self._candidate:
+        # A verification of a smaller size is no reason to ignore it: the path may have changed again.
+        if self._candidate is not None and mtu >= self._candidate and not self._is_verifying:
             return
+        self._is_verifying = False
         self._highest_good, self._lowest_bad = SURE_MTU, mtu + 1
         self.mtu = mtu
         self._try(mtu, now)
@@ -58,12 +63,15 @@ class PathMtuSearch:
         """Packets of this size seem to get lost: test it again, unless a search is running or due."""
         if not self.is_searching and self.mtu < self._assumed:
             self._highest_good, self._lowest_bad = min(SURE_MTU, self.mtu), self.mtu + 1
+            self._is_verifying = True
             self._try(self.mtu, now)
 
     def on_verified(self, mtu: int, now: float) -> None:
-        """A test frame arrived; ignored if we are not waiting for it."""
-        if mtu == self._candidate:
+        """A test frame arrived; a busy neighbour may say so when a smaller size is being tested."""
+        if self._candidate is not None and self._candidate <= mtu <= self.mtu:
             self._highest_good = mtu
+            if mtu >= self._lowest_bad:
+                self._lowest_bad = self.mtu + 1
             self._narrow_down(now)
 
     def on_wake(self, now: float) -> None:
@@ -77,6 +85,7 @@ class PathMtuSearch:
             self._narrow_down(now)
 
     def _narrow_down(self, now: float) -> None:
+        self.round_trip_s = 0.0
         if self._highest_good + 1 >= self._lowest_bad:
             self.mtu = self._highest_good
             self._candidate = self._give_up_at = self.test_mtu = None
@@ -89,6 +98,7 @@ class PathMtuSearch:
         self._test(candidate, now)
 
     def _test(self, candidate: int, now: float) -> None:
-        self._give_up_at = now + FIRST_PATIENCE_S * 2**self._attempts
+        patience_s = FIRST_PATIENCE_S * 2**self._attempts
+        self._give_up_at = now + max(patience_s, 3 * self.round_trip_s)
         self._attempts += 1
         self.test_mtu = candidate

@@ -30,6 +30,9 @@ On a working path, heartbeats of the overlay's MTU look for a path MTU black hol
 there is one in either direction, both ends stop using the path: otherwise one end would teach the other one's
 kernel to answer that way.
 
+Each end tells the other how long it would like the interval of a working path to be (heartbeat_pace.py), and
+both use the shorter one.
+
 The end that starts later is heard by the other one, which answers at once. So first heartbeats need not be
 frequent, and hundreds of connections can start together. See docs/protocol/overlay.md#vxlan.
 """
@@ -52,11 +55,13 @@ from weave_cli.router.overlay.heartbeat import (
     encode_acknowledgement,
     encode_heartbeat,
 )
+from weave_cli.router.overlay.heartbeat_pace import LONGEST_INTERVAL_S, SHORTEST_INTERVAL_S, Latency
 from weave_cli.router.overlay.interface import (
     BlackHole,
     ControlReady,
     Established,
     Held,
+    IntervalChanged,
     Neighbour,
     PathMtuChanged,
 )
@@ -69,18 +74,22 @@ VXLAN: Final = "vxlan"
 
 SUB_TAG_ACKNOWLEDGED: Final = 0
 SUB_TAG_LOSES_LARGE: Final = 1
+#: 2 is that of WireGuard's keys.
+SUB_TAG_INTERVAL: Final = 3
 
 FIRST_INTERVAL_S: Final = 0.2
 LONGEST_FIRST_INTERVAL_S: Final = 1.0
 #: How long to wait for an acknowledgement before answering a first heartbeat with another one of ours.
 PATIENCE_S: Final = 0.05
-INTERVAL_S: Final = 5.0
 #: While the last heartbeat is not acknowledged: some loss should not look like a dead path.
 RETRY_INTERVAL_S: Final = 0.5
-#: A heartbeat may come that much earlier than after INTERVAL_S, when the router is awake anyway.
-EARLY_S: Final = 2.5
 PROOF_TIMEOUT_S: Final = 5.0
-SILENCE_TIMEOUT_S: Final = 8.0
+#: Intervals vary by this share, so that hundreds of connections do not send at once.
+_JITTER: Final = 0.1
+#: How long an overdue heartbeat or acknowledgement is waited for.
+GRACE_S: Final = 2.5
+#: A router that wakes later than this was kept from running: what it waits for may be there, unread.
+_LATE_S: Final = 1.5
 #: While the path is held and nobody answers.
 HELD_INTERVAL_S: Final = 5.0
 #: While a held path answers again. It is used after it worked for PROBATION_S.
@@ -98,14 +107,21 @@ class HeartbeatReady:
     frame: bytes
 
 
-VxlanEvent = Established | BlackHole | Held | ControlReady | PathMtuChanged | HeartbeatReady
+VxlanEvent = Established | BlackHole | Held | ControlReady | PathMtuChanged | HeartbeatReady | IntervalChanged
 
 
 class VxlanConnection:
     """Whether the path to one neighbour works. Reports Established, BlackHole and Held, in any order."""
 
     def __init__(
-        self, neighbour: Neighbour, *, us: PeerName, mtu: int, rng: random.Random, overlay: str = VXLAN
+        self,
+        neighbour: Neighbour,
+        *,
+        us: PeerName,
+        mtu: int,
+        rng: random.Random,
+        overlay: str = VXLAN,
+        latency: Latency | None = None,
     ) -> None:
         """`overlay`: `wireguard` if VXLAN passes through that, where `neighbour` listens then."""
         self.neighbour = neighbour
@@ -114,14 +130,21 @@ class VxlanConnection:
         self._mtu = mtu
         self._rng = rng
         self._events: deque[VxlanEvent] = deque()
+        self._latency = latency or Latency()
         self._number = 0
-        self._interval_s = FIRST_INTERVAL_S
+        #: Numbers and times of the latest heartbeats since one was acknowledged.
+        self._unanswered: deque[tuple[int, float]] = deque(maxlen=32)
+        self._first_interval_s = FIRST_INTERVAL_S
+        #: Intervals of a working path: the one that we want, have asked for, and the neighbour has.
+        self._wanted_s = self._ours_s = self._theirs_s = SHORTEST_INTERVAL_S
+        self._not_held_before = 0.0
+        self._has_overslept = False
         self._started_at: float | None = None
         self._next_beat: float | None = None
         self._beat_at = 0.0
         self._heard_at: float | None = None
         self._acknowledged_at: float | None = None
-        self._monitor = PathMtuMonitor(beat_interval_s=INTERVAL_S)
+        self._monitor = PathMtuMonitor(beat_interval_s=SHORTEST_INTERVAL_S)
         self._path_mtu: int | None = None
         self._refusal: str | None = None
         #: What was reported of the path's MTU: to the log, to the neighbour, and as an event.
@@ -139,6 +162,11 @@ class VxlanConnection:
         self._started_at = now
         self._beat(now)
 
+    def want_interval(self, seconds: int, now: float) -> None:
+        """Ask for this interval between heartbeats while the path works."""
+        self._wanted_s = seconds
+        self._follow_interval(now)
+
     def receive_heartbeat(self, heartbeat: Heartbeat, now: float) -> None:
         """A heartbeat with this connection's UID; ignored if it is between other peers."""
         if (heartbeat.sender, heartbeat.destination) != (self.neighbour.name, self._us):
@@ -150,10 +178,12 @@ class VxlanConnection:
         self._heard_at = now
         if is_first and self._acknowledged_at is None and self._started_at is not None:
             # the other end may not have been ready for our first ones
-            if now - self._beat_at >= PATIENCE_S:
+            if now - self._beat_at >= (patience_s := self._latency.stretch(PATIENCE_S)):
                 self._beat(now)
             else:
-                self._next_beat = self._beat_at + PATIENCE_S
+                self._next_beat = self._beat_at + patience_s
+        else:
+            self.send_heartbeat_early(now)
         self._settle(now)
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
@@ -161,6 +191,10 @@ class VxlanConnection:
         if sub_tag == SUB_TAG_LOSES_LARGE and body:
             self._loses_theirs = body[0] == 1
             self._follow_path_mtu()
+            self._follow_interval(now)
+            return
+        if sub_tag == SUB_TAG_INTERVAL and body:
+            self._agree(self._ours_s, min(max(body[0], SHORTEST_INTERVAL_S), LONGEST_INTERVAL_S), now)
             return
         acknowledgement = decode_acknowledgement(body) if sub_tag == SUB_TAG_ACKNOWLEDGED else None
         if acknowledgement is None or not 0 < acknowledgement[1] <= self._number:
@@ -168,15 +202,20 @@ class VxlanConnection:
             return
         if acknowledgement[0] == HeartbeatKind.PLAIN:
             self._acknowledged_at = now
+            self._has_overslept = False
             self._refusal = None
-            if self.is_working:
+            sent_at = next((at for number, at in self._unanswered if number == acknowledgement[1]), None)
+            if sent_at is not None:
+                self._unanswered.clear()
+                self._latency.add(now - sent_at)
+            if self.is_working and sent_at is not None:
                 self._monitor.on_small_arrival(now)
-                if acknowledgement[1] == self._number:
-                    self._rest(now)
+                self._rest(now)
             self._settle(now)
         elif acknowledgement[0] in (HeartbeatKind.FULL_SIZE, HeartbeatKind.LARGE):
             self._monitor.on_arrival(HeartbeatKind(acknowledgement[0]), now)
         self._follow_path_mtu()
+        self._follow_interval(now)
 
     def on_refusal(self, text: str) -> None:
         """The network answered a heartbeat with this error, which is reported if the path is held."""
@@ -200,6 +239,10 @@ class VxlanConnection:
     def on_wake(self, now: float) -> None:
         if self._next_beat is None:
             return
+        wake = self.next_wake()
+        if wake is not None and now - wake > _LATE_S and not self._has_overslept:
+            self._has_overslept = True
+            self._not_held_before = now + GRACE_S
         if self._held_at is None and now >= self._deadline:
             self._hold(now)
         elif now >= self._next_beat:
@@ -207,7 +250,7 @@ class VxlanConnection:
 
     def send_heartbeat_early(self, now: float) -> bool:
         """Send the next heartbeat now if it is due soon, to spare a wake-up; whether it did."""
-        if not self.is_working or now - self._beat_at < INTERVAL_S - EARLY_S:
+        if not self.is_working or now - self._beat_at < self._interval_s / 2:
             return False
         self._beat(now)
         return True
@@ -224,6 +267,10 @@ class VxlanConnection:
         return self._established_at is not None and self._held_at is None
 
     @property
+    def has_worked(self) -> bool:
+        return self._established_at is not None
+
+    @property
     def has_black_hole(self) -> bool:
         """Whether large frames get lost in either direction."""
         return self._monitor.loses_large or self._loses_theirs
@@ -235,25 +282,55 @@ class VxlanConnection:
     @property
     def _deadline(self) -> float:
         """When the silence has lasted too long."""
-        started = self._started_at or 0.0
+        started, slack_s = self._started_at or 0.0, 4 * self._latency.seconds
         if self._established_at is None:
-            return started + PROOF_TIMEOUT_S
-        return min(self._heard_at or started, self._acknowledged_at or started) + SILENCE_TIMEOUT_S
+            return max(started + PROOF_TIMEOUT_S + slack_s, self._not_held_before)
+        last = min(self._heard_at or started, self._acknowledged_at or started)
+        return max(last + self._silence_s + slack_s, self._not_held_before)
+
+    @property
+    def _interval_s(self) -> int:
+        return min(self._ours_s, self._theirs_s)
+
+    @property
+    def _silence_s(self) -> float:
+        return self._interval_s * (1 + _JITTER) + GRACE_S
+
+    def _follow_interval(self, now: float) -> None:
+        """A path in trouble has the shortest one, and so has the overlay that replaces it."""
+        is_well = self.is_working and not self.has_black_hole
+        ours_s = self._wanted_s if is_well else SHORTEST_INTERVAL_S
+        if ours_s != self._ours_s:
+            self._events.append(ControlReady(SUB_TAG_INTERVAL, bytes([ours_s])))
+            self._agree(ours_s, self._theirs_s, now)
+
+    def _agree(self, ours_s: int, theirs_s: int, now: float) -> None:
+        before_s, deadline = self._interval_s, self._deadline
+        self._ours_s, self._theirs_s = ours_s, theirs_s
+        if self._interval_s != before_s:
+            self._monitor.beat_interval_s = self._interval_s
+            self._events.append(IntervalChanged(self._interval_s / SHORTEST_INTERVAL_S))
+        if self._interval_s < before_s and self.is_working:
+            # The last heartbeats may be older than the new interval allows.
+            self._not_held_before = min(deadline, now + self._silence_s)
+            self._beat(now)
 
     def _beat(self, now: float) -> None:
         self._number += 1
         self._beat_at = now
         self._send(HeartbeatKind.PLAIN, 0)
-        if self.is_working:
+        # Not with repetitions: large ones that are still on their way would count as lost.
+        if self.is_working and not self._unanswered:
             self._measure(now)
+        self._unanswered.append((self._number, now))
         if self._held_at is not None:
             interval_s = PROBATION_INTERVAL_S if self._seems_good(now) else self._spread(HELD_INTERVAL_S)
-            self._next_beat = now + interval_s
         elif self._established_at is not None:
-            self._next_beat = now + RETRY_INTERVAL_S
+            interval_s = RETRY_INTERVAL_S
         else:
-            self._next_beat = now + self._interval_s
-            self._interval_s = min(2 * self._interval_s, LONGEST_FIRST_INTERVAL_S)
+            interval_s = self._first_interval_s
+            self._first_interval_s = min(2 * interval_s, LONGEST_FIRST_INTERVAL_S)
+        self._next_beat = now + self._latency.stretch(interval_s)
 
     def _measure(self, now: float) -> None:
         for kind in self._monitor.choose(now):
@@ -279,6 +356,8 @@ class VxlanConnection:
     def _establish(self, now: float) -> None:
         self._established_at = now
         self._held_at = self._good_since = self._refusal = None
+        self._unanswered.clear()
+        self._follow_interval(now)
         self._rest(now)
         self._report_state()
         self._measure(now)
@@ -288,6 +367,7 @@ class VxlanConnection:
         self._held_at = now
         self._good_since = None
         self._monitor.on_silence()
+        self._follow_interval(now)
         self._next_beat = now + self._spread(HELD_INTERVAL_S)
 
     def _probe_held(self, now: float) -> None:
@@ -308,15 +388,16 @@ class VxlanConnection:
         last = min(self._heard_at, self._acknowledged_at)
         if self._good_since is None:
             return last > self._held_at and now - last < 1.5 * HELD_INTERVAL_S
-        return now - max(last, self._good_since) < 2.5 * PROBATION_INTERVAL_S
+        return now - max(last, self._good_since) < 2.5 * self._latency.stretch(PROBATION_INTERVAL_S)
 
     def _rest(self, now: float) -> None:
         """The path works: schedule the next heartbeat."""
-        self._next_beat = now + self._spread(DOUBT_INTERVAL_S if self._monitor.is_in_doubt else INTERVAL_S)
+        self._next_beat = now + self._spread(
+            DOUBT_INTERVAL_S if self._monitor.is_in_doubt else self._interval_s
+        )
 
     def _spread(self, interval_s: float) -> float:
-        """Jitter, so that hundreds of connections do not send at once."""
-        return interval_s * self._rng.uniform(0.9, 1.1)
+        return interval_s * self._rng.uniform(1 - _JITTER, 1 + _JITTER)
 
     def _follow_path_mtu(self) -> None:
         """Report changes of what the path carries."""
@@ -361,9 +442,9 @@ class VxlanConnection:
     def _reason(self, now: float) -> str:
         """Why it is held, for operators: who does not hear whom, and what to check."""
         where, port = self.neighbour.address, self.neighbour.udp_port
-        patience_s = SILENCE_TIMEOUT_S if self._established_at is not None else PROOF_TIMEOUT_S
+        patience_s = self._silence_s if self._established_at is not None else PROOF_TIMEOUT_S
         refusal = f" ({where} answered: {self._refusal})" if self._refusal else ""
-        if self._heard_at is not None and now - self._heard_at < patience_s / 2:
+        if self._heard_at is not None and now - self._heard_at < max(patience_s - 4, patience_s / 2):
             return (
                 f"our heartbeats to UDP port {port} of {self._who} did not arrive for {patience_s:.0f} s"
                 f"{refusal}: is the port blocked at {where}?"

@@ -20,8 +20,6 @@ from typing import Final
 
 from weave_cli.router.overlay.heartbeat import HeartbeatKind
 
-#: Between two FULL_SIZE heartbeats on a path that carries them. Otherwise each heartbeat comes with one.
-FULL_SIZE_INTERVAL_S: Final = 10.0
 #: This many losses in a row are no coincidence.
 MOST_LOST: Final = 5
 #: How long large heartbeats have to arrive before a path that lost them is trusted again. Doubled with each
@@ -36,7 +34,7 @@ class PathMtuMonitor:
 
     def __init__(self, *, beat_interval_s: float) -> None:
         """`beat_interval_s`: between two heartbeats of a working path."""
-        self._beat_interval_s = beat_interval_s
+        self.beat_interval_s = beat_interval_s
         self.has_lower_mtu = False
         self.loses_large = False
         #: Number sent since the last one of this kind arrived; the last of them may be on its way.
@@ -108,7 +106,8 @@ class PathMtuMonitor:
     def _is_due(self, now: float) -> bool:
         if self._carried_at is None or self._unanswered[HeartbeatKind.FULL_SIZE] or self.loses_large:
             return True
-        return now - self._carried_at >= FULL_SIZE_INTERVAL_S - self._beat_interval_s / 2
+        # On a path that carries them, one comes with every other heartbeat.
+        return now - self._carried_at >= 1.5 * self.beat_interval_s
 
     def _distrust(self, now: float) -> None:
         was_stable = self._trusted_at is None or now - self._trusted_at >= STABLE_S

@@ -90,7 +90,8 @@ def _unpack_udp_address(data: bytes) -> UdpAddress | None:
 
 def _pack_frame(frame: bytes) -> bytes:
     """Special frames are up to 60,001 bytes of zeros, so trailing zeros are only counted."""
-    return _LENGTH.pack(len(frame)) + _BYTES.pack(frame.rstrip(b"\0"))
+    is_empty = frame == bytes(len(frame))  # a hundred times as fast as stripping them
+    return _LENGTH.pack(len(frame)) + _BYTES.pack(b"" if is_empty else frame.rstrip(b"\0"))
 
 
 def _take_frame(data: bytes) -> tuple[bytes, bytes]:

@@ -154,6 +154,8 @@ class WireConnection:
                 f"message of {len(payload) + 1 + self._overhead} bytes exceeds the limit of {MAX_MESSAGE}"
             )
         self._put(bytes((tag,)) + payload)
+        # Any message keeps the other end from timing out.
+        self._heartbeat_at = now + HEARTBEAT_INTERVAL_S
 
     def data_to_send(self) -> bytes:
         data = bytes(self._outgoing)
@@ -176,7 +178,6 @@ class WireConnection:
             self._close(f"timeout: nothing received while waiting for the {self._stage.value}")
         elif self._heartbeat_at is not None and now >= self._heartbeat_at:
             self.send(Tag.HEARTBEAT, b"", now)
-            self._heartbeat_at = now + HEARTBEAT_INTERVAL_S
 
     # Stages
 

@@ -6,7 +6,16 @@ import functools
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from weave_cli.router.wire.gob_types import LOWEST_USER_ID, Basic, GobError, GobType, MapOf, SliceOf, StructOf
+from weave_cli.router.wire.gob_types import (
+    LOWEST_USER_ID,
+    UINT,
+    Basic,
+    GobError,
+    GobType,
+    MapOf,
+    SliceOf,
+    StructOf,
+)
 
 #: Types of this protocol nest only a few levels.
 _MAX_DEPTH: Final = 32
@@ -118,7 +127,10 @@ class GobDecoder:
         count = 256 - first
         if count > 8:
             raise GobError(f"gob: number of {count} bytes")
-        return int.from_bytes(self._take(count), "big")
+        start, self._at = self._at, self._at + count
+        if self._at > self._end:
+            raise GobError("gob: message ends too early")
+        return int.from_bytes(self._data[start : self._at], "big")
 
     def _int(self) -> int:
         value = self._uint()
@@ -149,9 +161,9 @@ class GobDecoder:
         if depth > _MAX_DEPTH:
             raise GobError("gob: types nest too deep")
         if isinstance(kind, Basic):
-            if type_id != kind.value:
+            if type_id != kind:
                 raise GobError(f"gob: type {type_id} came where {kind.name.lower()} is due")
-            return self._basic(kind)
+            return self._uint() if kind is UINT else self._basic(kind)
         sent = self._types.get(type_id)
         match kind, sent:
             case StructOf(), _SentType(kind="struct"):
@@ -182,8 +194,8 @@ class GobDecoder:
                 return bool(self._uint())
 
     def _struct(self, sent: _SentType, kind: StructOf, depth: int) -> dict[str, Any]:
-        value = {name: None if name in kind.optional else zero_of(inner) for name, inner in kind.fields}
-        known = dict(kind.fields)
+        value = {}
+        known = kind.by_name
         number = -1
         while delta := self._uint():
             number += delta
@@ -194,6 +206,9 @@ class GobDecoder:
                 value[name] = self._value(sent.parts[number], known[name], depth + 1)
             else:
                 self._skip(sent.parts[number], depth + 1)
+        if len(value) < len(known):
+            for name in known.keys() - value.keys():
+                value[name] = None if name in kind.optional else zero_of(known[name])
         return value
 
     def _skip(self, type_id: int, depth: int) -> None:

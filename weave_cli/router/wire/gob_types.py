@@ -6,8 +6,8 @@ structs a dict with the Go field names as keys.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from enum import Enum
+from dataclasses import dataclass, field
+from enum import IntEnum
 from typing import Final
 
 from weave_cli.errors import RemoteProtocolError
@@ -17,7 +17,7 @@ class GobError(RemoteProtocolError):
     """The data is no gob stream, or not of the requested type."""
 
 
-class Basic(Enum):
+class Basic(IntEnum):
     """Types without parts; the value is Go's fixed type id."""
 
     BOOL = 1
@@ -60,6 +60,10 @@ class StructOf:
     name: str
     fields: tuple[tuple[str, GobType], ...]
     optional: frozenset[str] = frozenset()
+    by_name: dict[str, GobType] = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "by_name", dict(self.fields))
 
 
 GobType = Basic | SliceOf | MapOf | StructOf
