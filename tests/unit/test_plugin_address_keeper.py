@@ -14,7 +14,8 @@ from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.addresses import Range, parse_address, parse_cidr
 from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.events import ContainerEvent
+from weave_cli.containers.events import ContainerEvent, NetworkEvent
+from weave_cli.plugin import address_keeper
 from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import ReleaseQueue
 from weave_cli.plugin.journal import Journal
@@ -90,6 +91,22 @@ def test_address_is_kept_until_its_container_is_removed(tmp_path: Path) -> None:
         assert not host.keeper.keep(WEB)
 
     keeping(tmp_path, scenario)
+
+
+def test_address_from_a_connect_is_known_although_docker_lists_it_late(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(host: Host) -> None:
+        web = host.engine.add("web")
+
+        def finish_connecting(_client: object, _container: str) -> None:
+            web.addresses["net"] = "10.32.0.1"
+
+        monkeypatch.setattr(address_keeper, "inspect_container", finish_connecting)
+        host.keeper.on_event(NetworkEvent("connect", "net", "weavemesh", web.id))
+        await host.knows(web)
+
+    keeping(tmp_path, scenario, interval_s=60)
 
 
 def test_removed_container_is_noticed_without_an_event(tmp_path: Path) -> None:

@@ -20,6 +20,8 @@ from weave_cli.api.sync import RouterUnreachable
 from weave_cli.containers.assigned_addresses import AssignedAddress, list_assigned
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.events import Event
+from weave_cli.containers.lookup import inspect_container
+from weave_cli.daemons.tasks import Tasks
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import DockerProblem, RouterProblem, StoreProblem
 from weave_cli.plugin.allocations import ReleaseQueue
@@ -57,6 +59,7 @@ class AddressKeeper:
         self._drivers = frozenset(drivers)
         self._changed: set[str] = set()
         """Containers to look at."""
+        self._tasks = Tasks("cannot follow a container's new network")
         self._is_all_changed = False
         self._wake = asyncio.Event()
         self._created = 0
@@ -71,6 +74,15 @@ class AddressKeeper:
             self._changed.add(event.container_id)
             self._created += event.action == "create"
             self._wake.set()
+        if event.action == "connect" and event.container_id:
+            self._tasks.begin(self._look_when_connected(event.container_id))
+
+    async def _look_when_connected(self, container_id: str) -> None:
+        """Docker reports a connection before its list of containers has it. `inspect` waits for that."""
+        with suppress(DockerProblem):
+            await self._docker.call(inspect_container, container_id)
+        self._changed.add(container_id)
+        self._wake.set()
 
     def resync(self) -> None:
         """Look at all containers: events or the router's data may have been lost."""

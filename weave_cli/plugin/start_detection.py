@@ -76,7 +76,7 @@ class StartDetector:
             async with asyncio.timeout(_LIMIT_S):
                 container = await self._find_starting(pool, {one.container for one in candidates})
         except (DockerProblem, TimeoutError) as problem:
-            log.debug("cannot find out which container starts: %s", problem or "no answer")
+            log.info("cannot find out which container starts: %s", str(problem) or "no answer")
             return None
         entries = [one for one in candidates if one.container == container]
         return Cidr(entries[0].address, entries[0].prefix_len) if len(entries) == 1 else None
