@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from tests.kernel.programs import eventually
@@ -32,5 +33,5 @@ def test_all_get_to_know_each_other_and_notice_a_blocked_port(router: Callable[.
     eventually(lambda: count(" established vxlan ") == _COUNT - 1, last.log, timeout_s=60)
     last.host.block_udp(6784)
     eventually(lambda: count(" established sleeve ") == _COUNT - 1, last.log, timeout_s=90)
-    # The first ones fall silent at the long interval, which makes it check the others.
-    assert count(" for 14 s") and count(" for 8 s"), last.log()
+    silences_s = re.findall(r"for (\d+) s: is the port blocked", last.log())
+    assert max(map(int, silences_s)) >= 13, "heartbeats had slowed down"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import signal
 import socket
 import threading
@@ -163,11 +164,15 @@ def test_blocked_from_the_start_sleeve_carries_and_the_reason_is_told(
     while len(here.attributes(1)) + len(there.attributes(1)) < 10:
         assert time.monotonic() < deadline
         time.sleep(0.1)
-    assert mtu_becomes(here, SLEEVE_MTU)["vxlan"] == (
-        "our heartbeats to UDP port 6784 of host2 did not arrive for 5 s: is the port blocked at 10.205.2.1?"
+    # 5 s, and longer on a busy machine.
+    assert re.fullmatch(
+        r"our heartbeats to UDP port 6784 of host2 did not arrive for \d+ s: "
+        r"is the port blocked at 10.205.2.1\?",
+        mtu_becomes(here, SLEEVE_MTU)["vxlan"],
     )
-    assert mtu_becomes(there, SLEEVE_MTU)["vxlan"] == (
-        "no heartbeats through UDP port 6784 from host1 for 5 s: is the port blocked?"
+    assert re.fullmatch(
+        r"no heartbeats through UDP port 6784 from host1 for \d+ s: is the port blocked\?",
+        mtu_becomes(there, SLEEVE_MTU)["vxlan"],
     )
     assert flooded(one) == flooded(two) == set()
     exchange(client, server, "10.32.2.1")

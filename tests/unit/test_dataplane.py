@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Mapping, Sequence
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from weave_cli.router.dataplane.dataplane import DataPlane
 from weave_cli.router.dataplane.settings import DataPlaneSettings
 from weave_cli.router.dataplane.vxlan_paths import PathProbe
 from weave_cli.router.overlay.interface import Held, Neighbour
+from weave_cli.router.overlay.vxlan import VxlanConnection
 from weave_cli.router.overlay.wireguard import SUB_TAG_KEY, KeyOffer, derive_preshared_key, encode_offer
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
@@ -272,3 +274,29 @@ async def test_new_connections_add_their_entries_and_only_trouble_reads_the_tabl
     kernel.hold(2)
     await until(lambda: calls[4:] == ["read"])
     await kernel.close()
+
+
+async def test_when_three_paths_fall_silent_all_are_asked_for_the_shortest_interval(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    wanted: dict[int, int] = {}
+
+    def note(overlay: VxlanConnection, seconds: int, now: float) -> None:
+        wanted[overlay.neighbour.conn_id] = seconds
+
+    monkeypatch.setattr(VxlanConnection, "want_interval", note)
+    monkeypatch.setattr(VxlanConnection, "has_worked", True)
+    paths = vxlan_paths.VxlanPaths(PeerName(99), rng=random.Random(0), act=lambda conn_id, event: None)
+    for number in range(12):
+        end = Neighbour(
+            conn_id=number, uid=number, name=PeerName(number), nickname="", address="127.0.0.1", udp_port=9
+        )
+        connection: Any = SimpleNamespace(vxlan_end=end, neighbour=end, tunnel=None, kernel_overlay="vxlan")
+        paths.connect(connection, 1450)
+    assert list(wanted.values()) == [10] * 12
+    paths.set_relays(frozenset({PeerName(7)}))
+    assert wanted[7] == 5
+    for number in range(3):
+        paths._do(number, Held("no heartbeats"))
+    await until(lambda: set(wanted.values()) == {5})
+    paths.close()

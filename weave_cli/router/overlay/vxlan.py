@@ -282,11 +282,16 @@ class VxlanConnection:
     @property
     def _deadline(self) -> float:
         """When the silence has lasted too long."""
-        started, slack_s = self._started_at or 0.0, 4 * self._latency.seconds
-        if self._established_at is None:
-            return max(started + PROOF_TIMEOUT_S + slack_s, self._not_held_before)
-        last = min(self._heard_at or started, self._acknowledged_at or started)
-        return max(last + self._silence_s + slack_s, self._not_held_before)
+        limit_s = self._silence_s if self.has_worked else PROOF_TIMEOUT_S
+        return max(self._good_at + limit_s + 4 * self._latency.seconds, self._not_held_before)
+
+    @property
+    def _good_at(self) -> float:
+        """When both directions last worked; else the start."""
+        started = self._started_at or 0.0
+        return (
+            min(self._heard_at or started, self._acknowledged_at or started) if self.has_worked else started
+        )
 
     @property
     def _interval_s(self) -> int:
@@ -442,7 +447,7 @@ class VxlanConnection:
     def _reason(self, now: float) -> str:
         """Why it is held, for operators: who does not hear whom, and what to check."""
         where, port = self.neighbour.address, self.neighbour.udp_port
-        patience_s = self._silence_s if self._established_at is not None else PROOF_TIMEOUT_S
+        patience_s = now - self._good_at
         refusal = f" ({where} answered: {self._refusal})" if self._refusal else ""
         if self._heard_at is not None and now - self._heard_at < max(patience_s - 4, patience_s / 2):
             return (
