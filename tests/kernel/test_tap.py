@@ -14,8 +14,9 @@ import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.errors import HostProblem
-from weave_cli.host.bridge import ensure_bridge
+from weave_cli.host.bridge import ensure_bridge, get_bridge
 from weave_cli.host.fdb import TapEntries
+from weave_cli.host.netlink import Link
 from weave_cli.host.network import tear_down
 from weave_cli.host.tap import ensure_tap_port, is_tun_present, open_tap
 
@@ -50,6 +51,19 @@ def port_by_mac(host: Host) -> dict[str, str]:
     """Devices of the bridge's entries for our MAC addresses."""
     listed = json.loads(host.run("bridge -j fdb show br weave"))
     return {one["mac"]: one["ifname"] for one in listed if one["mac"].startswith("0a:00:00:00:00")}
+
+
+def test_device_that_is_closed_while_it_is_set_up_counts_as_absent(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    descriptor = call_in(host.namespace, open_tap)
+
+    def close_first(name: str) -> Link:
+        os.close(descriptor)
+        return get_bridge(name)
+
+    monkeypatch.setattr("weave_cli.host.tap.get_bridge", close_first)
+    assert call_in(host.namespace, lambda: ensure_tap_port(1450)) is None
 
 
 def test_port_is_isolated_learns_nothing_and_is_flooded(host: Host, tap: int) -> None:

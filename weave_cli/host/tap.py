@@ -68,10 +68,15 @@ def ensure_tap_port(
     device = find_link(name)
     if device is None:
         return None
-    set_link(device, f"set up the TAP device {name}", mtu=mtu, master=get_bridge(bridge).index)
-    if leads_to_peers:
-        isolate_port(device, learning=0, unicast_flood=1)
-    set_link(device, f"set up the TAP device {name}", state="up")
+    try:
+        set_link(device, f"set up the TAP device {name}", mtu=mtu, master=get_bridge(bridge).index)
+        if leads_to_peers:
+            isolate_port(device, learning=0, unicast_flood=1)
+        set_link(device, f"set up the TAP device {name}", state="up")
+    except HostProblem:
+        # The sleeve process closes the device of a network a moment after that was removed.
+        if find_link(name) is not None:
+            raise
     return find_link(name)
 
 
