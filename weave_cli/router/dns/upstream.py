@@ -85,7 +85,7 @@ class Upstream:
             answer = await self._ask_all(query, running, over_tcp=over_tcp)
         finally:
             self.give_back()
-            self._let_go(running)
+            self._await_late(running)
         if answer is None:
             return server_failure(query)
         return complete_answer(query[:_ID_LENGTH] + answer[_ID_LENGTH:], query, is_limited=not over_tcp)
@@ -127,7 +127,7 @@ class Upstream:
                 refusals[server] = answer
         return next((refusals[server] for server in servers if server in refusals), None)
 
-    def _let_go(self, running: Iterable[asyncio.Task[bytes]]) -> None:
+    def _await_late(self, running: Iterable[asyncio.Task[bytes]]) -> None:
         """Nobody waits for these any more; but that a server answers is worth knowing."""
         for task in running:
             if len(self._late) >= _MOST_LATE:

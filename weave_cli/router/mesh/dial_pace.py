@@ -31,9 +31,9 @@ class DialPace:
     """Follows how much longer the last introductions took than the network needs."""
 
     def __init__(self) -> None:
-        self._delays_s = deque([0.0], maxlen=3)
+        self._delays_s = deque([0.0] * 3, maxlen=3)
         self._measured_at = 0.0
-        #: One slow peer says nothing about the others, so this is the least of them.
+        #: One slow peer says nothing about the others, so this is their median.
         self.delay_s = 0.0
 
     def add(self, took_s: float, round_trip_s: float, now: float) -> None:
@@ -44,7 +44,7 @@ class DialPace:
     def update(self, waiting: int, now: float) -> None:
         """Call this before reading the rest; waiting: the number of addresses without a connection."""
         is_known = waiting > _FEW and 0 <= now - self._measured_at < _REMEMBERED_S
-        self.delay_s = delay_s if is_known and (delay_s := min(self._delays_s)) >= _BUSY_S else 0.0
+        self.delay_s = delay_s if is_known and (delay_s := sorted(self._delays_s)[1]) >= _BUSY_S else 0.0
 
     @property
     def at_once(self) -> int:

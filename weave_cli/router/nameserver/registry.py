@@ -262,7 +262,7 @@ class NameRegistry(Gossiper):
             self._repeat_at = None
             self._broadcast(repeated)
         if self._pending.look_at is not None and now >= self._pending.look_at:
-            self._take_strangers_in(now)
+            self._add_pending(now)
         if self._sweep_at is not None and now >= self._sweep_at:
             self._sweep(now)
 
@@ -310,7 +310,7 @@ class NameRegistry(Gossiper):
         self._store(news, now)
         return news
 
-    def _take_strangers_in(self, now: float) -> None:
+    def _add_pending(self, now: float) -> None:
         """Add entries whose peers became known, and relay them as news."""
         met = self._pending.take(self._directory.is_known, now)
         try:
