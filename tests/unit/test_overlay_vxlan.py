@@ -592,3 +592,11 @@ def test_pace_falls_with_the_number_of_neighbours_until_several_paths_fail() -> 
     assert [pace.interval_s(count, 0) for count in (1, 11, 12, 199)] == [5, 5, 10, 50]
     assert [pace.on_silence(now) for now in (0, 20, 21, 22, 23)] == [False, False, False, True, False]
     assert [pace.interval_s(199, now) for now in (23, 38)] == [5, 50]
+
+
+def test_a_held_path_comes_back_although_the_other_end_never_held_it(pair: Pair) -> None:
+    """That end answers only every third heartbeat of the probation with one of its own."""
+    pair.start("a", "b")
+    pair.ends["a"]._hold(pair.now)
+    pair.run_until(20)
+    assert pair.ends["a"].is_working and pair.told["b"] == [Established()]

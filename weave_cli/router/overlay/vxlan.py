@@ -383,7 +383,7 @@ class VxlanConnection:
             self._good_since = now
             assert self._next_beat is not None, "what is held has been started"
             self._next_beat = min(self._next_beat, now + PROBATION_INTERVAL_S)
-        elif now - self._good_since >= PROBATION_S:
+        elif min(self._heard_at or 0, self._acknowledged_at or 0) - self._good_since >= PROBATION_S:
             self._establish(now)
 
     def _seems_good(self, now: float) -> bool:
@@ -393,7 +393,10 @@ class VxlanConnection:
         last = min(self._heard_at, self._acknowledged_at)
         if self._good_since is None:
             return last > self._held_at and now - last < 1.5 * HELD_INTERVAL_S
-        return now - max(last, self._good_since) < 2.5 * self._latency.stretch(PROBATION_INTERVAL_S)
+        # The neighbour may have left its probation before us, and be back at the usual interval.
+        is_heard = now - self._heard_at < 1.5 * HELD_INTERVAL_S
+        limit_s = 2.5 * self._latency.stretch(PROBATION_INTERVAL_S)
+        return is_heard and now - max(self._acknowledged_at, self._good_since) < limit_s
 
     def _rest(self, now: float) -> None:
         """The path works: schedule the next heartbeat."""
