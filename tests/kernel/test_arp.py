@@ -35,7 +35,9 @@ def test_containers_host_and_bridge_follow_an_announcement(host: Host) -> None:
 
     call_in(
         host.namespace,
-        lambda: announce_endpoint(MAC, parse_address(ADDRESS), bridge="weave", uplinks=["uplink", "absent"]),
+        lambda: announce_endpoint(
+            MAC, parse_address(ADDRESS), bridge="weave", uplinks=["far", "uplink", "absent"]
+        ),
     )
 
     assert MAC in in_container(container, f"ip neigh show {ADDRESS}")

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.addresses import format_address
+from weave_cli.errors import HostProblem
 from weave_cli.host.fdb import NDA_DST, TapEntries
 from weave_cli.host.netlink import explained, pack_mac
 from weave_cli.host.netlink_socket import DELNEIGH, NEIGHBOUR, encode_attributes, request
@@ -43,8 +44,8 @@ def announce_endpoint(mac: str, address: int, *, bridge: str, uplinks: Iterable[
     Raises HostProblem or OSError.
     """
     for name in uplinks:
-        # There is no TAP device without a router.
-        with suppress(OSError), closing(TapEntries(socket.if_nametoindex(name))) as entries:
+        # There is no TAP device without a router, and while that starts it is not in the bridge yet.
+        with suppress(OSError, HostProblem), closing(TapEntries(socket.if_nametoindex(name))) as entries:
             entries.drop([pack_mac(mac)])
     _forget_neighbour(bridge, address, mac)
     announce(bridge, mac, [address])
