@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 from tests.lab.consistency import Container, Endpoint, Host, Interface, RingPart
 from tests.lab.hosts import LabHost
 from weave_cli.addresses import format_address
+from weave_cli.contracts.plugin_sockets import follow
 from weave_cli.errors import HostProblem
 from weave_cli.host.interfaces import dump_interfaces, read_mtu
 from weave_cli.host.netns import call_in_opened
@@ -81,6 +82,9 @@ class Observer:
         self._former.clear()
 
     def _observe(self) -> Host:
+        for driver in _DRIVERS:  # a plugin that was killed takes a second to listen again
+            link = self._host.outside(f"/run/docker/plugins/{driver}.sock")
+            os.stat(follow(link, str(self._host.outside("/proc"))))
         docker = _UnixConnection(str(self._host.outside("/run/docker.sock")))
         router = _UnixConnection(str(self._host.outside("/run/weave/router/router.sock")))
         try:
