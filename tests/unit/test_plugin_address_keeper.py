@@ -109,6 +109,27 @@ def test_address_from_a_connect_is_known_although_docker_lists_it_late(
     keeping(tmp_path, scenario, interval_s=60)
 
 
+def test_addresses_are_recorded_while_a_claim_waits_for_another_host(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(host: Host) -> None:
+        is_asked, is_answered = asyncio.Event(), asyncio.Event()
+
+        async def hold_slowly(_cidr: object, *, is_configured: bool) -> bool:
+            is_asked.set()
+            return await is_answered.wait()
+
+        monkeypatch.setattr(host.keeper, "_hold", hold_slowly)
+        db = host.engine.add("db", is_running=False, addresses={"net": ""}, configured={"net": "10.32.0.9"})
+        host.tell("create", db)
+        await is_asked.wait()
+        await host.knows(host.run("web", "10.32.0.1"))
+        is_answered.set()
+        await until(lambda: host.kept() == [parse_address("10.32.0.9")])
+
+    keeping(tmp_path, scenario, interval_s=60)
+
+
 def test_removed_container_is_noticed_without_an_event(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")

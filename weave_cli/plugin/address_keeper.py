@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from itertools import chain
 from typing import Final
 
@@ -62,8 +62,13 @@ class AddressKeeper:
         self._tasks = Tasks("cannot follow a container's new network")
         self._is_all_changed = False
         self._wake = asyncio.Event()
+        self._has_recorded = asyncio.Event()
+        self._unclaimed: set[str] = set()
+        """Containers that were recorded since the last claims."""
+        self._claims_again = False
         self._created = 0
-        """Containers that were created, and how many of them were looked at."""
+        """Containers that were created, and how many of them were recorded, and claimed for."""
+        self._recorded = 0
         self._looked_at = 0
         self._look_ended = asyncio.Event()
         self._refused: set[int] = set()
@@ -125,26 +130,49 @@ class AddressKeeper:
         return bool(spare)
 
     async def run(self) -> None:
+        """A claim may wait for another host for seconds. Containers come and stop meanwhile, and Docker
+        forgets their addresses: so these are recorded apart from the claims.
+        """
+        claiming = asyncio.create_task(self._claim_for_ever())
+        claiming.add_done_callback(lambda _: self._wake.set())
+        try:
+            while not claiming.done():
+                await wait_for_event(self._wake, self._interval_s)
+                self._wake.clear()
+                changed, is_all, created = self._changed, self._is_all_changed, self._created
+                self._changed, self._is_all_changed = set(), False
+                with self._trying_again():
+                    await self._record(() if is_all else changed)
+                    self._unclaimed |= changed
+                    self._claims_again |= is_all
+                self._recorded = created
+                self._has_recorded.set()
+            claiming.result()
+        finally:
+            claiming.cancel()
+
+    async def _claim_for_ever(self) -> None:
         while True:
-            await wait_for_event(self._wake, self._interval_s)
-            self._wake.clear()
-            changed, is_all, created = self._changed, self._is_all_changed, self._created
-            self._changed, self._is_all_changed = set(), False
-            try:
-                await self._update(() if is_all else changed, claims_again=is_all)
-            except (DockerProblem, RouterProblem, StoreProblem) as problem:
-                log.info("cannot compare the addresses of containers yet: %s", problem)
-                asyncio.get_running_loop().call_later(_RETRY_S, self.resync)
+            await self._has_recorded.wait()
+            self._has_recorded.clear()
+            containers, claims_again, created = self._unclaimed, self._claims_again, self._recorded
+            self._unclaimed, self._claims_again = set(), False
+            with self._trying_again():
+                await self._claim(containers, claims_again=claims_again)
             self._looked_at = created
             self._look_ended.set()
             self._look_ended = asyncio.Event()
 
-    async def _update(self, containers: Collection[str], *, claims_again: bool) -> None:
-        """containers: the changed ones; without any, all.
+    @contextmanager
+    def _trying_again(self) -> Iterator[None]:
+        try:
+            yield
+        except (DockerProblem, RouterProblem, StoreProblem) as problem:
+            log.info("cannot compare the addresses of containers yet: %s", problem)
+            asyncio.get_running_loop().call_later(_RETRY_S, self.resync)
 
-        claims_again: also what the router had or refused before. Only when something may be lost: if
-        two hosts have stopped containers with one address, each claim takes it from the other.
-        """
+    async def _record(self, containers: Collection[str]) -> None:
+        """Save the addresses of these containers; without any, of all."""
         before = self._journal.list_container_addresses()
         found = await self._docker.call(list_assigned, self._drivers, containers)
         former = {(one.container, one.network): one for one in before}
@@ -162,6 +190,13 @@ class AddressKeeper:
         if not containers:
             for assigned in chain.from_iterable(found.values()):
                 self._record_used(assigned)
+
+    async def _claim(self, containers: Collection[str], *, claims_again: bool) -> None:
+        """Let the router hold what is recorded, and nothing else. containers: the changed ones.
+
+        claims_again: also what the router had or refused before. Only when something may be lost: if
+        two hosts have stopped containers with one address, each claim takes it from the other.
+        """
         known = self._journal.list_container_addresses()
         addresses = {one.address for one in known}
         self._release_forgotten(addresses)
