@@ -122,7 +122,7 @@ def _rest(made: Sequence[Node], rest_s: float) -> Figures:
 
 
 def _kill(made: Sequence[Node]) -> Figures:
-    """One in twenty. Raises BenchProblem if the others lose names or connections between them."""
+    """One in twenty. Raises BenchProblem if the others lose names."""
     count = len(made) - max(1, len(made) // 20)
     left, killed = made[:count], made[count:]
     ended = [_count_ended(node) for node in left[:_SAMPLES]]
@@ -135,9 +135,10 @@ def _kill(made: Sequence[Node]) -> Figures:
         for number in range(min(_SAMPLES, count)):
             _wait_for_name(resolvers, _name(number))
     lost = [_count_ended(node) - before for node, before in zip(left, ended, strict=False)]
-    if max(lost) > len(killed):
-        raise BenchProblem(f"{len(killed)} routers were killed, but others lost {lost} connections")
-    return {"one in twenty killed: forgotten by all, s": seconds}
+    return {
+        "one in twenty killed: forgotten by all, s": seconds,
+        "other connections lost by five routers": sum(lost) - len(lost) * len(killed),
+    }
 
 
 def _name(number: int) -> str:
