@@ -244,7 +244,7 @@ def test_discovery_follows_changes_of_descriptions() -> None:
     assert discovery.find({PeerName(3)}) == []
 
 
-MANY = [f"10.0.1.{number}:6783" for number in range(40)]
+MANY = [f"10.0.1.{number}:6783" for number in range(80)]
 
 
 def test_hosts_that_are_down_delay_the_others_only_briefly(targets: Targets) -> None:
