@@ -26,7 +26,7 @@ _EVALUATION_GAP_S = 0.1
 #: So many new peers and pending connections of a neighbour pause dialling, for so long at most.
 _MANY_NEWCOMERS: Final = 5
 _LONGEST_PAUSE_S: Final = 10.0
-#: On a busy host, rounds are up to this far apart.
+#: While dialling pauses, rounds are up to this far apart.
 _LONGEST_EVALUATION_GAP_S: Final = 2.0
 
 #: Other peers send these addresses, so anything else is ignored. That includes IPv6, which routers since 2.6
@@ -144,7 +144,7 @@ class ConnectionMaker:
             deferred,
             paused_until=self._find_pause(now),
         )
-        gap_s = max(_EVALUATION_GAP_S, 4 * self._targets.pace.delay_s)
+        gap_s = max(_EVALUATION_GAP_S, self._targets.pace.pause_s / 5)
         self._evaluations.gap_s = min(gap_s, _LONGEST_EVALUATION_GAP_S)
         problem = self._local_peer.limit_problem()
         if problem is None:
