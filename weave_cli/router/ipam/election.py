@@ -1,7 +1,7 @@
 """Which peers divide the range first: Paxos over gossip. See docs/protocol/addresses.md#election.
 
 A proposer broadcasts all promises and acceptances that it knows of, and the others answer with their own.
-Whoever sees a quorum accept the same proposal knows the result.
+A peer that sees a quorum accept the same proposal knows the result.
 """
 
 from __future__ import annotations

@@ -450,14 +450,14 @@ class VxlanConnection:
     def _reason(self, now: float) -> str:
         """Why it is held, for operators: who does not hear whom, and what to check."""
         where, port = self.neighbour.address, self.neighbour.udp_port
-        patience_s = now - self._good_at
+        silence_s = now - self._good_at
         refusal = f" ({where} answered: {self._refusal})" if self._refusal else ""
-        if self._heard_at is not None and now - self._heard_at < max(patience_s - 4, patience_s / 2):
+        if self._heard_at is not None and now - self._heard_at < max(silence_s - 4, silence_s / 2):
             return (
-                f"our heartbeats to UDP port {port} of {self._who} did not arrive for {patience_s:.0f} s"
+                f"our heartbeats to UDP port {port} of {self._who} did not arrive for {silence_s:.0f} s"
                 f"{refusal}: is the port blocked at {where}?"
             )
         return (
-            f"no heartbeats through UDP port {port} from {self._who} for {patience_s:.0f} s{refusal}: "
+            f"no heartbeats through UDP port {port} from {self._who} for {silence_s:.0f} s{refusal}: "
             "is the port blocked?"
         )
