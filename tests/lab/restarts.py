@@ -5,23 +5,33 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import IPv4Address
 
-from tests.lab.consistency import Fault, Host
+from tests.lab.consistency import Container, Fault, Host
 from tests.lab.random_steps import Round
 
 
-def list_started_together(before: Iterable[Host], after: Iterable[Host], steps: Round) -> set[str]:
+def list_started_together(before: Iterable[Host], after: Sequence[Host], steps: Round) -> set[str]:
     """Containers that may get new addresses, as Docker does not say which of several asks for one.
 
-    The plugin also starts some, after a restart of the engine.
+    The plugin also starts some after a restart of the engine, and keeps trying those whose --ip is taken.
     """
     pids = {one.id: one.pid for host in before for one in host.containers}
     together: set[str] = set()
     for host in after:
         started = {one.name for one in host.containers if one.pid not in (0, pids.get(one.id))}
         started |= {one.container for one in steps if host.name == f"host{one.host}"} - {""}
+        started |= {one.name for one in host.containers if _fails_to_restart(one, after)}
         if len(started) > 1:
             together |= started
     return together
+
+
+def _fails_to_restart(container: Container, hosts: Iterable[Host]) -> bool:
+    others = (one for host in hosts for one in host.containers if one.id != container.id)
+    return (
+        container.always_restarts
+        and not container.is_running
+        and any(container.wanted & (one.addresses | one.wanted) for one in others)
+    )
 
 
 def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collection[str]) -> Iterator[Fault]:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.lab.consistency import Container, Endpoint, Fault, Host, Interface, RingPart, find_faults
-from tests.lab.restarts import find_down, find_moved
+from tests.lab.restarts import find_down, find_moved, list_started_together
 
 RANGE = "10.32.0.0/26"
 FIRST = 10 << 24 | 32 << 16
@@ -158,6 +158,14 @@ def test_a_container_that_came_back_with_another_address() -> None:
         assert not list(find_moved(before, [make_host(1, WEB)], ()))
         taken = make_host(1, after, running("c1", "10.32.0.6"))
         assert not list(find_moved(before, [taken], ())), "somebody else has it"
+
+
+def test_a_start_may_meet_the_restart_of_a_container_whose_address_is_taken() -> None:
+    before = [make_host(1, stopped(DB), stopped(WEB))]
+    here = make_host(1, stopped(DB), WEB)
+    assert list_started_together(before, [here], ()) == set()
+    rival = make_host(2, running("a2", "10.32.0.5"))
+    assert list_started_together([*before, rival], [here, rival], ()) == {"a1", "b1"}
 
 
 def test_a_container_that_does_not_run_any_more() -> None:
