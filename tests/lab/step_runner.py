@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from tests.lab.asking import at_once, meets, networks
+from tests.lab.asking import at_once, meets, networks, report
 from tests.lab.box import BoxBroken
 from tests.lab.checks import until
 from tests.lab.consistency import EVENTUAL, Fault, Host, find_faults
@@ -201,6 +201,12 @@ class Runner:
     def _heal(self, _: LabHost) -> None:
         self._cut.clear()
         self._lab.unblock()
+        # TCP retransmits ever more seldom, so a connection rests for up to as long again as it was cut.
+        until(self._do_all_respond, _DISRUPTED_S, "all hosts respond again")
+
+    def _do_all_respond(self) -> bool:
+        silent = (one for host in self._hosts for one in report(host)["Router"].get("SilentPeers", ()))
+        return {one["Address"] for one in silent}.isdisjoint(host.ip for host in self._hosts)
 
 
 _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {

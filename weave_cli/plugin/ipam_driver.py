@@ -113,7 +113,10 @@ class IpamDriver:
             return protocol.address_reply(request.pool.subnet.address, request.pool.subnet.prefix_len)
         async with self._releases.paused():
             try:
-                cidr = await self._acquire(request)
+                async with asyncio.timeout(self._limit_s + _PATIENCE_S):
+                    cidr = await self._acquire(request)
+            except TimeoutError:  # it waited for an earlier claim of the address first
+                raise RouterProblem(await self._explain_wait(request)) from None
             except RouterProblem as problem:
                 if not (request.is_gateway and request.pool and request.address):
                     raise
@@ -292,6 +295,11 @@ class IpamDriver:
             status = await self._router.allocator_status()
         except RouterProblem as problem:
             return f"{waited}: {problem}"
+        if status == "ready" and request.address is not None:
+            return (
+                f"cannot get address {format_address(request.address)}: the host that owns it does not answer;"
+                " see 'weave status'"
+            )
         if status == "ready":
             status = "all peers with free addresses are busy or unreachable"
         return (
