@@ -1,6 +1,6 @@
-"""IPv4 addresses, CIDRs and half-open ranges as plain values. Knows no network, no ring, no command.
+"""IP addresses, CIDRs and half-open ranges as plain values. Knows no network, no ring, no command.
 
-An address is an unsigned 32-bit integer: the ring of the allocator is arithmetic on such integers
+An IPv4 address is an unsigned 32-bit integer: the ring of the allocator is arithmetic on such integers
 (docs/protocol/addresses.md). Text appears only at the edges.
 """
 
@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, NewType
+from typing import ClassVar, Final, NewType
 
 from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
@@ -67,13 +68,15 @@ class Range:
 class Cidr:
     """An address with a prefix length: a network when its host bits are zero, else an address in one."""
 
+    BITS: ClassVar[int] = 32
+
     address: int
     prefix_len: int
 
     @property
     def network(self) -> Range:
         """All addresses of the network this CIDR lies in."""
-        size = 1 << (32 - self.prefix_len)
+        size = 1 << (self.BITS - self.prefix_len)
         start = self.address & ~(size - 1)
         return Range(start, start + size)
 
@@ -89,6 +92,79 @@ class Cidr:
 
     def __str__(self) -> str:
         return f"{format_address(self.address)}/{self.prefix_len}"
+
+
+class Cidr6(Cidr):
+    """The same in IPv6."""
+
+    __slots__ = ()
+    BITS: ClassVar[int] = 128
+
+    def __str__(self) -> str:
+        return f"{format_address6(self.address)}/{self.prefix_len}"
+
+
+def is_ipv6(ip: str) -> bool:
+    """Of an IP address or a CIDR, without a port."""
+    return ":" in ip
+
+
+def parse_address6(text: str) -> int:
+    """An IPv6 address as an integer, without its `%device`; raises UsageProblem naming the text otherwise."""
+    from ipaddress import IPv6Address  # most commands do without it
+
+    try:
+        return int(IPv6Address(text))
+    except ValueError:
+        raise UsageProblem(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS) from None
+
+
+def format_address6(address: int) -> str:
+    from ipaddress import IPv6Address
+
+    return str(IPv6Address(address))
+
+
+def normalize_ip(text: str) -> str:
+    """An address of either family as the kernel writes it. Raises UsageProblem."""
+    if not is_ipv6(text):
+        return format_address(parse_address(text))
+    address, device = parse_address6(text), text.partition("%")[2]
+    if address >> 32 == 0xFFFF:  # RFC 4291, 2.5.5.2
+        return format_address(address)
+    if address >> 118 != 0xFE80 >> 6:
+        return format_address6(address)
+    if not device:
+        raise UsageProblem(
+            f"{text} is a link-local address, and needs the interface of this host that leads there",
+            hint=f"Give it like {text}%eth0; 'ip -6 address' lists the interfaces.",
+            code=Code.BAD_ADDRESS,
+        )
+    return f"{format_address6(address)}%{device}"
+
+
+def join_host_port(host: str, port: int | str | None) -> str:
+    """`host:port`, with brackets around an IPv6 address, also without a port."""
+    return (f"[{host}]" if is_ipv6(host) else host) + (f":{port}" if port else "")
+
+
+def split_host_port(text: str) -> tuple[str, str]:
+    """The host without brackets, and the port; empty if there is none, as after a bare IPv6 address."""
+    if text.startswith("["):
+        host, _, rest = text[1:].partition("]")
+        return host, rest.removeprefix(":")
+    host, _, port = text.partition(":")
+    return (text, "") if ":" in port else (host, port)
+
+
+def parse_any_cidr(text: str) -> Cidr:
+    """A CIDR of either family; raises UsageProblem naming the text otherwise."""
+    if not is_ipv6(text):
+        return parse_cidr(text)
+    if (found := re.fullmatch(r"([0-9A-Fa-f:.]+)/([0-9]{1,3})", text)) and int(found[2]) <= Cidr6.BITS:
+        with suppress(UsageProblem):
+            return Cidr6(parse_address6(found[1]), int(found[2]))
+    raise UsageProblem(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
 
 
 def parse_cidr(text: str) -> Cidr:
@@ -120,12 +196,12 @@ def parse_trusted_subnets(text: str) -> tuple[Cidr, ...]:
     Raises UsageProblem naming the part that is no CIDR.
     """
     try:
-        found = [parse_cidr(part.strip()) for part in text.split(",")] if text.strip() else []
+        found = [parse_any_cidr(part.strip()) for part in text.split(",")] if text.strip() else []
     except UsageProblem as problem:
         raise UsageProblem(
-            problem.message, hint="Subnets look like 10.0.0.0/8,192.168.1.0/24.", code=Code.BAD_ADDRESS
+            problem.message, hint="Subnets look like 10.0.0.0/8,2001:db8::/48.", code=Code.BAD_ADDRESS
         ) from None
-    return tuple(Cidr(one.network.start, one.prefix_len) for one in found)
+    return tuple(type(one)(one.network.start, one.prefix_len) for one in found)
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,8 @@ LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 # Network devices
 BRIDGE: Final = "weave"
 VXLAN_DEVICE: Final = "weave-vxlan"
+#: A VXLAN device sends to one family. This one exists only in meshes that use IPv6.
+VXLAN6_DEVICE: Final = "weave-vxlan6"
 #: The WireGuard device that VXLAN to hosts with our password passes through.
 TUNNEL_DEVICE: Final = "weave-wg"
 TAP_DEVICE: Final = "weave-tap"

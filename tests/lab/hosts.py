@@ -333,6 +333,10 @@ class Lab:
         """The first `count` hosts."""
         return [self.host(number) for number in range(1, count + 1)]
 
+    def set_families(self, host: LabHost, *families: int) -> None:
+        """Give the host addresses of these IP versions only, until the test ends."""
+        self.switch.set_families(host.number, host.unique_name, families)
+
     def cut(self, host: LabHost) -> None:
         """Pull the host's network cable."""
         self.switch.cut(host.number)
@@ -366,6 +370,7 @@ class Lab:
                 self.heal(host)
             if problem := host.clean():
                 problems.append(problem)
+            self.set_families(host, 4)
         return problems
 
     def close(self) -> None:
@@ -385,4 +390,5 @@ class Lab:
             # Its tests start it; for all others it would be a second of each launch.
             "WEAVE_NO_PROXY": "1",
             **{f"HOST{number}": self.switch.address(number) for number in range(1, 10)},
+            **{f"HOST{number}_IPV6": self.switch.address6(number) for number in range(1, 10)},
         }

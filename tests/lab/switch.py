@@ -4,23 +4,28 @@ from __future__ import annotations
 
 import itertools
 import subprocess
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator
 
 
 class Switch:
-    """For hosts 1..253 of `subnet` (its first three bytes); the default route ends at its own .254."""
+    """For hosts 1..253 of `subnet` (its first three bytes); the default route ends at its own .254.
+
+    Hosts have IPv4 only, until `set_families`.
+    """
 
     def __init__(self, prefix: str, subnet: str, mtu: int = 1500) -> None:
         self.namespace = f"{prefix}-net"
         self.subnet = subnet
         self.mtu = mtu
         self._filtering = False
+        self._families: dict[int, Collection[int]] = {}
         subprocess.run(["ip", "netns", "add", self.namespace], check=True)
         self._batch(
             "link set lo up",
             f"link add br0 mtu {mtu} type bridge forward_delay 0",
             "link set br0 up",
             f"addr add {subnet}.254/24 dev br0",
+            f"addr add {self.address6(254)}/64 dev br0 nodad",
         )
         # It must not route what it may not switch.
         self._run("sysctl", "-qw", "net.ipv4.ip_forward=0")
@@ -28,6 +33,25 @@ class Switch:
     def address(self, number: int) -> str:
         """The underlay address of host `number`."""
         return f"{self.subnet}.{number}"
+
+    def address6(self, number: int) -> str:
+        """The one that host `number` has if it is given IPv6."""
+        return f"2001:db8:{self.subnet.rpartition('.')[2]}:1::{number}"
+
+    def set_families(self, number: int, namespace: str, families: Collection[int]) -> None:
+        """Give the host addresses of these IP versions only, now and at each boot."""
+        before, self._families[number] = self._families.get(number, (4,)), families
+        gone = (f"addr del {self._cidr(number, one)} dev eth0" for one in before if one not in families)
+        routes = ("route del ::/0" for one in before if one == 6 and one not in families)
+        _batch(namespace, *routes, *gone, *self._configure(number, {*families} - {*before}))
+
+    def _cidr(self, number: int, family: int) -> str:
+        return f"{self.address(number)}/24" if family == 4 else f"{self.address6(number)}/64"
+
+    def _configure(self, number: int, families: Collection[int]) -> Iterator[str]:
+        for family in families:
+            yield f"addr add {self._cidr(number, family)} dev eth0" + " nodad" * (family == 6)
+            yield f"route add default via {self.address(254) if family == 4 else self.address6(254)}"
 
     def attach(self, number: int, namespace: str) -> None:
         """Give the host's namespace an `eth0` with its address and a default route."""
@@ -40,8 +64,7 @@ class Switch:
             namespace,
             "link set lo up",
             "link set eth0 up",
-            f"addr add {self.address(number)}/24 dev eth0",
-            f"route add default via {self.subnet}.254",
+            *self._configure(number, self._families.get(number, (4,))),
         )
 
     def attach_tap(self, number: int) -> str:
@@ -72,31 +95,43 @@ class Switch:
         """Let no packet pass between hosts of different groups; hosts in no group are left alone."""
         for left, right in itertools.combinations(groups, 2):
             for one, other in itertools.product(left, right):
-                self._drop("-s", self.address(one), "-d", self.address(other))
-                self._drop("-s", self.address(other), "-d", self.address(one))
+                for family, address in self._list_used():
+                    self._drop("-s", address(one), "-d", address(other), family=family)
+                    self._drop("-s", address(other), "-d", address(one), family=family)
+
+    def block_family(self, family: int) -> None:
+        """Drop all packets of this IP version."""
+        self._drop(family=family)
 
     def block_udp(self, port: int, *hosts: int) -> None:
         """Drop UDP packets to this port that one of the hosts sends or receives; no hosts named: all."""
         to_port = ("-p", "udp", "--dport", str(port))
-        if not hosts:
-            self._drop(*to_port)
-        for number in hosts:
-            self._drop(*to_port, "-s", self.address(number))
-            self._drop(*to_port, "-d", self.address(number))
+        for family, address in self._list_used():
+            if not hosts:
+                self._drop(*to_port, family=family)
+            for number in hosts:
+                self._drop(*to_port, "-s", address(number), family=family)
+                self._drop(*to_port, "-d", address(number), family=family)
+
+    def _list_used(self) -> Iterator[tuple[int, Callable[[int], str]]]:
+        yield 4, self.address
+        if any(6 in families for families in self._families.values()):
+            yield 6, self.address6
 
     def unblock(self) -> None:
         """Remove all partitions and blocks."""
         if self._filtering:
-            self._run("iptables", "-w", "-F", "FORWARD")
-            self._run("sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=0")
+            for program in ("iptables", "ip6tables"):
+                self._run(program, "-w", "-F", "FORWARD")
+                self._run("sysctl", "-qw", f"net.bridge.bridge-nf-call-{program}=0")
             self._filtering = False
 
-    def _drop(self, *match: str) -> None:
-        if not self._filtering:
-            # Off until needed: bridged packets then take the short way.
-            self._run("sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=1")
-            self._filtering = True
-        self._run("iptables", "-w", "-A", "FORWARD", *match, "-j", "DROP")
+    def _drop(self, *match: str, family: int = 4) -> None:
+        program = "iptables" if family == 4 else "ip6tables"
+        # Off until needed: bridged packets then take the short way.
+        self._run("sysctl", "-qw", f"net.bridge.bridge-nf-call-{program}=1")
+        self._filtering = True
+        self._run(program, "-w", "-A", "FORWARD", *match, "-j", "DROP")
 
     def _run(self, *command: str) -> None:
         subprocess.run(

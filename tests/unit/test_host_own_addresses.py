@@ -18,7 +18,8 @@ _ADDRESSES = {2: [Cidr(parse_address("10.0.0.1"), 24), Cidr(parse_address("10.0.
         ("10.0.0.2", False),
         ("127.0.1.1", True),
         ("0.0.0.0", True),
-        ("::1", False),
+        ("::1", True),
+        ("2001:db8::1", False),
         ("fe80::1%eth0", False),
     ],
 )

@@ -495,7 +495,7 @@ def test_the_other_ends_port(features: dict[str, str], dialled: int | None, port
         ({}, ("vxlan", "sleeve"), False, None),
         ({}, ("fastdp", "sleeve"), False, "the peer does not offer it"),
         ({}, ("vxlan", "sleeve"), True, "it does not encrypt"),
-        ({"address": "fe80::1"}, ("vxlan",), False, "it needs IPv4, and host2 is at fe80::1"),
+        ({"address": "fe80::1"}, ("vxlan",), False, None),
         (
             {"udp_port": 7784},
             ("vxlan",),

@@ -59,7 +59,9 @@ def test_only_names_may_come_to_mean_something_else(text: str, expected: bool) -
     assert has_name(text) is expected
 
 
-@pytest.mark.parametrize("text", ["", "a b", "http://x/", "x:", ":6783", "[::1]:6783", "a:b:c", "-x", "x\n"])
+@pytest.mark.parametrize(
+    "text", ["", "a b", "http://x/", "x:", ":6783", "[::1]:", "[::1", "::1]:5", "g:h:i", "-x", "x\n"]
+)
 def test_text_that_is_no_target_is_named(text: str) -> None:
     with pytest.raises(UsageProblem) as problem:
         asyncio.run(resolve_target(text))

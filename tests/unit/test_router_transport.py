@@ -200,7 +200,7 @@ async def test_port_that_is_taken_is_named() -> None:
         ("127.0.0.1:99999", "dial tcp 127.0.0.1:99999: "),
         ("127.0.0.1:http", "dial tcp 127.0.0.1:http: "),
         ("a..b:6783", "dial tcp a..b:6783: "),
-        ("[::1]:6783", "lookup [::1]: "),
+        ("[::1]:1", "dial tcp [::1]:1: "),
     ],
 )
 async def test_dial_that_fails_says_why(address: str, reason: str) -> None:

@@ -9,7 +9,13 @@ from typing import Any, Final
 
 import click
 
-from weave_cli.addresses import format_address, parse_address, parse_subnet, parse_trusted_subnets
+from weave_cli.addresses import (
+    format_address,
+    normalize_ip,
+    parse_address,
+    parse_subnet,
+    parse_trusted_subnets,
+)
 from weave_cli.commands.options import Function, duration_option, parsed_by
 from weave_cli.commands.suggestions import one_of, weave_networks
 from weave_cli.commands.typed_words import OptionalValue
@@ -20,7 +26,7 @@ from weave_cli.names import LOG_LEVELS, format_peer_name, parse_peer_name
 _parse_peer = parsed_by(lambda text: format_peer_name(parse_peer_name(text)))
 _parse_subnet = parsed_by(lambda text: text and str(parse_subnet(text)))
 _parse_trusted = parsed_by(lambda text: ",".join(map(str, parse_trusted_subnets(text))) or None)
-_parse_host = parsed_by(lambda text: format_address(parse_address(text)) if text else None)
+_parse_host = parsed_by(lambda text: normalize_ip(text) if text else None)
 
 
 @parsed_by

@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import click
 
+from weave_cli.addresses import normalize_ip, split_host_port
 from weave_cli.commands.command import command
 from weave_cli.commands.location import Needs
 from weave_cli.commands.output_options import dry_run_option, get_output, print_dry_run, report_no_effect
@@ -34,8 +36,8 @@ _NOT_FOUND: Final = re.compile(r"lookup ([^:\s]+): .*")
 def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     """Add peers to connect to.
 
-    PEER is an address or a name, with :PORT if that is not 6783. The router keeps trying to connect until
-    'weave forget'.
+    PEER is an address or a name, with :PORT if that is not 6783; an IPv6 address has brackets then. The
+    router keeps trying to connect until 'weave forget'.
     """
 
     if not peers and not replace:
@@ -145,7 +147,9 @@ def find_target(peer: str, targets: Sequence[str], port: int) -> str | None:
     """
 
     def split(text: str) -> tuple[str, str]:
-        host, _, given = text.lower().partition(":")
+        host, given = split_host_port(text.lower())
+        with suppress(UsageProblem):  # a name
+            host = normalize_ip(host)
         return host, given or str(port)
 
     if peer in targets:

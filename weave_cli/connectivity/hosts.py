@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.addresses import split_host_port
 from weave_cli.contracts.report_states import is_ourself
 from weave_cli.contracts.reports import Report
 from weave_cli.errors import UsageProblem
@@ -63,4 +64,4 @@ def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
 
 
 def _without_port(address: str) -> str:
-    return address.rpartition(":")[0] or address
+    return split_host_port(address)[0]

@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from weave_cli.addresses import split_host_port
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS, find_detour
 from weave_cli.contracts.reports import LocalConnection
+from weave_cli.escaping import quote_word
 
 _COMMAND: Final = "weave doctor there names the command"
 
@@ -40,6 +42,11 @@ _ERRORS: Final = (
     ),
     ("seeded by different", "two meshes that grew apart", "weave reset; weave launch (on one side)"),
     (
+        "this host has no IPv[46]",
+        "the two hosts have no address family in common; frames take a detour through a third one",
+        "give one of the two hosts an address of the other family",
+    ),
+    (
         "timed? ?out|unreachable|No route",
         "nothing answers at that address, or TCP port {port} is filtered",
         "ping {host}; open TCP port {port} there ({command}); or weave forget {address}",
@@ -59,8 +66,14 @@ _ERRORS: Final = (
 
 def explain_error(error: str, address: str, port: int) -> tuple[str, str] | None:
     """The meaning of a connection's error, and the fix; None for an unknown one. port: of our mesh."""
-    host = address.rpartition(":")[0] or address
-    words = {"address": address, "host": host, "port": port, "data_port": port + 1, "command": _COMMAND}
+    host = split_host_port(address)[0]
+    words = {
+        "address": quote_word(address),
+        "host": host,
+        "port": port,
+        "data_port": port + 1,
+        "command": _COMMAND,
+    }
     for pattern, meaning, fix in _ERRORS:
         if re.search(pattern, error, re.IGNORECASE):
             return meaning.format(**words), fix.format(**words)

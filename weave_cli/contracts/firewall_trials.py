@@ -27,9 +27,8 @@ class Dropper(NamedTuple):
         if self.is_firewalld:
             return "firewalld"
         if self.is_iptables:
-            return f"chain {self.chain} of iptables" + (
-                "" if self.table == "filter" else f", table {self.table}"
-            )
+            table = "" if self.table == "filter" else f", table {self.table}"
+            return f"chain {self.chain} of {self.family}tables{table}"
         return f"chain {self.chain} of the nftables table {self.family} {self.table}"
 
     @property
@@ -68,8 +67,9 @@ class PortTrial(NamedTuple):
 
     device: str
     blocked: tuple[BlockedPort, ...]
+    is_ipv6: bool = False
 
 
 def is_of_iptables(family: str, table: str) -> bool:
     """Is it a table that iptables-nft makes, and changes?"""
-    return family == "ip" and table in _IPTABLES
+    return family in ("ip", "ip6") and table in _IPTABLES

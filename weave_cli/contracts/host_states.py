@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
+from weave_cli.addresses import split_host_port
 from weave_cli.contracts.connection_advice import (
     advise_on_mtu,
     advise_on_ports,
@@ -67,6 +68,7 @@ _REFUSALS: Final = (
     ("Incompatible IP allocation range", "it has another --ipalloc-range"),
     ("seeded by different", "it belongs to another mesh"),
 )
+_NO_FAMILY: Final = re.compile("this host has no IPv[46]")
 _FAILURES: Final = (
     ("no working forwarders", "no UDP packets get through"),
     ("refused", _NO_ROUTER),
@@ -199,7 +201,13 @@ def _list_peers(report: Report) -> list[_Evidence]:
 def _add_addresses(router: Router, found: list[_Evidence]) -> None:
     """Match addresses that we dial or refuse with those hosts; the others are hosts of their own."""
     refusals = {one["Address"]: one for one in router.get("RefusedHosts", ())}
-    by_ip = {one.host.address: one for one in sorted(found, key=lambda one: not one.host.is_in_mesh)}
+    by_name = {one.host.key: one for one in found}
+    # Others may know a host by further addresses, as by one of each family.
+    links = {
+        (link["Address"], link["Name"]) for peer in router["Peers"] for link in peer["Connections"] or ()
+    }
+    by_ip = {_ip_of(address): by_name[name] for address, name in sorted(links) if name in by_name}
+    by_ip |= {one.host.address: one for one in sorted(found, key=lambda one: not one.host.is_in_mesh)}
 
     def find(ip: str, label: str, *, is_refused: bool) -> _Evidence:
         one = by_ip.get(ip)
@@ -213,7 +221,9 @@ def _add_addresses(router: Router, found: list[_Evidence]) -> None:
         if target["State"] not in ("established", "pending") and not is_ourself(target["Info"]):
             ip = _ip_of(target["Address"])
             is_refused = ip in refusals and bool(_shorten(target["Info"], _REFUSALS))
-            find(ip, target["Address"], is_refused=is_refused).target = target
+            one = find(ip, target["Address"], is_refused=is_refused)
+            if one.target is None or not _NO_FAMILY.search(target["Info"]):
+                one.target = target
     for ip, refused in refusals.items():
         one = find(ip, ip, is_refused=True)
         one.refusal = refused["Refusal"]
@@ -232,6 +242,9 @@ def _assess(one: _Evidence, port: int) -> Host:
     host = replace(host, path=f"via {one.relay}" if one.relay else "", seconds=seconds)
     if seconds is not None and seconds < _CONNECT_S:
         return replace(host, state=HostState.CONNECTING)
+    if attempt and one.relay and (lacking := _NO_FAMILY.search(attempt["Info"])):
+        fix = "give one of the two hosts an address of the other family"
+        return replace(host, state=HostState.SLOW, reason=f"no direct connection: {lacking[0]}", fix=fix)
     fix = f"open TCP port {port}, and {advise_on_ports(port)}"
     return replace(
         host,
@@ -293,4 +306,4 @@ def _shorten(error: str, table: tuple[tuple[str, str], ...]) -> str:
 
 
 def _ip_of(address: str) -> str:
-    return address.rpartition(":")[0]
+    return split_host_port(address)[0]

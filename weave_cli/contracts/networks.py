@@ -11,8 +11,9 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.errors import UsageProblem
-from weave_cli.names import BRIDGE, TAP_DEVICE, VXLAN_DEVICE
+from weave_cli.names import BRIDGE, TAP_DEVICE, VXLAN6_DEVICE, VXLAN_DEVICE
 
 #: Of the automatic network: "wev" in ASCII.
 SHARED_VNI: Final = 0x776576
@@ -20,6 +21,7 @@ SHARED_VNI: Final = 0x776576
 #: What the devices of an isolated network are called, the number in hexadecimal behind.
 BRIDGE_PREFIX: Final = "weavebr-"
 VXLAN_PREFIX: Final = "weavevx-"
+VXLAN6_PREFIX: Final = "weavevx6-"
 TAP_PREFIX: Final = "weavetp-"
 
 _KEY = re.compile(r"[\x21-\x7e]{1,128}", re.ASCII)
@@ -49,6 +51,19 @@ class Network(NamedTuple):
     @property
     def vxlan(self) -> str:
         return VXLAN_DEVICE if self.is_automatic else f"{VXLAN_PREFIX}{self.vni:06x}"
+
+    @property
+    def vxlan6(self) -> str:
+        return VXLAN6_DEVICE if self.is_automatic else f"{VXLAN6_PREFIX}{self.vni:06x}"
+
+    def vxlan_to(self, ip: str) -> str:
+        """The device that sends to the host with this address."""
+        return self.vxlan6 if is_ipv6(ip) else self.vxlan
+
+    @property
+    def uplinks(self) -> tuple[str, ...]:
+        """The ports of the bridge that lead to other hosts; not all of them need exist."""
+        return self.vxlan, self.vxlan6, self.tap
 
     @property
     def tap(self) -> str:

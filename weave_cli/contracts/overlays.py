@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from weave_cli.addresses import parse_subnet
+from weave_cli.addresses import is_ipv6, parse_subnet
 
 #: Outer IPv4, UDP and VXLAN headers, and the inner Ethernet header, in bytes.
 VXLAN_OVERHEAD: Final = 50
 #: Outer IPv4 and UDP headers, WireGuard's header and its authentication tag, in bytes.
 WIREGUARD_OVERHEAD: Final = 60
+#: What the header of IPv6 has more than that of IPv4, in bytes.
+IPV6_OVERHEAD: Final = 20
 #: Reserved addresses, which no network uses. They never leave a host: they exist inside WireGuard only.
 TUNNEL_SUBNET: Final = parse_subnet("240.0.0.0/4")
 #: Its forwarding entries say where a VXLAN device floods to.
@@ -17,7 +19,7 @@ FLOOD_MAC: Final = "00:00:00:00:00:00"
 
 
 class FdbEntry(NamedTuple):
-    """Frames for this MAC address are sent to the host with this IPv4 address."""
+    """Frames for this MAC address are sent to the host with this IP address."""
 
     mac: str
     address: str
@@ -33,6 +35,10 @@ class Forwarding(NamedTuple):
     entries: frozenset[FdbEntry] = frozenset()
     carried: frozenset[str] = frozenset()
     heard: frozenset[str] = frozenset()
+
+    def in_family(self, *, ipv6: bool) -> Forwarding:
+        """The part for the device of one family."""
+        return self._replace(entries=frozenset(one for one in self.entries if is_ipv6(one.address) == ipv6))
 
 
 class TunnelPeer(NamedTuple):

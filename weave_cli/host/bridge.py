@@ -5,9 +5,6 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterable
 from contextlib import suppress
-from ipaddress import ip_address
-from pathlib import Path
-from typing import Final
 
 from weave_cli.addresses import Cidr
 from weave_cli.contracts.networks import AUTOMATIC, Network
@@ -26,11 +23,8 @@ from weave_cli.host.netlink import (
     remove_address,
     set_link,
 )
+from weave_cli.host.own_addresses import list_ipv6_addresses
 from weave_cli.names import BRIDGE
-
-#: Lines of address, index, prefix length, scope, flags (hexadecimal) and device.
-_IPV6_ADDRESSES: Final = Path("/proc/thread-self/net/if_inet6")
-_LINK_LOCAL: Final = "20"
 
 #: Weave Net's datapath, and the veth pairs that connected it to the bridge.
 _GO_DATAPATH = "datapath"
@@ -76,16 +70,10 @@ def _in_the_way(what: str) -> HostProblem:
 
 def remove_link_local() -> None:
     """Remove the IPv6 address that the kernel gave the bridge; an operator's own ones stay."""
-
-    try:
-        lines = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
-    except OSError:  # IPv6 is off
-        return
-    for address, index, prefix_len, scope, _, device in lines:
-        if device == BRIDGE and scope == _LINK_LOCAL:
-            text = str(ip_address(bytes.fromhex(address)))
-            with suppress(HostProblem), changing(f"remove {text}") as netlink:  # somebody else removed it
-                netlink.addr("del", index=int(index, 16), address=text, prefixlen=int(prefix_len, 16))
+    for one in list_ipv6_addresses():
+        if one.device == BRIDGE and one.is_link_local:
+            with suppress(HostProblem):  # somebody else removed it
+                remove_address(get_link(BRIDGE), one.cidr)
 
 
 def get_bridge(name: str) -> Link:

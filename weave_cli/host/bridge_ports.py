@@ -18,7 +18,7 @@ from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import get_bridge
 from weave_cli.host.interfaces import read_mtu, set_mtu
-from weave_cli.host.netlink import Link, changing, dump_links, get_link, list_links, parse_link
+from weave_cli.host.netlink import Link, changing, dump_links, find_link, get_link, list_links, parse_link
 from weave_cli.host.netlink_socket import NEWLINK, open_events, read_attributes, read_number, split_messages
 from weave_cli.names import BRIDGE
 
@@ -85,6 +85,6 @@ def adjust_mtus(device: Link, mtu: int) -> None:
         # Engines from 26 on set the MTU of the bridge that they are given; new containers would get it.
         set_mtu(BRIDGE, mtu)
     elif device.is_guest and (network := find_network(socket.if_indextoname(device.master or 0))):
-        for port in (network.vxlan, network.tap):
-            if read_mtu(port) < largest_packet(device):
+        for port in network.uplinks:
+            if find_link(port) and read_mtu(port) < largest_packet(device):
                 set_mtu(port, largest_packet(device))

@@ -15,10 +15,11 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.contracts.networks import AUTOMATIC
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
 from weave_cli.host.netlink_socket import LARGEST_DATAGRAM, list_objects, open_events
-from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE
+from weave_cli.names import BRIDGE, TUNNEL_DEVICE
 
 _DEVICES: Final = Path("/sys/class/net")
 _TABLES: Final = Path("/proc/thread-self/net")
@@ -83,7 +84,7 @@ async def wait_for_change(events: socket.socket, on_any: Callable[[], None] = la
 
 def take_snapshot() -> tuple[object, ...]:
     """Differs from an earlier one if devices, their settings, addresses or routes have changed."""
-    ours = (_DEVICES / name for name in (BRIDGE, VXLAN_DEVICE, TAP_DEVICE, TUNNEL_DEVICE))
+    ours = (_DEVICES / name for name in (BRIDGE, *AUTOMATIC.uplinks, TUNNEL_DEVICE))
     return (
         socket.if_nameindex(),
         [(_find_bridge(device), *(_read(device / name) for name in _ATTRIBUTES)) for device in ours],

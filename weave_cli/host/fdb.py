@@ -19,6 +19,7 @@ from contextlib import AbstractContextManager, suppress
 from typing import Final, Literal, NamedTuple
 
 from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding
+from weave_cli.host.ip_sockets import pack_ip, unpack_ip
 from weave_cli.host.netlink import changing, explained, find_link, get_link, pack_mac, refusal
 from weave_cli.host.netlink_socket import (
     APPEND,
@@ -46,7 +47,7 @@ from weave_cli.names import VXLAN_DEVICE
 log = logging.getLogger(__name__)
 
 # From linux/neighbour.h and rtnetlink.h.
-NDA_DST, _NDA_LLADDR, _NDA_CACHEINFO, _NDA_MASTER = 1, 2, 3, 9
+NDA_DST, _NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
 _NTF_SELF, _NTF_MASTER, _NTF_EXT_LEARNED = 0x02, 0x04, 0x10
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
 _RTNLGRP_NEIGH: Final = 3
@@ -143,7 +144,7 @@ def forget_hosts(addresses: Collection[str], device: str) -> None:
 
 
 def forget_learned(macs: Collection[bytes], addresses: Collection[str], device: str) -> None:
-    """Remove these MAC addresses if the device reaches them at one of these IPv4 addresses.
+    """Remove these MAC addresses if the device reaches them at one of these IP addresses.
 
     Nothing is listed, as each host of a large mesh hears of all containers that end. Raises HostProblem; a
     device that is gone is no error.
@@ -162,13 +163,15 @@ def _read_entries(index: int) -> list[PresentEntry]:
         bodies = list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
     return [
         PresentEntry(
-            FdbEntry(found[_NDA_LLADDR].hex(":"), socket.inet_ntoa(found[NDA_DST])),
+            FdbEntry(
+                found[_NDA_LLADDR].hex(":"), unpack_ip(found[NDA_DST], read_number(found.get(_NDA_IFINDEX)))
+            ),
             is_ours=bool(state & (_NUD_NOARP | _NUD_PERMANENT)),
             idle=read_number(found.get(_NDA_CACHEINFO, b"")[4:]),
         )
         for device, state, found in map(_decode, bodies)
         # Entries without a destination are the bridge's own about its port.
-        if device == index and len(found.get(NDA_DST, b"")) == 4
+        if device == index and NDA_DST in found
     ]
 
 
@@ -183,8 +186,8 @@ def _remove(index: int, flags: int, mac: bytes, address: str = "") -> bool:
 def _add(index: int, change: FdbChange) -> None:
     """If the device has as many entries as it may have, the learned ones that are idle for longest go."""
     mac, address = change.entry
-    body = _encode(index, _NUD_NOARP | _NUD_PERMANENT, _NTF_SELF, pack_mac(mac), address)
     with explained(f"add forwarding entry {mac} at {address}"):
+        body = _encode(index, _NUD_NOARP | _NUD_PERMANENT, _NTF_SELF, pack_mac(mac), address)
         for tries_left in reversed(range(_MOST_TRIES)):
             try:
                 request(NEWNEIGH, body, CREATE | (APPEND if change.verb == "append" else REPLACE))
@@ -261,7 +264,11 @@ def read_removed(datagram: bytes) -> list[RemovedEntry]:
 
 
 def _encode(index: int, state: int, flags: int, mac: bytes, address: str = "") -> bytes:
-    values = {_NDA_LLADDR: mac, NDA_DST: socket.inet_aton(address)} if address else {_NDA_LLADDR: mac}
+    values: dict[int, bytes | int] = {_NDA_LLADDR: mac}
+    if address:
+        values[NDA_DST] = pack_ip(address)
+    if device := address.partition("%")[2]:
+        values[_NDA_IFINDEX] = socket.if_nametoindex(device)
     return NEIGHBOUR.pack(socket.AF_BRIDGE, index, state, flags, 0) + encode_attributes(values)
 
 

@@ -5,13 +5,14 @@ In a container with its own process IDs, sockets are visible but their processes
 
 from __future__ import annotations
 
-import socket
-import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
+
+from weave_cli.addresses import is_ipv6
+from weave_cli.host.ip_sockets import pack_ip
 
 #: Returned for a socket without a visible process.
 UNSEEN_OWNER: Final = "a process that cannot be seen from here"
@@ -72,16 +73,21 @@ def _listening_inodes(protocol: str, port: int, address: str | None, proc: Path)
 
 
 def _is_in_the_way(local: str, address: str) -> bool:
-    """Whether a listener on the hex address `local` conflicts with the dotted address `address`."""
+    """Whether a listener on the hex address `local` conflicts with the IP address `address`."""
+    if is_ipv6(address):
+        return address == "::" or local in (_ANY_V6, format_as_in_proc(address))
     if address == "0.0.0.0" or local == _ANY_V6:
         return True
     if len(local) == 32:
         if not local.startswith(V4_MAPPED):
             return False
         local = local[len(V4_MAPPED) :]
-    # The kernel prints the address as one number in native byte order.
-    data = int(local, 16).to_bytes(4, sys.byteorder)
-    return data in (b"\0\0\0\0", socket.inet_aton(address))
+    return local in ("0" * 8, format_as_in_proc(address))
+
+
+def format_as_in_proc(ip: str) -> str:
+    """The kernel prints each four bytes of an address as a number in native byte order."""
+    return "".join(f"{word:08X}" for word in memoryview(pack_ip(ip)).cast("I"))
 
 
 def find_socket_owner(inodes: set[str], proc: Path) -> Owner | None:

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from weave_cli.addresses import Cidr, format_address
+from weave_cli.addresses import Cidr, Cidr6
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.netlink_socket import (
@@ -40,6 +40,7 @@ IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_IFALIAS = 
 _IFLA_LINK, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 5, 16, 29, 37
 IFLA_INFO_KIND, IFLA_INFO_DATA, _IFLA_INFO_SLAVE_DATA = 1, 2, 5
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
+_IFA_F_NODAD: Final = 2
 IFF_UP, _IF_OPER_UP, _SKIP_STATISTICS = 1, 6, 8
 
 NEEDS_ROOT: Final = "This needs the capability NET_ADMIN in the host's network: run it as root."
@@ -255,7 +256,10 @@ def remove_address(link: Link, cidr: Cidr) -> bool:
 
 def _change_address(verb: str, link: Link, cidr: Cidr, doing: str, harmless: int) -> bool:
     has_changed = False
+    # Our addresses are unique, so nobody waits a second for duplicate address detection.
+    flags = _IFA_F_NODAD if isinstance(cidr, Cidr6) else 0
     with changing(doing, {harmless: None}) as netlink:
-        netlink.addr(verb, index=link.index, address=format_address(cidr.address), prefixlen=cidr.prefix_len)
+        address = str(cidr).partition("/")[0]
+        netlink.addr(verb, index=link.index, address=address, prefixlen=cidr.prefix_len, flags=flags)
         has_changed = True
     return has_changed

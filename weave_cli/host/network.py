@@ -11,15 +11,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.addresses import Cidr6
 from weave_cli.contracts.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
     TAP_PREFIX,
+    VXLAN6_PREFIX,
     VXLAN_PREFIX,
     Network,
     find_network,
 )
-from weave_cli.contracts.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
+from weave_cli.contracts.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_link_local
@@ -27,7 +29,8 @@ from weave_cli.host.bridge_ports import find_port_mtu
 from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.identity import choose_peer_name
-from weave_cli.host.netlink import Link, find_link, list_links, remove_link
+from weave_cli.host.ip_sockets import has_ipv6
+from weave_cli.host.netlink import Link, find_link, get_link, list_links, remove_link
 from weave_cli.host.sysctls import ensure_sysctls, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
 from weave_cli.host.underlay import read_underlay_mtu
@@ -35,7 +38,7 @@ from weave_cli.host.veth import is_link_present
 from weave_cli.host.vxlan import ensure_vxlan, remove_vxlan_devices
 from weave_cli.host.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.wireguard import Tunnel, TunnelSettings, ensure_tunnel, read_tunnel_port, remove_tunnel
-from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN_DEVICE, format_peer_name
+from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN6_DEVICE, VXLAN_DEVICE, format_peer_name
 
 log = logging.getLogger(__name__)
 
@@ -45,11 +48,12 @@ _OUR_PREFIXES: Final = ("vethwl", "vethwg", "vethwep", "vethweb")
 _OUR_DEVICES: Final = (
     (BRIDGE, "bridge"),
     (VXLAN_DEVICE, "vxlan"),
+    (VXLAN6_DEVICE, "vxlan"),
     (TAP_DEVICE, "tun"),
     (TUNNEL_DEVICE, "wireguard"),
 )
 
-_ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, TAP_PREFIX)
+_ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, VXLAN6_PREFIX, TAP_PREFIX)
 
 _LEAST_MTU: Final = 576
 _LARGEST_MTU: Final = 65535
@@ -70,11 +74,20 @@ class HostNetworkConfig:
     """Its exposures are also the addresses of the bridge."""
     tunnel: TunnelSettings | None = None
     makes_tunnel: bool = True
+    uses_ipv6: bool = False
+    """Some hosts of the mesh are connected by IPv6, if not this one."""
 
     @property
     def overhead(self) -> int:
         """Bytes of headers that a packet of a container gets on its way to another host."""
-        return VXLAN_OVERHEAD + (0 if self.tunnel is None else WIREGUARD_OVERHEAD)
+        tunnel = 0 if self.tunnel is None else WIREGUARD_OVERHEAD
+        return VXLAN_OVERHEAD + tunnel + IPV6_OVERHEAD * self.uses_ipv6
+
+    @property
+    def wants_vxlan6(self) -> bool:
+        """Whether frames may travel by IPv6 in clear."""
+        trusted = self.firewall.clear_sources
+        return self.uses_ipv6 and (trusted is None or any(isinstance(one, Cidr6) for one in trusted))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,6 +109,9 @@ class HostNetwork:
     tunnel_problem: str = ""
     guard_problem: str = ""
     """Why nothing but the firewall keeps unencrypted VXLAN out."""
+    vxlan6_index: int | None = None
+    ipv6_problem: str = ""
+    """Why this host must not use IPv6; empty if it may."""
 
 
 def ensure_network(config: HostNetworkConfig) -> HostNetwork:
@@ -110,9 +126,14 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         remove_tunnel()
     # Both guards before the VXLAN device: it accepts frames from anybody as soon as it is up.
     rules_changed = ensure_rules(config.firewall)
-    tunnel, tunnel_problem = _try_tunnel(config.tunnel if config.makes_tunnel else None, underlay_mtu)
+    ipv6_rules_changed, ipv6_problem = _try_ipv6_rules(config.firewall)
+    tunnel_mtu = underlay_mtu - WIREGUARD_OVERHEAD - IPV6_OVERHEAD * config.uses_ipv6
+    tunnel, tunnel_problem = _try_tunnel(config.tunnel if config.makes_tunnel else None, tunnel_mtu)
     guard_problem = _try_guard(config)
-    vxlan, tap, refused = ensure_ports(AUTOMATIC, config.vxlan_mac, mtu, config.udp_port, config.tunnel)
+    has_vxlan6 = config.wants_vxlan6 and not ipv6_problem
+    vxlan, tap, refused = ensure_ports(
+        AUTOMATIC, config.vxlan_mac, mtu, config.udp_port, config.tunnel, has_vxlan6=has_vxlan6
+    )
     remove_link_local()
     ensure_exposed(exposure.cidr for exposure in config.firewall.exposures)
     return HostNetwork(
@@ -122,7 +143,9 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         vxlan_index=vxlan.index,
         tap_index=None if tap is None else tap.index,
         refused_sysctls=tuple(refused),
-        rules_changed=rules_changed,
+        rules_changed=rules_changed or ipv6_rules_changed,
+        vxlan6_index=get_link(VXLAN6_DEVICE).index if has_vxlan6 else None,
+        ipv6_problem=ipv6_problem,
         guard_problem=guard_problem,
         tunnel=tunnel,
         tunnel_problem=tunnel_problem,
@@ -130,11 +153,21 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
 
 
 def ensure_ports(
-    network: Network, vxlan_mac: str, mtu: int, udp_port: int, tunnel: TunnelSettings | None
+    network: Network,
+    vxlan_mac: str,
+    mtu: int,
+    udp_port: int,
+    tunnel: TunnelSettings | None,
+    *,
+    has_vxlan6: bool = False,
 ) -> tuple[Link, Link | None, list[str]]:
     """Connect a network's bridge with other hosts; returns VXLAN device, TAP device and refused sysctls."""
     port_mtu = find_port_mtu(network.bridge, mtu)
     vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel)
+    if has_vxlan6:
+        ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, ipv6=True)
+    else:
+        remove_link(network.vxlan6)
     return vxlan, ensure_tap_port(port_mtu, name=network.tap, bridge=network.bridge), ensure_sysctls(network)
 
 
@@ -156,6 +189,7 @@ def remove_network(network: Network) -> bool:
     if bridge is None or any(link.master == bridge.index and link.kind == "veth" for link in list_links()):
         return False
     remove_link(network.vxlan)
+    remove_link(network.vxlan6)
     return remove_link(network.bridge)
 
 
@@ -168,6 +202,16 @@ def release_ports(config: HostNetworkConfig) -> None:
     if is_link_present(TUNNEL_DEVICE) and read_tunnel_port() == config.udp_port:
         remove_tunnel()
     remove_vxlan_devices(except_port=config.udp_port)
+
+
+def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
+    """Whether rules were changed, and why there are none: no port is open without its guards."""
+    if not has_ipv6():
+        return False, "its kernel has no IPv6"
+    try:
+        return ensure_rules(facts, ipv6=True), ""
+    except HostProblem as problem:
+        return False, problem.message
 
 
 def _try_guard(config: HostNetworkConfig) -> str:
@@ -186,12 +230,12 @@ def _try_guard(config: HostNetworkConfig) -> str:
     return ""
 
 
-def _try_tunnel(wanted: TunnelSettings | None, underlay_mtu: int) -> tuple[Tunnel | None, str]:
+def _try_tunnel(wanted: TunnelSettings | None, mtu: int) -> tuple[Tunnel | None, str]:
     """The tunnel, or why there is none: frames take another way then."""
     if wanted is None:
         return None, ""
     try:
-        return ensure_tunnel(wanted, underlay_mtu - WIREGUARD_OVERHEAD), ""
+        return ensure_tunnel(wanted, mtu), ""
     except HostProblem as problem:
         return None, problem.message
 

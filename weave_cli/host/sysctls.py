@@ -25,7 +25,7 @@ def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) ->
     """Set sysctls of a network's devices; returns those that were refused."""
     bridge = network.bridge
     # These are only bridge ports: with an address of their own, they would reach all containers.
-    wanted = {f"ipv6/conf/{port}/disable_ipv6": "1" for port in (network.vxlan, network.tap)}
+    wanted = {f"ipv6/conf/{port}/disable_ipv6": "1" for port in network.uplinks}
     if network.is_automatic:
         wanted |= _for_addresses(bridge)
         wanted[f"ipv6/conf/{bridge}/accept_ra"] = "0"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import socket
 import struct
-import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.host.listeners import V4_MAPPED, Owner, find_socket_owner, read_sockets
+from weave_cli.host.ip_sockets import family_of, pack_ip
+from weave_cli.host.listeners import V4_MAPPED, Owner, find_socket_owner, format_as_in_proc, read_sockets
 from weave_cli.host.netlink_socket import request
 
 # linux/sock_diag.h and linux/inet_diag.h
@@ -18,7 +18,7 @@ _BY_FAMILY: Final = 20
 _ALL: Final = 0xFFFFFFFF
 #: inet_diag_req_v2 up to the addresses, and those with ports, interface and cookie: inet_diag_sockid.
 _QUESTION: Final = struct.Struct("=BBBxI")
-_SOCKET: Final = struct.Struct("!HH4s12x4s12x4xII")
+_SOCKET: Final = struct.Struct("!HH16s16s4xII")
 #: The end of inet_diag_msg: user ID and inode, after state, socket and three numbers.
 _ANSWER: Final = struct.Struct("=4x48x12xII")
 
@@ -29,7 +29,7 @@ _LOCAL, _UID, _INODE = 1, 7, 9
 def find_tcp_owner(
     client: tuple[str, int], server: tuple[str, int], *, proc: Path = Path("/proc")
 ) -> int | None:
-    """User ID of the process behind an IPv4 address and port; None if it is not on this host, or has
+    """User ID of the process behind an IP address and port; None if it is not on this host, or has
     closed the connection.
 
     client, server: as the server's socket reports them.
@@ -42,15 +42,16 @@ def find_tcp_owner(
 
 
 def find_tcp_program(client: tuple[str, int], *, proc: Path = Path("/proc")) -> Owner | None:
-    """The process behind an IPv4 address and port; None if it is not visible, or has closed it."""
+    """The process behind an IP address and port; None if it is not visible, or has closed it."""
     found = _find_row((_printed(*client),), proc)
     return None if found is None else find_socket_owner({found[_INODE]}, proc)
 
 
 def _ask_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int, int] | None:
     """User ID and inode. None for an unknown socket, and for a kernel without inet_diag."""
-    ends = (client[1], server[1], socket.inet_aton(client[0]), socket.inet_aton(server[0]))
-    question = _QUESTION.pack(socket.AF_INET, socket.IPPROTO_TCP, 0, _ALL) + _SOCKET.pack(*ends, _ALL, _ALL)
+    ends = (client[1], server[1], pack_ip(client[0]), pack_ip(server[0]))
+    question = _QUESTION.pack(family_of(client[0]), socket.IPPROTO_TCP, 0, _ALL)
+    question += _SOCKET.pack(*ends, _ALL, _ALL)
     with suppress(OSError):
         return _ANSWER.unpack_from(request(_BY_FAMILY, question, protocol=_SOCK_DIAG))
     return None
@@ -67,6 +68,4 @@ def _find_row(ends: tuple[str, ...], proc: Path) -> list[str] | None:
 
 
 def _printed(address: str, port: int) -> str:
-    """As the kernel prints it: the address as one number in native byte order."""
-    number = int.from_bytes(socket.inet_aton(address), sys.byteorder)
-    return f"{number:08X}:{port:04X}"
+    return f"{format_as_in_proc(address)}:{port:04X}"

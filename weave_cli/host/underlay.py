@@ -25,7 +25,7 @@ _INNER_PREFIXES: Final = ("br-", "veth", "docker")
 
 def read_underlay_mtu() -> int:
     """MTU of the default route's device, else the smallest MTU of devices that may lead to other hosts."""
-    default, links = _default_devices(), list_links()
+    default, links = _default_devices(socket.AF_INET) or _default_devices(socket.AF_INET6), list_links()
     leading = [link for link in links if link.index in default]
     outer = [link for link in links if _may_lead_out(link.name) and link.is_up and link.master is None]
     return min((link.mtu for link in leading or outer), default=_USUAL_MTU)
@@ -35,13 +35,15 @@ def _may_lead_out(name: str) -> bool:
     return name != "lo" and name not in _INNER and not name.startswith(_INNER_PREFIXES)
 
 
-def _default_devices() -> set[int]:
+def _default_devices(family: int) -> set[int]:
     """Devices of the best default route; several if it has several next hops."""
     with changing("read the routes") as netlink:
         routes: list[Any] = [
             route
-            for route in dump(lambda: netlink.route("dump", family=socket.AF_INET))
-            if route["dst_len"] == 0 and (route.get_attr("RTA_TABLE") or route["table"]) == _MAIN_TABLE
+            for route in dump(lambda: netlink.route("dump", family=family))
+            if route["family"] == family  # a kernel without IPv6 lists those of all families
+            and route["dst_len"] == 0
+            and (route.get_attr("RTA_TABLE") or route["table"]) == _MAIN_TABLE
         ]
     if not routes:
         return set()

@@ -6,13 +6,14 @@
     ip link set weave-vxlan up
 
 With a password and no trusted subnets it sends from the tunnel's address (`local`), and from no other.
+A device sends to one family, so hosts that are reached by IPv6 take a second one, with `local ::`.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from weave_cli.contracts.networks import AUTOMATIC, VXLAN_PREFIX, Network
+from weave_cli.contracts.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
 from weave_cli.contracts.overlays import WIREGUARD_OVERHEAD
 from weave_cli.host.bridge import get_bridge
 from weave_cli.host.bridge_ports import isolate_port
@@ -50,14 +51,20 @@ class _Config(NamedTuple):
 
 
 def ensure_vxlan(
-    mac: str, mtu: int, udp_port: int, network: Network = AUTOMATIC, tunnel: TunnelSettings | None = None
+    mac: str,
+    mtu: int,
+    udp_port: int,
+    network: Network = AUTOMATIC,
+    tunnel: TunnelSettings | None = None,
+    *,
+    ipv6: bool = False,
 ) -> Link:
     """Create or repair the device as an isolated port of the bridge.
 
     tunnel: the WireGuard device for hosts with our password, if there is one. Replaces a device with another
     UDP port, number or address. Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
     """
-    name = network.vxlan
+    name = network.vxlan6 if ipv6 else network.vxlan
     local = None if tunnel is None else tunnel.vxlan_source
     source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _ANY_PORTS
     wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
@@ -71,7 +78,7 @@ def ensure_vxlan(
         remove_link(old.name)
         old = None
     if old is None:
-        _create(name, mac, mtu, wanted)
+        _create(name, mac, mtu, wanted, ipv6=ipv6)
     device = get_link(name)
     set_link(device, f"set up the VXLAN device {name}", address=mac, mtu=mtu, master=master.index)
     isolate_port(device)
@@ -82,7 +89,7 @@ def ensure_vxlan(
 def remove_vxlan_devices(*, except_port: int) -> None:
     """Remove ours that use another UDP port. Raises HostProblem."""
     for link in list_links():
-        is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX))
+        is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))
         if is_ours and _read_config(link).udp_port != except_port:
             remove_link(link.name)
 
@@ -101,7 +108,8 @@ def _read_config(link: Link) -> _Config:
     )
 
 
-def _create(name: str, mac: str, mtu: int, config: _Config) -> None:
+def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> None:
+    local = {"vxlan_local6": "::"} if ipv6 else {"vxlan_local": config.local} if config.local else {}
     with changing(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
         netlink.link(
             "add",
@@ -114,5 +122,5 @@ def _create(name: str, mac: str, mtu: int, config: _Config) -> None:
             vxlan_port_range={"low": config.source_ports[0], "high": config.source_ports[1]},
             vxlan_learning=1,
             vxlan_limit=_MOST_ENTRIES,
-            **({} if config.local is None else {"vxlan_local": config.local}),
+            **local,
         )

@@ -17,7 +17,8 @@ import struct
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, Cidr6
+from weave_cli.host.ip_sockets import has_ipv6
 from weave_cli.host.netlink_socket import list_objects, request
 
 _NETLINK_XFRM: Final = 6
@@ -29,7 +30,7 @@ _PRIORITIES: Final = (2147476783, 2147476784)
 _UNLIMITED: Final = b"\xff" * 32
 
 #: xfrm_selector: source, destination port and its mask, family, length of the source's prefix, protocol.
-_SELECTOR: Final = struct.Struct("=16x4s12x2sH4xHxBB11x")
+_SELECTOR: Final = struct.Struct("=16x16s2sH4xHxBB11x")
 #: xfrm_userpolicy_info: selector, limits of bytes and packets, priority, direction, action.
 _POLICY: Final = struct.Struct("@56s32s64xI4xBB2x0Q")
 #: xfrm_userpolicy_id: selector, direction.
@@ -38,8 +39,9 @@ _POLICY_ID: Final = struct.Struct("=56s4xB3x")
 
 def ensure_guard(udp_port: int, trusted: Iterable[Cidr]) -> None:
     """Accept packets for this port from these subnets only. Raises OSError."""
-    allowed = {_select(udp_port, source): _ALLOW for source in trusted}
-    _reconcile({_select(udp_port, Cidr(0, 0)): _BLOCK, **allowed})
+    allowed = {_select(udp_port, source): _ALLOW for source in trusted if source.BITS == 32 or has_ipv6()}
+    everybody = (Cidr(0, 0), Cidr6(0, 0)) if has_ipv6() else (Cidr(0, 0),)
+    _reconcile({_select(udp_port, source): _BLOCK for source in everybody} | allowed)
 
 
 def remove_guard() -> None:
@@ -48,8 +50,9 @@ def remove_guard() -> None:
 
 
 def _select(udp_port: int, source: Cidr) -> bytes:
-    address, port = source.network.start.to_bytes(4, "big"), udp_port.to_bytes(2, "big")
-    return _SELECTOR.pack(address, port, 0xFFFF, socket.AF_INET, source.prefix_len, socket.IPPROTO_UDP)
+    address, port = source.network.start.to_bytes(source.BITS // 8, "big"), udp_port.to_bytes(2, "big")
+    family = socket.AF_INET6 if isinstance(source, Cidr6) else socket.AF_INET
+    return _SELECTOR.pack(address, port, 0xFFFF, family, source.prefix_len, socket.IPPROTO_UDP)
 
 
 def _reconcile(wanted: Mapping[bytes, int]) -> None:

@@ -45,6 +45,8 @@ _LEFT_OUT_SUFFIXES: Final = frozenset({".pyc", ".pyi", ".pyx", ".pxd", ".h", ".c
 _IPTABLES: Final = (
     "iptables", "iptables-restore", "iptables-nft", "iptables-nft-restore", "iptables-legacy",
     "iptables-legacy-restore",
+    "ip6tables", "ip6tables-restore", "ip6tables-nft", "ip6tables-nft-restore", "ip6tables-legacy",
+    "ip6tables-legacy-restore",
 )  # fmt: skip
 #: `weave doctor` copies the host's tables with it, to try them; a host without such tables may lack it.
 _NFT: Final = "nft"

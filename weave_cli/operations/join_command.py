@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from weave_cli.contracts.reports import Report
-from weave_cli.host.own_addresses import find_source, list_outer_addresses
+from weave_cli.host.own_addresses import find_default_source, list_outer_addresses
 from weave_cli.names import DEFAULT_RANGE, MESH_PORT
-
-#: Reserved for documentation (RFC 5737), so only the default route leads there. Nothing is sent.
-_ELSEWHERE: Final = "203.0.113.1"
 
 
 def make_join_command(report: Report, host: str | None) -> str | None:
     """With port, range and password, which hosts share; None without an address. host: that of --host."""
-    address = host if host and host != "0.0.0.0" else _choose_address()
+    address = host if host and host not in ("0.0.0.0", "::") else _choose_address()
     if address is None:
         return None
     router, options = report["Router"], []
@@ -29,5 +24,6 @@ def make_join_command(report: Report, host: str | None) -> str | None:
 
 
 def _choose_address() -> str | None:
-    addresses, preferred = list_outer_addresses(), find_source(_ELSEWHERE)
-    return preferred if preferred in addresses else next(iter(addresses), None)
+    addresses = list_outer_addresses()
+    preferred = (find_default_source(ipv6=ipv6) for ipv6 in (False, True))
+    return next((one for one in (*preferred, *addresses) if one in addresses), None)

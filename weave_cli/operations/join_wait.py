@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import json
-import socket
 import threading
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.addresses import split_host_port
 from weave_cli.api.sync import RouterClient
 from weave_cli.contracts.report_states import is_ourself
 from weave_cli.contracts.reports import Ipam, Report
 from weave_cli.durations import format_duration
 from weave_cli.error_codes import Code, ExitStatus
 from weave_cli.errors import RouterProblem
+from weave_cli.host.ip_sockets import resolve_host
 from weave_cli.operations.reporter import Reporter
 
 _POLL_S: Final = 0.2
@@ -32,7 +33,7 @@ class NotJoined(RouterProblem):
 
 
 class Awaited(NamedTuple):
-    """A peer from the command line, with its IPv4 addresses; none if its name cannot be resolved."""
+    """A peer from the command line, with its IP addresses; none if its name cannot be resolved."""
 
     text: str
     ips: tuple[str, ...]
@@ -65,13 +66,12 @@ def wait_until_joined(
 
 def resolve(peer: str, port: int) -> Awaited:
     """Resolve like the router, each time anew because DNS may change."""
-    host, colon, given = peer.partition(":")
-    number = int(given) if colon and given.isascii() and given.isdigit() else port
+    host, given = split_host_port(peer)
+    number = int(given) if given.isascii() and given.isdigit() else port
     try:
-        found = socket.getaddrinfo(host, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
+        return Awaited(text=peer, ips=tuple(resolve_host(host)), port=number)
     except (OSError, UnicodeError):
         return Awaited(text=peer, ips=(), port=number)
-    return Awaited(text=peer, ips=tuple(dict.fromkeys(str(one[4][0]) for one in found)), port=number)
 
 
 def find_missing(report: Report, peers: Sequence[Awaited]) -> dict[str, str]:
@@ -88,7 +88,7 @@ def _find_obstacle(report: Report, peer: Awaited) -> str | None:
         return "its name cannot be resolved"
     obstacles = dict.fromkeys(peer.ips, "not tried yet")
     for one in report["Router"]["Connections"]:
-        host, _, port = one["Address"].rpartition(":")
+        host, port = split_host_port(one["Address"])
         if host not in peer.ips or (one["Outbound"] and port != str(peer.port)):
             continue
         if one["State"] == "established":

@@ -9,12 +9,13 @@ import socket
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
-from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.addresses import Cidr, is_ipv6, join_host_port, parse_cidr
 from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.kernel_ports import choose_ports, list_kernel_ports
 from weave_cli.contracts.peer_targets import split_target
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import HostProblem, UsageProblem
+from weave_cli.host.ip_sockets import make_socket_address, resolve_host
 from weave_cli.host.listeners import UNSEEN_OWNER, find_listener
 from weave_cli.host.own_addresses import is_own_address
 from weave_cli.host.routes import list_routes
@@ -114,7 +115,9 @@ def check_port(needed: NeededPort) -> None:
     owner = find_listener(protocol, port, address)
     # A UDP socket without process belongs to the VXLAN device that a stopped router leaves behind.
     if owner is not None and not (protocol == "udp" and owner == UNSEEN_OWNER):
-        place = f"port {port}/{protocol}" if address is None else f"{address}:{port}/{protocol}"
+        place = (
+            f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
+        )
         raise HostProblem(
             f"cannot use {place} for {needed.purpose}: in use by {owner}",
             hint=f"Stop that program, or {needed.instead}.",
@@ -202,6 +205,8 @@ def check_peers(peers: Sequence[str], settings: Settings) -> None:
     for host, _ in map(split_target, peers):
         if re.fullmatch(r"\d+(\.\d+)+", host):
             _check_address(host)
+        elif is_ipv6(host):
+            _check_ipv6(host)
         else:
             names.append(host)
     # WEAVE_DOCKER_ARGS can give the router names that this host does not know.
@@ -216,10 +221,17 @@ def _check_address(host: str) -> None:
         raise _bad_peer(f"invalid peer address: {host}") from None
 
 
+def _check_ipv6(host: str) -> None:
+    try:
+        make_socket_address(host, 0)
+    except OSError:
+        raise _bad_peer(f"invalid peer address: {host}: this host has no such interface") from None
+
+
 def _check_names(names: Sequence[str]) -> None:
     for name in names:
         try:
-            socket.getaddrinfo(name, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
+            resolve_host(name)
         except UnicodeError:
             raise _bad_peer(f"invalid peer name: {name}") from None
         except OSError as problem:
@@ -232,6 +244,6 @@ def _bad_peer(message: str) -> UsageProblem:
     # Scripts see the same code whether we or the router refuse the peer.
     return UsageProblem(
         message,
-        hint="Give the IPv4 address of another host, or a name that resolves.",
+        hint="Give the IP address of another host, or a name that resolves.",
         code=Code.START_FAILED,
     )

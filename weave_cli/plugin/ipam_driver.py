@@ -297,8 +297,8 @@ class IpamDriver:
             return f"{waited}: {problem}"
         if status == "ready" and request.address is not None:
             return (
-                f"cannot get address {format_address(request.address)}: the host that owns it does not answer;"
-                " see 'weave status'"
+                f"cannot get address {format_address(request.address)}: the host that owns it"
+                " does not answer; see 'weave status'"
             )
         if status == "ready":
             status = "all peers with free addresses are busy or unreachable"

@@ -16,12 +16,12 @@ from typing import Final
 from weave_cli.addresses import format_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
-from weave_cli.contracts.networks import derive_isolated_network
+from weave_cli.contracts.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.errors import HostProblem, StoreProblem
 from weave_cli.host.arp import announce_endpoint
 from weave_cli.host.bridge import BridgeAbsent
 from weave_cli.host.veth import create_endpoint_veth, delete_link, is_link_present, list_links, mark_guest
-from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, TAP_DEVICE, VXLAN_DEVICE
+from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
 from weave_cli.registration.router_monitor import StartupGrace
@@ -57,10 +57,10 @@ class VethPairs:
     async def _create(self, endpoint_id: str, mac: str | None, address: int | None) -> str:
         endpoint = self._journal.read_endpoint(endpoint_id)
         config = self._journal.find_network(endpoint.network)
-        bridge, uplinks, mtu = BRIDGE, (VXLAN_DEVICE, TAP_DEVICE), 0 if config is None else config.mtu
+        bridge, uplinks, mtu = BRIDGE, AUTOMATIC.uplinks, 0 if config is None else config.mtu
         if config is not None and config.isolated_network:
             isolated = derive_isolated_network(config.isolated_network)
-            bridge, uplinks = isolated.bridge, (isolated.vxlan, isolated.tap)
+            bridge, uplinks = isolated.bridge, isolated.uplinks
             await self._ensure_isolated_network(config.isolated_network, bridge)
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))

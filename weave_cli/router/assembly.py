@@ -16,10 +16,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.contracts.host_names import renew_copies
+from weave_cli.contracts.peer_targets import split_target
 from weave_cli.contracts.rejoin import Rejoined
 from weave_cli.contracts.reports import Report
 from weave_cli.daemons.tasks import unless
+from weave_cli.errors import UsageProblem
 from weave_cli.names import PeerName, format_peer_name
+from weave_cli.router.controlplane.address_families import make_ipv6_notice, tell_other_address
 from weave_cli.router.controlplane.allocator_service import AllocatorService
 from weave_cli.router.controlplane.configured_peers import ConfiguredPeers
 from weave_cli.router.controlplane.inquiries import InquiryService, tell_facts
@@ -41,6 +44,7 @@ from weave_cli.router.dataplane.settings import DataPlaneSettings
 from weave_cli.router.dns.early_sockets import SENTINEL
 from weave_cli.router.inquiry.messages import CHANNEL as INQUIRY_CHANNEL
 from weave_cli.router.inquiry.messages import FACTS, RESPONDER, SEEN
+from weave_cli.router.mesh.ipv6_notice import CHANNEL as IPV6_CHANNEL
 from weave_cli.router.mesh.name_conflicts import CHANNEL as CONFLICT_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.network_setup import make_networks
@@ -107,6 +111,11 @@ class Router:
         self._contacts = PeerContacts(self._store, _clock, self._node.is_known, self._list_owners)
         parts = (self._node, self._allocator, self._registry, self._contacts)
         self._pump = Pump([part for part in parts if part is not None], _clock, self._settle)
+        self._resumes = SENTINEL.exists() or options.resumes
+        self._ipv6 = make_ipv6_notice(
+            options, self._store, resumes=self._resumes, on_first_use=lambda: self._dataplane.use_ipv6()
+        )
+        self._node.open_channel(IPV6_CHANNEL, self._ipv6)
         self._dataplane = DataPlane(
             DataPlaneSettings(
                 name=self._name,
@@ -117,6 +126,7 @@ class Router:
                 control_address=options.http_address,
                 wants_vxlan=options.wants_fastdp,
                 clear_sources=None if options.password_file is None else options.trusted_subnets,
+                uses_ipv6=self._ipv6.is_in_use,
             ),
             rng=random.Random(self._uid + 1),
         )
@@ -128,6 +138,7 @@ class Router:
             self._on_forgotten,
             self._trusts,
             self._guard,
+            self._ipv6.announce,
         )
         self._dataplane.connections.report_to(
             on_established=self._runner.overlay_established,
@@ -202,7 +213,7 @@ class Router:
 
         Returns early when it is stopping while the resolver, which may take long, is asked for peers.
         """
-        resumes = SENTINEL.exists() or self._options.resumes
+        resumes = self._resumes
         log.info("our name is %s(%s)", format_peer_name(self._name), self._options.nickname)
         how = "via untrusted networks is encrypted" if self._options.password_file else "is unencrypted"
         log.info("communication between peers %s", how)
@@ -230,7 +241,7 @@ class Router:
         self._mac_withdrawal.start()
         if self.names and not resumes:
             await self.names.start()
-        await self._transport.listen()
+        await self._transport.listen(self._dataplane.ipv6_problem)
         self._has_data_path = True
         if resumes:
             await unless(stopping, self._targets.resume())
@@ -293,7 +304,8 @@ class Router:
     def forget(self, peers: Sequence[str]) -> None:
         self._targets.forget(peers)
         for peer in peers:
-            self._dataplane.connections.expel_host(peer.partition(":")[0])
+            with contextlib.suppress(UsageProblem):
+                self._dataplane.connections.expel_host(split_target(peer)[0])
 
     async def inquire(self, want: str) -> list[Mapping[str, Any]]:
         answers = await self._inquiries.ask_all(want)
@@ -347,6 +359,9 @@ class Router:
         self._contacts.set_silent(names)
         if self._registry:
             self._registry.set_silent(names)
+        if self._ipv6.is_in_use:  # else a short outage could move a mesh to IPv6
+            self._node.fail_over(names, _clock())
+            asyncio.get_running_loop().call_soon(self._pump.run)
 
     def _networks_changed(self) -> None:
         if self.addresses:
@@ -370,7 +385,12 @@ class Router:
             short_id=self._node.local_peer.short_id,
             trusted=self._trusts(remote_ip),
             overlays=self._dataplane.connections.overlays,
-            extra={**self._dataplane.features(), **self._node.features(), **self._guard.features()},
+            extra={
+                **self._dataplane.features(),
+                **self._node.features(),
+                **self._guard.features(),
+                **tell_other_address(self._options, remote_ip),
+            },
         )
 
     def _make_inquiries(self) -> InquiryService:

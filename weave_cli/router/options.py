@@ -58,7 +58,7 @@ def _option(flags: str, meaning: str, **attributes: Any) -> Any:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """What the operator asked of the router; addresses are IPv4, sizes bytes."""
+    """What the operator asked of the router; sizes are bytes."""
 
     peers: tuple[str, ...]
     port: int = _option("--port", "TCP port; frames use UDP port + 1", type=int, default=MESH_PORT)

@@ -14,6 +14,7 @@ from weave_cli.contracts.connection_advice import (
     find_slowdown,
 )
 from weave_cli.contracts.host_states import NO_RESPONSE, Host, HostState, list_hosts
+from weave_cli.contracts.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS, find_detour, find_remote, is_ourself
 from weave_cli.contracts.reports import LocalConnection, Report, Router
 from weave_cli.doctor.facts.circumstances import Circumstances
@@ -23,10 +24,6 @@ from weave_cli.host.bridge import read_bridge
 from weave_cli.host.underlay import read_underlay_mtu
 
 _CUT_OFF: Final = "containers on the two hosts cannot reach each other"
-
-#: Headers of VXLAN, UDP, IPv4 and Ethernet.
-_VXLAN_OVERHEAD: Final = 50
-_WIREGUARD_OVERHEAD: Final = 60
 
 
 def check_mesh(around: Circumstances) -> Iterator[Finding]:
@@ -61,7 +58,9 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
     yield from _check_old_password(router)
     if mtu is not None:
         has_tunnel = any((one["Attrs"] or {}).get("name") == "wireguard" for one in connections)
-        yield _check_own_mtu(mtu, underlay_mtu, _VXLAN_OVERHEAD + _WIREGUARD_OVERHEAD * has_tunnel)
+        has_ipv6 = any(one["Address"].startswith("[") and one["Attrs"] for one in connections)
+        overhead = VXLAN_OVERHEAD + WIREGUARD_OVERHEAD * has_tunnel + IPV6_OVERHEAD * has_ipv6
+        yield _check_own_mtu(mtu, underlay_mtu, overhead)
 
 
 def _check_old_password(router: Router) -> Iterator[Finding]:
@@ -125,7 +124,8 @@ def _explain(one: LocalConnection, port: int) -> Finding:
     address, state, info = one["Address"], one["State"], find_error(one)
     seen = f"{address}: {state}" + (f": {info}" if info else "")
     if known := explain_error(info, address, port):
-        return failure("connections.state", seen, why=known[0], mend=known[1])
+        verdict = warning if "this host has no IPv" in info else failure
+        return verdict("connections.state", seen, why=known[0], mend=known[1])
     if state in ("connecting", "waiting"):
         return note("connections.state", seen)
     return failure(

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
@@ -53,6 +53,12 @@ class FirewallState:
     """By which their questions come."""
     docker_in_nftables: bool = False
     """Docker has rules in a table of its own there, as with its firewall-backend nftables."""
+    ipv6: FirewallState | None = None
+    """Rules and ports in that family, on a host that uses it."""
+
+    @property
+    def is_ipv6(self) -> bool:
+        return self.backend.startswith("ip6")
 
 
 def check_firewall(facts: FirewallState) -> Iterator[Finding]:
@@ -71,7 +77,12 @@ def check_firewall(facts: FirewallState) -> Iterator[Finding]:
         yield from _check_ours(facts)
     if facts.bridge_trial is not None:
         yield from _check_bridge(facts.bridge_trial)
-    yield from _check_ports(facts)
+    if facts.port_trial is not None or facts.untried or facts.ipv6 is None:
+        yield from _check_ports(facts)
+    if facts.ipv6 is not None:
+        ours = _check_ours(facts.ipv6) if facts.router_runs else ()
+        for one in (*ours, *_check_ports(facts.ipv6)):
+            yield replace(one, seen=f"IPv6: {one.seen}")
     if facts.dns_trial is not None:
         yield from _check_dns(facts.dns_trial, facts.docker_bridges)
 
@@ -186,16 +197,19 @@ def _describe_blocked(
 ) -> Finding:
     ports = [one.port for one in blocked]
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
-    has_ufw = any(line.startswith("-N ufw-") for line in facts.listing)
+    has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in facts.listing)
     # What nftables has not dropped, iptables-legacy has.
     who = "a rule of iptables-legacy" if dropper is None else str(dropper)
+    mend = _open_ports(dropper, ports, zone=facts.zone, has_ufw=has_ufw)
     if has_ufw and (dropper is None or dropper.is_iptables):
         who = "ufw"
+    if facts.is_ipv6:
+        who, mend = (text.replace("iptables", "ip6tables") for text in (who, mend))
     return warning(
         "firewall.policy",
         f"{who} keeps other hosts from {named}",
         why="other hosts cannot connect, or frames go a slow way round",
-        mend=_open_ports(dropper, ports, zone=facts.zone, has_ufw=has_ufw),
+        mend=mend,
     )
 
 

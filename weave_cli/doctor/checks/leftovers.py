@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from weave_cli.containers.client import list_container_rows
+from weave_cli.contracts.networks import AUTOMATIC
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.host.netlink import Link, list_links
-from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, TAP_DEVICE, TEST_LABEL, VXLAN_DEVICE
+from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
 
 _GO_DEVICES: Final = ("datapath", "vethwe-")
-_OUR_PORTS: Final = (VXLAN_DEVICE, TAP_DEVICE)
 
 
 def check_leftovers(around: Circumstances) -> Iterable[Finding]:
@@ -28,7 +28,7 @@ def check_leftovers(around: Circumstances) -> Iterable[Finding]:
 def find_leftovers(
     links: Sequence[Link], test_containers: Sequence[str], *, is_launched: bool
 ) -> Iterator[Finding]:
-    in_use = {link.master for link in links if link.name not in _OUR_PORTS}
+    in_use = {link.master for link in links if link.name not in AUTOMATIC.uplinks}
     for link in links:
         pid = link.name.removeprefix(HOST_LINK_PREFIX)
         if link.name.startswith(HOST_LINK_PREFIX) and pid.isdigit() and not os.path.exists(f"/proc/{pid}"):

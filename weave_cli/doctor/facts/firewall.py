@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr
+from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr, split_host_port
 from weave_cli.contracts.firewall_trials import Port, PortTrial
 from weave_cli.contracts.kernel_ports import list_kernel_ports
 from weave_cli.contracts.reports import Report
 from weave_cli.doctor.checks.firewall import FirewallState
-from weave_cli.doctor.facts.circumstances import Circumstances, read_underlay
+from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import read_bridge, read_exposures
 from weave_cli.host.firewall import iptables
@@ -34,16 +35,17 @@ def read_firewall(around: Circumstances) -> FirewallState:
         clear_sources=around.clear_sources,
         dns_listens=find_guarded_address(around.report, listing),
     )
+    listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
     if not around.router_runs:
-        wanted = with_router_facts(wanted, listing)
+        wanted = with_router_facts(wanted, listing, listing6)
     port = around.port
     kernel_ports = (("udp", each) for each in list_kernel_ports(port, around.clear_sources))
     # Our own rules close the VXLAN port to strangers, and without the router no trusted peer is known.
     is_guarded = not around.router_runs and wanted.clear_sources
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
-    port_trial, untried = _try_ports(around, ports)
-    return FirewallState(
+    port_trial, untried = _try_ports(around, ports, ipv6=False)
+    state = FirewallState(
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
         docker_in_nftables=bool(list_docker_bridges()),
@@ -57,8 +59,34 @@ def read_firewall(around: Circumstances) -> FirewallState:
         untried=untried,
         dns_trial=_try_dns(around),
         docker_bridges=(around.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
-        zone=find_zone(port_trial.device) if port_trial and _is_blocked_by_firewalld(port_trial) else "",
+        zone=_find_blocking_zone(port_trial),
     )
+    if port_trial is not None and not _list_peers(around, ipv6=True):
+        return state
+    # Only where IPv6 matters: nobody is to open ports that no other host uses.
+    port_trial, untried = _try_ports(around, ports, ipv6=True)
+    if port_trial is None and not untried:
+        return state
+    ipv6 = replace(
+        state,
+        backend=iptables.for_ipv6(backend),
+        repairs=tuple(iptables.find_repairs(wanted, backend, ipv6=True)),
+        listing=listing6,
+        port_trial=port_trial,
+        untried=untried,
+        zone=_find_blocking_zone(port_trial),
+    )
+    return replace(state, ipv6=ipv6)
+
+
+def _find_blocking_zone(trial: PortTrial | None) -> str:
+    return find_zone(trial.device) if trial and _is_blocked_by_firewalld(trial) else ""
+
+
+def _list_peers(around: Circumstances, *, ipv6: bool) -> list[str]:
+    """Addresses of hosts that we are, or shall be, connected to."""
+    found = (split_host_port(one["Address"])[0] for one in around.connections)
+    return [ip for ip in found if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
 
 
 def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
@@ -68,10 +96,9 @@ def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
     return report["DNS"]["Address"].rpartition(":")[0]
 
 
-def _try_ports(around: Circumstances, ports: Sequence[Port]) -> tuple[PortTrial | None, str]:
+def _try_ports(around: Circumstances, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortTrial | None, str]:
     """The trial, or why there is none."""
-    peers = (address for _, address in read_underlay(around))
-    path = find_path(next(map(format_address, peers), None))
+    path = find_path(next(iter(_list_peers(around, ipv6=ipv6)), None), ipv6=ipv6)
     try:
         return None if path is None else try_ports(ports, path), ""
     except HostProblem as problem:

@@ -42,7 +42,11 @@ LEGACY: Final = "iptables-legacy"
 DEFAULT: Final = "iptables"
 
 #: Tables that the legacy backend has in this network namespace; asking the program itself would create them.
-_LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
+_LEGACY_TABLES: Final = {
+    LEGACY: Path("/proc/thread-self/net/ip_tables_names"),
+    "ip6tables-legacy": Path("/proc/thread-self/net/ip6_tables_names"),
+}
+_PROGRAMS: Final = (NFT, "ip6tables-nft", *_LEGACY_TABLES)
 #: Without these the network does not work.
 _NEEDED: Final = (FILTER, NAT)
 _TABLES: Final = (*_NEEDED, RAW)
@@ -65,21 +69,31 @@ def find_backend() -> str:
     return DEFAULT
 
 
-def ensure_rules(facts: FirewallFacts) -> bool:
+def for_ipv6(backend: str) -> str:
+    """The same backend's program for that family."""
+    return backend.replace("iptables", "ip6tables")
+
+
+def ensure_rules(facts: FirewallFacts, *, ipv6: bool = False) -> bool:
     """Make our chains and jumps right; True when something had to be changed. Cheap when nothing had to."""
     backend = find_backend()
-    return make_rules(backend, _with_host_state(facts, backend))
+    return make_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend))
 
 
 def ensure_rules_without_router(facts: FirewallFacts) -> None:
     """The same while the router is stopped; the rules that follow from its options stay."""
-    ensure_rules(with_router_facts(facts, list_rules(find_backend())))
+    backend = find_backend()
+    facts = with_router_facts(facts, list_rules(backend), listing6 := list_rules(for_ipv6(backend)))
+    ensure_rules(facts)
+    if "-N WEAVE-INPUT" in listing6:
+        ensure_rules(facts, ipv6=True)
 
 
-def find_repairs(facts: FirewallFacts, backend: str) -> list[str]:
+def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """What `ensure_rules` would change, as lines for `iptables-restore`; none where all is well."""
-    chains = wanted_chains(_with_host_state(facts, backend))
-    return [line for table in _NEEDED for line in plan_repair(list_rules(backend, table), chains, table)]
+    chains = wanted_chains(_with_host_state(facts, backend), ipv6=ipv6)
+    program = for_ipv6(backend) if ipv6 else backend
+    return [line for table in _NEEDED for line in plan_repair(list_rules(program, table), chains, table)]
 
 
 def find_docker_backends() -> list[str]:
@@ -88,33 +102,34 @@ def find_docker_backends() -> list[str]:
 
 
 def make_rules(backend: str, facts: FirewallFacts) -> bool:
-    """What `ensure_rules` does, in that backend, whatever Docker uses. Raises HostProblem."""
-    chains = wanted_chains(facts)
-    lines = [line for table in _NEEDED for line in plan_repair(_list(backend, table), chains, table)]
+    """What `ensure_rules` does, with that program, whatever Docker uses. Raises HostProblem."""
+    chains = wanted_chains(facts, ipv6=_is_for_ipv6(backend))
+    needed = [table for table in _NEEDED if any(_in_table(chains, table))]
+    lines = [line for table in needed for line in plan_repair(_list(backend, table), chains, table)]
     has_changed = _restore(backend, lines)
-    listing = list_rules(backend, RAW)
     wanted = {chain.name for chain in chains}
     unwanted = [chain for chain in removable_chains() if chain.name not in wanted]
-    try:
-        lines = [*plan_removal(listing, unwanted, RAW), *plan_repair(listing, chains, RAW)]
-        return _restore(backend, lines) or has_changed
-    except HostProblem as problem:  # a kernel without that table or target
-        log.debug("connections between containers are tracked: %s", problem)
-        return has_changed
+    for table in (one for one in _TABLES if one not in needed):
+        listing = list_rules(backend, table)
+        try:
+            lines = [*plan_removal(listing, unwanted, table), *plan_repair(listing, chains, table)]
+            has_changed |= _restore(backend, lines)
+        except HostProblem as problem:  # a kernel without that table or target
+            log.debug("connections between containers are tracked: %s", problem)
+    return has_changed
 
 
 def remove_rules() -> None:
     """Leave nothing of ours, in any backend; a host without iptables has nothing of ours."""
     chains = removable_chains()
-    for backend in (NFT, LEGACY):
-        for table in _TABLES:
-            _restore(backend, plan_removal(list_rules(backend, table), chains, table))
+    for backend, table in itertools.product(_PROGRAMS, _TABLES):
+        _restore(backend, plan_removal(list_rules(backend, table), chains, table))
 
 
 def list_our_chains() -> list[str]:
     """The names of those that `remove_rules` removes, each with its table."""
     chains, found = removable_chains(), []
-    for backend, table in itertools.product((NFT, LEGACY), _TABLES):
+    for backend, table in itertools.product(_PROGRAMS, _TABLES):
         listing = list_rules(backend, table)
         found += [f"{table}/{one.name}" for one in _in_table(chains, table) if f"-N {one.name}" in listing]
     return list(dict.fromkeys(found))
@@ -122,7 +137,7 @@ def list_our_chains() -> list[str]:
 
 def list_rules(backend: str, table: str = FILTER) -> list[str]:
     """A table of that backend as `iptables -S` prints it; empty when it has none."""
-    if backend == LEGACY and not _legacy_has(table):
+    if backend in _LEGACY_TABLES and not _legacy_has(backend, table):
         return []
     try:
         return _list(backend, table)
@@ -206,7 +221,7 @@ def has_br_netfilter() -> bool:
 
 def has_legacy_tables() -> bool:
     """Has anybody used iptables-legacy here? The kernel announces no changes of its rules."""
-    return any(map(_legacy_has, _TABLES))
+    return any(_legacy_has(backend, table) for backend in _LEGACY_TABLES for table in _TABLES)
 
 
 def _has_docker(backend: str) -> bool:
@@ -214,9 +229,13 @@ def _has_docker(backend: str) -> bool:
     return any(chain in listing for chain in _DOCKER_CHAINS)
 
 
-def _legacy_has(table: str) -> bool:
+def _is_for_ipv6(backend: str) -> bool:
+    return backend.startswith("ip6")
+
+
+def _legacy_has(backend: str, table: str) -> bool:
     try:
-        return table in _LEGACY_TABLES.read_text().split()
+        return table in _LEGACY_TABLES[backend].read_text().split()
     except OSError:
         return False
 
@@ -232,7 +251,7 @@ def _restore(backend: str, lines: Sequence[str]) -> bool:
 
 
 def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
-    if not command[0].startswith(NFT):  # only the legacy backend has a lock, and the default one may be that
+    if "-nft" not in command[0]:  # only the legacy backend has a lock, and the default one may be that
         with suppress(OSError):  # then iptables has its say
             share_lock(on_host("/"))
     done = run_program(command, stdin=stdin)

@@ -10,7 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.contracts.firewall_trials import Dropper, is_of_iptables
+from weave_cli.host.ip_sockets import pack_ip
 from weave_cli.host.netlink_socket import (
     LARGEST_DATAGRAM,
     open_events,
@@ -38,7 +40,8 @@ _TRACE_TABLE, _TRACE_CHAIN, _TRACE_VERDICT = 1, 2, 5
 _TRACE_PACKET, _TRACE_OUTPUT_DEVICE, _TRACE_POLICY = 8, 12, 16
 _VERDICT_CODE: Final = 1
 _DROP: Final = b"\0\0\0\0"
-_IPV4: Final = 2
+_IPV4, _IPV6 = 2, 10
+_NETWORK_HEADER: Final = 1
 
 
 class BaseChain(NamedTuple):
@@ -98,21 +101,27 @@ def has_foreign_filter() -> bool:
 
 @contextmanager
 def tracing(source: str, destination: str) -> Iterator[socket.socket]:
-    """Have the kernel tell of IPv4 packets between the addresses, for `find_dropper`. Raises OSError."""
+    """Have the kernel tell of packets between the addresses, for `find_dropper`. Raises OSError."""
     from pyroute2.netlink.exceptions import NetlinkError
     from pyroute2.netlink.nfnetlink.nftsocket import Meta
-    from pyroute2.nftables.expressions import genex, ipv4addr
+    from pyroute2.nftables.expressions import genex
     from pyroute2.nftables.main import NFTables
 
     one = genex("immediate", {"DREG": 1, "DATA": {"attrs": [("NFTA_DATA_VALUE", b"\1")]}})
     trace = genex("meta", {"KEY": Meta.NFT_META_NFTRACE, "SREG": 1})
-    with open_events(_NFNLGRP_NFTRACE, NETLINK_NETFILTER) as events, NFTables(nfgen_family=_IPV4) as nft:
+    ends = [pack_ip(source), pack_ip(destination)]
+    family, offset = (_IPV6, 8) if is_ipv6(source) else (_IPV4, 12)  # of the two addresses in the header
+    matches: list[Any] = []
+    for number, end in enumerate(ends):
+        place = {"DREG": 1, "BASE": _NETWORK_HEADER, "OFFSET": offset + number * len(end), "LEN": len(end)}
+        equal = {"SREG": 1, "OP": 0, "DATA": {"attrs": [("NFTA_DATA_VALUE", end)]}}
+        matches += (genex("payload", place), genex("cmp", equal))
+    with open_events(_NFNLGRP_NFTRACE, NETLINK_NETFILTER) as events, NFTables(nfgen_family=family) as nft:
         try:
             nft.begin()
             nft.table("add", name=_TABLE)
             nft.chain("add", table=_TABLE, name="trace", hook="prerouting", priority=_BEFORE_ALL, policy=1)
-            rule = (ipv4addr(src=source, dst=destination), [one, trace])
-            nft.rule("add", table=_TABLE, chain="trace", expressions=rule)
+            nft.rule("add", table=_TABLE, chain="trace", expressions=(matches, [one, trace]))
             nft.commit()
             yield events
         except NetlinkError as problem:

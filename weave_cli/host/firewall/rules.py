@@ -8,7 +8,8 @@ additions:
     ...  if name    the line is there only on that condition; rules and jumps go with their chain
     -I              the jump has to be the first rule, in front of Docker's; with -A it may stand anywhere
 
-All rules are in chains of our own, so a reset has little to find.
+The same lines are the rules of ip6tables, with the addresses of that family. All rules are in chains of our
+own, so a reset has little to find.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.addresses import Cidr, Cidr6, parse_any_cidr
 from weave_cli.contracts.kernel_ports import choose_ports
 from weave_cli.names import (
     BRIDGE,
@@ -46,7 +47,7 @@ RULES: Final = """
 -A WEAVE-FORWARD -i weavebr-+ -o weavebr-+ -j ACCEPT
 -A WEAVE-FORWARD -i weavebr-+ -j DROP
 -A WEAVE-FORWARD -o weavebr-+ -j DROP
--A WEAVE-FORWARD -i weave-wg -j DROP  if password
+-A WEAVE-FORWARD -i weave-wg -j DROP  if tunnel
 # An exposed host is a way into ours, but not for containers of isolated networks, by the gateway bridge.
 -A WEAVE-FORWARD -i {outer_bridge} -o weave -j DROP
 # As from this host, a container could tell others to put what it likes into any network of theirs.
@@ -59,7 +60,7 @@ RULES: Final = """
 # All frames from other hosts pass these rules, so there are few, and the one for most packets is first.
 :WEAVE-INPUT
 -I INPUT -j WEAVE-INPUT
--A WEAVE-INPUT -i weave-wg -p udp -m udp --dport {vxlan} -j ACCEPT  if password
+-A WEAVE-INPUT -i weave-wg -p udp -m udp --dport {vxlan} -j ACCEPT  if tunnel
 # Another machine on the link can send packets to 127.0.0.1 where route_localnet is on.
 -A WEAVE-INPUT -d {api_loopback}/32 -p tcp -m tcp --dport {api_port} -m addrtype ! --src-type LOCAL \
 -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "weave: no outside control" -j DROP
@@ -77,7 +78,7 @@ RULES: Final = """
 -A WEAVE-FROM-CONTAINERS -i weave-wg -j DROP
 -A WEAVE-FROM-CONTAINERS -i weavebr-+ -j DROP
 # Containers on plugin networks have their way out, and so their queries, through the gateway bridge.
--A WEAVE-FROM-CONTAINERS -i {default_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT
+-A WEAVE-FROM-CONTAINERS -i {default_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT  if ipv4
 # The proxy also attaches containers of Docker's other networks, and weaveDNS is all that they ask.
 -A WEAVE-FROM-CONTAINERS -d {dns}/32 -i {user_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT
 
@@ -97,12 +98,12 @@ RULES: Final = """
 
 *nat
 # Docker puts a rule in front for each network that it makes, about other packets.
-:WEAVE
+:WEAVE  if translates
 -A POSTROUTING -j WEAVE
 -A WEAVE -o weave -j ACCEPT  if joined
 # What stays in the bridge is not translated. On a bridge without an address MASQUERADE would even drop it.
 -A WEAVE -m physdev --physdev-is-bridged -j RETURN  if masqueraded and br_netfilter
--A WEAVE -s {masqueraded} -d 224.0.0.0/4 -j RETURN
+-A WEAVE -s {masqueraded} -d {multicast} -j RETURN
 -A WEAVE ! -s {masqueraded} -d {masqueraded} -j MASQUERADE
 -A WEAVE -s {masqueraded} ! -d {masqueraded} -j MASQUERADE
 
@@ -113,7 +114,7 @@ RULES: Final = """
 -j DNAT --to-destination {moved_dns}
 
 # Hosts with trusted subnets have VXLAN on another port than the others, and all send to their own.
-:WEAVE-TUNNEL  if password
+:WEAVE-TUNNEL  if tunnel
 -A PREROUTING -j WEAVE-TUNNEL
 -A WEAVE-TUNNEL -i weave-wg -p udp -m udp --dport {other_vxlan} -j REDIRECT --to-ports {vxlan}
 
@@ -126,9 +127,9 @@ RULES: Final = """
 # Somebody else may have given the bridge an address: answers to this host have to be known as such.
 -A WEAVE-NOTRACK -i weave -m addrtype ! --dst-type LOCAL -j CT --notrack  if br_netfilter and bridges_only
 # What goes to the other port is redirected in WEAVE-TUNNEL, and that takes tracking.
--A WEAVE-NOTRACK -i weave-wg -p udp -m udp --dport {vxlan} -j CT --notrack  if password
+-A WEAVE-NOTRACK -i weave-wg -p udp -m udp --dport {vxlan} -j CT --notrack  if tunnel
 
-:WEAVE-NOTRACK-OUT  if password
+:WEAVE-NOTRACK-OUT  if tunnel
 -A OUTPUT -j WEAVE-NOTRACK-OUT
 # Any user can bind a socket to the tunnel's address. For the ports, see host/vxlan.py.
 -A WEAVE-NOTRACK-OUT -o weave-wg -p udp -m udp --sport 1024:65535 \
@@ -150,7 +151,7 @@ class Exposure(NamedTuple):
 
     @property
     def subnet(self) -> Cidr:
-        return Cidr(self.cidr.network.start, self.cidr.prefix_len)
+        return type(self.cidr)(self.cidr.network.start, self.cidr.prefix_len)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -191,12 +192,16 @@ class Chain(NamedTuple):
     comes_first: bool = True
 
 
-def _values(facts: FirewallFacts) -> dict[str, Any]:
+def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
     """What the names in RULES stand for: lists of values, and conditions."""
     default_bridges = (facts.docker_bridge, DOCKER_GATEWAY_BRIDGE)
     bridges = (*default_bridges, BRIDGE, *facts.docker_bridges)
+    if ipv6:  # the API and weaveDNS listen on IPv4
+        facts = replace(facts, control_address="", dns_listens="", dns_address="", former_dns_addresses=())
     address, _, port = facts.control_address.rpartition(":")
-    has_password, trusted = facts.clear_sources is not None, facts.clear_sources or ()
+    has_password = facts.clear_sources is not None
+    trusted = [subnet for subnet in facts.clear_sources or () if isinstance(subnet, Cidr6) == ipv6]
+    exposures = [one for one in facts.exposures if isinstance(one.cidr, Cidr6) == ipv6]
     vxlan = choose_ports(facts.mesh_port, facts.clear_sources).vxlan
     return {
         "bridge": bridges,
@@ -215,15 +220,18 @@ def _values(facts: FirewallFacts) -> dict[str, Any]:
         "dns": facts.dns_listens.split(),
         "moved_dns": facts.dns_address.split(),
         "former_dns": facts.former_dns_addresses,
-        "exposed": [exposure.subnet for exposure in facts.exposures],
-        "masqueraded": [exposure.subnet for exposure in facts.exposures if exposure.masquerades],
+        "exposed": [exposure.subnet for exposure in exposures],
+        "masqueraded": [exposure.subnet for exposure in exposures if exposure.masquerades],
         "trusted": trusted,
-        "password": has_password,
+        "ipv4": not ipv6,
+        "multicast": ["ff00::/8" if ipv6 else "224.0.0.0/4"],
+        "translates": not ipv6 or exposures,
+        "tunnel": has_password and not ipv6,  # inside it there is only IPv4
         "some_untrusted": has_password and all(subnet.prefix_len for subnet in trusted),
         "joined": facts.is_joined,
-        "bridges_only": not facts.exposures and not facts.is_joined,
+        "bridges_only": not exposures and not facts.is_joined,
         "br_netfilter": facts.has_br_netfilter,
-        "tracks_frames": facts.has_br_netfilter or has_password,
+        "tracks_frames": facts.has_br_netfilter or (has_password and not ipv6),
     }
 
 
@@ -241,11 +249,11 @@ def _expand(values: Mapping[str, Any]) -> Iterator[str]:
             yield line.format_map(dict(zip(names, chosen, strict=True)))
 
 
-def wanted_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
+def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, ...]:
     """The chains that this host needs."""
     chains: dict[str, Chain] = {}
     table = FILTER
-    for line in _expand(_values(facts)):
+    for line in _expand(_values(facts, ipv6=ipv6)):
         if line[0] == "*":
             table = line[1:]
         elif line[0] == ":":
@@ -264,14 +272,16 @@ def removable_chains() -> tuple[Chain, ...]:
     return wanted_chains(FirewallFacts(dns_address="any", dns_listens="any", clear_sources=()))
 
 
-def with_router_facts(facts: FirewallFacts, listing: Sequence[str]) -> FirewallFacts:
+def with_router_facts(
+    facts: FirewallFacts, listing: Sequence[str], listing6: Sequence[str] = ()
+) -> FirewallFacts:
     """Add what only the router knew, from the rules that it left: commands must not take its guards away.
 
-    `listing`: what `iptables -S` printed.
+    `listing`, `listing6`: what `iptables -S` and `ip6tables -S` printed.
     """
 
-    def find(pattern: str) -> list[str]:
-        return [found[1] for line in listing if (found := re.fullmatch(f"-A {pattern}", line))]
+    def find(pattern: str, lines: Sequence[str] = listing) -> list[str]:
+        return [found[1] for line in lines if (found := re.fullmatch(f"-A {pattern}", line))]
 
     for port in find(r"WEAVE-MESH-PORTS -p tcp -m tcp --dport (\d+) -j DROP"):
         facts = replace(facts, mesh_port=int(port))
@@ -279,9 +289,13 @@ def with_router_facts(facts: FirewallFacts, listing: Sequence[str]) -> FirewallF
         facts = replace(facts, dns_listens=address)
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
         return facts
-    if not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP"):
-        return replace(facts, clear_sources=(Cidr(0, 0),))
-    return replace(facts, clear_sources=tuple(map(parse_cidr, find(r"WEAVE-INPUT -s (\S+) .* -j RETURN"))))
+    trusted: list[Cidr] = []
+    for lines, everybody in ((listing, Cidr(0, 0)), (listing6, Cidr6(0, 0))):
+        trusted += map(parse_any_cidr, find(r"WEAVE-INPUT -s (\S+) .* -j RETURN", lines))
+        trusts_some = find(r"WEAVE-INPUT -p udp .* --src-type (LOCAL) -j DROP", lines)
+        if trusts_some and not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP", lines):
+            trusted.append(everybody)
+    return replace(facts, clear_sources=tuple(trusted))
 
 
 def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:

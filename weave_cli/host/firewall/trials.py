@@ -15,12 +15,13 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from weave_cli.addresses import Cidr, format_address, parse_address
+from weave_cli.addresses import Cidr, format_address, is_ipv6, parse_any_cidr
 from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Port, PortTrial
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
-from weave_cli.host.firewall.iptables import LEGACY, NFT, list_rules
+from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6, list_rules
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropper, list_base_chains, tracing
+from weave_cli.host.ip_sockets import family_of
 from weave_cli.host.netlink import (
     add_address,
     changing,
@@ -89,7 +90,7 @@ def _set_up_endpoint(here: _Endpoint, there: _Endpoint, prefix_len: int) -> None
 
 def _set_up(device: str, address: str, prefix_len: int) -> int:
     link = get_link(device)
-    add_address(link, Cidr(parse_address(address), prefix_len))
+    add_address(link, parse_any_cidr(f"{address}/{prefix_len}"))
     set_link(link, f"bring up {device}", state="up")
     return link.index
 
@@ -102,8 +103,10 @@ def _exchange(one: _Endpoint, other: _Endpoint) -> bool:
         return _arrives(here, there, _BRIDGE_ANSWER_S) and _arrives(there, here, _BRIDGE_ANSWER_S)
 
 
-def _open_socket(namespace: int, kind: int = socket.SOCK_DGRAM) -> socket.socket:
-    return call_in_opened(namespace, lambda: socket.socket(socket.AF_INET, kind))
+def _open_socket(
+    namespace: int, kind: int = socket.SOCK_DGRAM, family: int = socket.AF_INET
+) -> socket.socket:
+    return call_in_opened(namespace, lambda: socket.socket(family, kind))
 
 
 def _arrives(source: socket.socket, target: socket.socket, timeout_s: float) -> bool:
@@ -128,20 +131,23 @@ class Path(NamedTuple):
     other: str
 
 
-def find_path(other: str | None) -> Path | None:
+def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
     """The one from another host, None for any that the default route leads to; None when there is none."""
+    elsewhere = "3fff:fff::1" if ipv6 else "192.0.2.1"
     with open_netlink() as netlink, suppress(HostProblem), explained("find the way to other hosts"):
-        (route,) = netlink.route("get", dst=other or "192.0.2.1")
+        (route,) = netlink.route("get", dst=other or elsewhere)
         source = route.get_attr("RTA_PREFSRC")
-        if source is not None:
+        if source is not None and not source.startswith("fe80:"):
             device = dict(socket.if_nameindex())[route.get_attr("RTA_OIF")]
-            return Path(device, source, other or route.get_attr("RTA_GATEWAY") or "192.0.2.1")
+            gateway = None if ipv6 else route.get_attr("RTA_GATEWAY")  # in IPv6 most are link-local
+            return Path(device, source, other or gateway or elsewhere)
     return None
 
 
 def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
     """Which ports packets do not reach. Raises HostProblem when the firewall cannot be copied."""
-    iptables, nftables = _read_rules()
+    ipv6 = is_ipv6(path.own)
+    iptables, nftables = _read_rules(ipv6=ipv6)
     inputs = [*iptables, (["nft", "-f", "-"], nftables)] if nftables else iptables
     # Some rules cannot be made without the devices that they name.
     devices = {name for _, name in socket.if_nameindex()} & set(re.findall(r"[^\s\"',{}]+", nftables))
@@ -152,7 +158,8 @@ def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
             for command, text in inputs:
                 if (done := run_program(command, stdin=text + "\n")).status != 0:
                     raise HostProblem(f"the firewall's rules cannot be copied: {done.stderr.strip()}")
-            return PortTrial(path.device, tuple(filter(None, (_try(port, path, there) for port in ports))))
+            blocked = tuple(filter(None, (_try(port, path, there) for port in ports)))
+            return PortTrial(path.device, blocked, ipv6)
 
     return call_in_new_namespace(run)
 
@@ -161,9 +168,10 @@ def _join(path: Path, there: int, devices: set[str]) -> None:
     """This namespace is the host, with these devices; `there` is another host."""
 
     def set_up(device: str, own: str, other: str) -> None:
-        index = _set_up(device, own, 32)
+        bits = 128 if is_ipv6(own) else 32
+        index = _set_up(device, own, bits)
         with changing(f"set up {device}") as netlink:
-            netlink.route("add", dst=f"{other}/32", oif=index)
+            netlink.route("add", dst=f"{other}/{bits}", oif=index)
 
     with changing("make a path to try ports on") as netlink:
         for name in devices - {path.device, "lo"}:
@@ -178,30 +186,32 @@ def _try(port: Port, path: Path, there: int) -> BlockedPort | None:
     protocol, number = port
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
     with ExitStack() as opened:
-        target = opened.enter_context(socket.socket(socket.AF_INET, kind))
+        target = opened.enter_context(socket.socket(family_of(path.own), kind))
         target.bind((path.own, number))
         events = None
         with suppress(OSError):
             events = opened.enter_context(tracing(path.other, path.own))
-        if _arrives(opened.enter_context(_open_socket(there, kind)), target, _PORT_ANSWER_S):
+        if _arrives(opened.enter_context(_open_socket(there, kind, target.family)), target, _PORT_ANSWER_S):
             return None
         return BlockedPort(port, None if events is None else find_dropper(events))
 
 
-def _read_rules() -> tuple[list[tuple[list[str], str]], str]:
-    """Those for incoming IPv4 packets: commands of iptables with their input, and the input of `nft -f`."""
+def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
+    """Those for incoming packets: commands of iptables with their input, and the input of `nft -f`."""
+    family = "ip6" if ipv6 else "ip"
     tables = dict.fromkeys(
         (chain.family, chain.table)
         for chain in list_base_chains()
-        if chain.hook in (PREROUTING, INPUT) and chain.family in ("inet", "ip") and chain.kind != "nat"
+        if chain.hook in (PREROUTING, INPUT) and chain.family in ("inet", family) and chain.kind != "nat"
     )
     iptables = []
     for backend, table in itertools.product((NFT, LEGACY), _IPTABLES_TABLES):
+        program = for_ipv6(backend) if ipv6 else backend
         # Asking for a table would make it.
-        if (backend == LEGACY or ("ip", table) in tables) and (rules := list_rules(backend, table)):
-            iptables.append(([f"{backend}-restore", "-w"], "\n".join(_as_restorable(table, rules))))
+        if (backend == LEGACY or (family, table) in tables) and (rules := list_rules(program, table)):
+            iptables.append(([f"{program}-restore", "-w"], "\n".join(_as_restorable(table, rules))))
             if backend == NFT:
-                del tables["ip", table]
+                del tables[family, table]
     listed = [run_program(["nft", "list", "table", *table]) for table in tables]
     if failed := next((one.stderr.strip() for one in listed if one.status != 0), None):
         raise HostProblem(f"nft cannot list a table: {failed}")

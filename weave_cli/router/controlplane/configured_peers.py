@@ -15,10 +15,12 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from weave_cli.addresses import join_host_port, split_host_port
 from weave_cli.contracts.peer_targets import split_target
 from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import UsageProblem
-from weave_cli.host.own_addresses import is_own_address
+from weave_cli.host.ip_sockets import resolve_host
+from weave_cli.host.own_addresses import is_own_address, lacks_family
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.store.database import Store
@@ -147,14 +149,14 @@ class ConfiguredPeers:
 def has_name(text: str) -> bool:
     """Is the target given by a name, which may come to mean another address?"""
     try:
-        ipaddress.ip_address(text.partition(":")[0])
+        ipaddress.ip_address(split_host_port(text)[0])
     except ValueError:
         return True
     return False
 
 
 async def resolve_target(text: str) -> DirectTarget:
-    """The target with its IPv4 addresses, and its port when one was given (docs/protocol/mesh.md).
+    """The target with its IP addresses, and its port when one was given (docs/protocol/mesh.md).
 
     Raises UsageProblem: `invalid peer name "X", should be host[:port]`, or the resolver's reason.
     """
@@ -188,9 +190,9 @@ async def resolve_targets(texts: Sequence[str]) -> tuple[list[DirectTarget], lis
 
 def _look_up(text: str, host: str, port: int) -> DirectTarget:
     """What the C library finds; may take long."""
-    found = socket.getaddrinfo(host, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
-    addresses = list(dict.fromkeys(str(one[4][0]) for one in found))
-    first, *others = [f"{address}:{port}" if port else address for address in addresses]
+    addresses = resolve_host(host)
+    usable = [address for address in addresses if not lacks_family(address)] or addresses
+    first, *others = [join_host_port(address, port) for address in usable]
     return DirectTarget(
         text=text,
         address=first,

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.daemons.rate_limited_log import RateLimitedLog, kind_of
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName, format_peer_name
@@ -45,8 +46,13 @@ class MeshRunner:
         on_forgotten: Callable[[Iterable[PeerName]], None],
         trusts: Callable[[str], bool] = lambda ip: False,
         guard: NameGuard | None = None,
+        on_ipv6: Callable[[], None] = lambda: None,
     ) -> None:
-        """trusts: whether frames may travel in clear to a remote address."""
+        """trusts: whether frames may travel in clear to a remote address.
+
+        on_ipv6: called for each connection by IPv6.
+        """
+        self._on_ipv6 = on_ipv6
         self._guard = guard
         self._node = node
         self._overlays = overlays
@@ -106,6 +112,8 @@ class MeshRunner:
             now=now,
             is_old_silent=is_old_silent,
         )
+        if is_ipv6(link.remote_ip):
+            self._on_ipv6()
         self._pump()
         if link.number in self._links:
             log.info("->[%s]: connection introduced", link.label)

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
+from weave_cli.addresses import join_host_port
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.escaping import escape_line
 from weave_cli.host.own_addresses import find_source, is_own_address, list_outer_addresses
@@ -72,7 +73,7 @@ class NameGuard:
 
     async def begin(self, dial: Dial, port: int) -> None:
         """Ask at our former addresses whether a router there has our name; then repeat it while one does."""
-        former = [f"{ip}:{port}" for ip in self._history.former if not is_own_address(ip)]
+        former = [join_host_port(ip, port) for ip in self._history.former if not is_own_address(ip)]
         self._informed_hosts.update(former)
         self._ask(former, dial)
         if self._asked:

@@ -10,6 +10,7 @@ import random
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.host.identity import derive_peer_name
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.store.database import Store
@@ -28,7 +29,8 @@ class NameHistory:
         self.since: int = saved.get("since", int(now))
         self.former: tuple[str, ...] = tuple(saved.get("former", ()))
         before = self._addresses = saved.get("addresses", [])
-        if not addresses and before:
+        # IPv6 is often up before DHCP has answered.
+        if before and (not addresses or (is_ipv6(addresses[0]) and not is_ipv6(before[0]))):
             return
         known = {*before, *self.former}
         if gone := tuple(one for one in before if one not in addresses):

@@ -16,11 +16,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from weave_cli.addresses import is_ipv6, join_host_port, split_host_port
 from weave_cli.daemons.rate_limited_log import RateLimitedLog
 from weave_cli.daemons.timeouts import align_timer
 from weave_cli.errors import HostProblem, LocalProtocolError
+from weave_cli.host.ip_sockets import family_of, has_ipv6, read_ip
 from weave_cli.host.listeners import find_listener
-from weave_cli.host.own_addresses import has_moved, is_own_address
+from weave_cli.host.own_addresses import has_moved, is_own_address, lacks_family
 from weave_cli.host.tcp_info import Silence, enable_keepalive, read_round_trip_us, read_silence
 from weave_cli.host.tcp_owner import find_tcp_owner
 from weave_cli.names import UNKNOWN_PEER, PeerName
@@ -129,7 +131,7 @@ class PeerLink(asyncio.Protocol):
         if self.remote_ip != self._local_ip and not is_own_address(self.remote_ip):
             return False
         ask = self._transport.get_extra_info  # not the socket, which forgets its peer after a reset
-        return find_tcp_owner(ask("peername"), ask("sockname")) != 0
+        return find_tcp_owner(ask("peername")[:2], ask("sockname")[:2]) != 0
 
     def has_lost_address(self) -> bool:
         """Whether this host has another address now than when the connection began."""
@@ -161,10 +163,9 @@ class PeerLink(asyncio.Protocol):
         if (remote := transport.get_extra_info("peername")) is None:
             self.close("connection reset by peer")
             return
-        host, port = remote[:2]
-        self.remote_ip = host
-        self._local_ip = connection.getsockname()[0]
-        self.address = self.address or f"{host}:{port}"
+        self.remote_ip = host = read_ip(remote)
+        self._local_ip = read_ip(connection.getsockname())
+        self.address = self.address or join_host_port(host, remote[1])
         if self.outbound:
             self._owner.link_answered(self)
         else:
@@ -265,18 +266,22 @@ class Transport:
         self._port = port
         self._contacts = contacts
         self._server: asyncio.Server | None = None
+        self._ipv6_problem = ""
         self._links: set[PeerLink] = set()
         self._is_stopping = False
         self._next_number = 1
         self._dials: set[asyncio.Task[None]] = set()
         self._refusals = RateLimitedLog(log, logging.WARNING)
 
-    async def listen(self) -> None:
-        """Accept peers; raises HostProblem naming whoever has the port."""
+    async def listen(self, ipv6_problem: str = "") -> None:
+        """Accept peers; raises HostProblem naming whoever has the port. ipv6_problem: why only by IPv4."""
+        self._ipv6_problem = ipv6_problem
+        own = self._introduction.host
+        everywhere = ["0.0.0.0"] if ipv6_problem or not has_ipv6() else ["0.0.0.0", "::"]
         try:
             self._server = await asyncio.get_running_loop().create_server(
                 self._accept,
-                self._introduction.host or "0.0.0.0",
+                everywhere if own in (None, "::") else [own or ""],
                 self._port,
                 backlog=128,
                 reuse_address=True,
@@ -359,8 +364,11 @@ class Transport:
         return link
 
     async def _dial(self, address: str, on_failure: Callable[[str, str], None]) -> None:
-        own = self._introduction.host
-        host, _, port = address.rpartition(":")
+        own = None if self._introduction.host == "::" else self._introduction.host
+        host, port = split_host_port(address)
+        if obstacle := self._find_obstacle(host, own):
+            on_failure(address, f"dial tcp {address}: {obstacle}")
+            return
         loop = asyncio.get_running_loop()
         made: list[PeerLink] = []
 
@@ -374,7 +382,7 @@ class Transport:
                     make_link,
                     host,
                     int(port),
-                    family=socket.AF_INET,
+                    family=family_of(host),
                     local_addr=(own, 0) if own else None,
                 )
         except (OSError, ValueError, OverflowError) as problem:
@@ -385,12 +393,22 @@ class Transport:
             else:
                 on_failure(address, reason)
 
+    def _find_obstacle(self, host: str, own: str | None) -> str | None:
+        """Why this host cannot use the family of that address; None if it can."""
+        ipv6 = is_ipv6(host)
+        lack = f"this host has no IPv{6 if ipv6 else 4}"
+        if own is not None and is_ipv6(own) != ipv6:
+            return f"{lack} for peers, with --host {own}"
+        if ipv6 and self._ipv6_problem:
+            return f"{lack}: {self._ipv6_problem}"
+        return f"{lack} address" if lacks_family(host) else None
+
 
 def _dial_error(address: str, problem: Exception) -> str:
     """The reason as `weave status connections` shows it, in the Go routers' form."""
     match problem:
         case socket.gaierror():
-            return f"lookup {address.rpartition(':')[0]}: {problem.strerror or problem}".lower()
+            return f"lookup {split_host_port(address)[0]}: {problem.strerror or problem}".lower()
         case TimeoutError(errno=None):
             return f"dial tcp {address}: i/o timeout"
         case OSError(errno=int(errno)):

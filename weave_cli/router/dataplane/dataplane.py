@@ -39,7 +39,10 @@ class DataPlane:
             lambda: self.mtu,
             self._follow_isolated_networks,
             tunnel=settings.tunnel,
+            has_vxlan6=lambda: self.upkeep.network.vxlan6_index is not None,
         )
+        #: Why this host must not use IPv6; empty if it may.
+        self.ipv6_problem = ""
         self._keepers: tuple[asyncio.Task[None], ...] = ()
         self._on_isolated_networks: Callable[[frozenset[int]], None] = lambda vnis: None
 
@@ -79,6 +82,9 @@ class DataPlane:
         await self.connections.sleeve.prepare()
         await asyncio.to_thread(release_ports, make_network_config(self._settings))
         network = await self.upkeep.prepare()
+        self.ipv6_problem = network.ipv6_problem
+        if network.ipv6_problem:
+            self.connections.sleeve.keep_to_ipv4()
         self.connections.use_tunnel(network.tunnel, network.tunnel_problem)
         if network.tunnel_problem:
             log.warning("the router encrypts frames, which is slower: %s", network.tunnel_problem)
@@ -86,7 +92,10 @@ class DataPlane:
 
     async def open(self) -> None:
         """Take over the entries of an earlier run, start listening, and keep the host's network in order."""
-        await self.connections.kernel.open(has_tunnel=self.upkeep.network.tunnel is not None)
+        network = self.upkeep.network
+        await self.connections.kernel.open(
+            has_tunnel=network.tunnel is not None, has_vxlan6=network.vxlan6_index is not None
+        )
         self.connections.vxlan.open()
         await self.connections.sleeve.open(self.mtu)
         await self.isolated_networks.open()
@@ -95,6 +104,14 @@ class DataPlane:
             self._tasks.begin(follow_guests(lambda: self.mtu)),
             self._tasks.begin(self.isolated_networks.keep_up()),
         )
+
+    def use_ipv6(self) -> None:
+        """Hosts are connected by IPv6 from now on; new connections wait until the devices are ready."""
+        self.connections.preparation = self._tasks.begin(self.upkeep.use_ipv6(self._follow_ipv6))
+
+    async def _follow_ipv6(self, network: HostNetwork) -> None:
+        await self.isolated_networks.look_after()
+        await self.connections.resume(network)
 
     async def close(self) -> None:
         """Close sockets and timers. Devices, entries and rules stay, so containers keep talking."""

@@ -11,6 +11,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from weave_cli.contracts.overlays import IPV6_OVERHEAD
 from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import HostProblem
 from weave_cli.host.bridge_ports import adjust_mtus, open_device_events, read_changed
@@ -23,6 +24,7 @@ from weave_cli.host.changes import (
 )
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.firewall.rules import Exposure, FirewallFacts
+from weave_cli.host.ip_sockets import has_ipv6
 from weave_cli.host.network import HostNetwork, HostNetworkConfig, ensure_network
 from weave_cli.host.sysctls import ensure_sysctls
 
@@ -43,6 +45,7 @@ class HostUpkeep:
 
     def __init__(self, config: HostNetworkConfig) -> None:
         self._config = config
+        self._derives_mtu = config.mtu is None
         #: What was applied last. A change that no caller waits for is applied within a second.
         self._applied: HostNetworkConfig | None = None
         self._changing = asyncio.Lock()
@@ -76,6 +79,18 @@ class HostUpkeep:
             wanted = replace(self._config.firewall, dns_address=address, former_dns_addresses=former)
             await self._want(wanted)
 
+    async def use_ipv6(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
+        """Make room for its headers, and a VXLAN device for it. Raises HostProblem."""
+        async with self._changing:
+            mtu = self._config.mtu
+            if mtu is not None and self._derives_mtu and not self._config.uses_ipv6:
+                mtu -= IPV6_OVERHEAD
+                self._network = replace(self.network, mtu=mtu)  # or `follow_guests` would put it back
+            self._config = replace(self._config, uses_ipv6=True, mtu=mtu)
+            self._applied = self._config
+            self._network = await asyncio.to_thread(ensure_network, self._config)
+        await on_remade(self._network)
+
     async def _want(self, firewall: FirewallFacts) -> None:
         async with self._changing:
             config = replace(self._config, firewall=firewall)
@@ -94,6 +109,8 @@ class HostUpkeep:
         self._compare_mtus(network)
         if network.refused_sysctls:
             log.warning("cannot set sysctls: %s", ", ".join(network.refused_sysctls))
+        if network.ipv6_problem and has_ipv6():
+            log.warning("this host does not use IPv6: %s", network.ipv6_problem)
         if network.guard_problem:
             log.warning("only the firewall keeps unencrypted frames out: %s", network.guard_problem)
         return network
@@ -153,8 +170,8 @@ class HostUpkeep:
 
     async def look_after(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
         """Others flush chains and delete devices: make again what is missing."""
-        before = self.network
         async with self._changing:
+            before = self.network
             self._applied = self._config
             after = await asyncio.to_thread(ensure_network, self._config)
         if after.underlay_mtu != before.underlay_mtu:
@@ -169,7 +186,8 @@ class HostUpkeep:
                 async with self._changing:
                     after = await asyncio.to_thread(ensure_network, self._config)
         # Only now: what failed above is to be made up for at the next look.
-        self._network = after
+        if self._network is before:  # else `use_ipv6` has come in between
+            self._network = after
 
 
 async def _wait(events: tuple[socket.socket, socket.socket] | None, on_any: Callable[[], None]) -> None:
@@ -205,6 +223,6 @@ async def follow_guests(mtu: Callable[[], int]) -> None:
                     adjust_mtus(device, mtu())
 
 
-def _indices(network: HostNetwork) -> tuple[int, int, int | None, int | None]:
+def _indices(network: HostNetwork) -> tuple[int | None, ...]:
     tunnel_index = None if network.tunnel is None else network.tunnel.index
-    return network.bridge_index, network.vxlan_index, network.tap_index, tunnel_index
+    return network.bridge_index, network.vxlan_index, network.vxlan6_index, network.tap_index, tunnel_index

@@ -48,6 +48,7 @@ class IsolatedNetworkManager:
         follow: Follow,
         *,
         tunnel: TunnelSettings | None = None,
+        has_vxlan6: Callable[[], bool] = lambda: False,
         idle_s: float = _IDLE_S,
     ) -> None:
         """mtu: returns that of bridges, once `open` was called. tunnel: for hosts with our password."""
@@ -56,6 +57,7 @@ class IsolatedNetworkManager:
         self._mtu = mtu
         self._follow = follow
         self._tunnel = tunnel
+        self._has_vxlan6 = has_vxlan6
         self._idle_s = idle_s
         self._used_at: dict[Network, float] = {}
         self._awaited: dict[Network, float] = {}
@@ -144,7 +146,8 @@ class IsolatedNetworkManager:
         return True
 
     def _is_ready(self, network: Network) -> bool:
-        if network in self._used_at and is_link_present(network.vxlan) and is_link_present(network.tap):
+        ports = network.uplinks if self._has_vxlan6() else (network.vxlan, network.tap)
+        if network in self._used_at and all(map(is_link_present, ports)):
             with suppress(OSError):
                 return read_mtu(network.bridge) == self._mtu()
         return False
@@ -152,4 +155,6 @@ class IsolatedNetworkManager:
     def _make(self, network: Network) -> None:
         bridge_mac, vxlan_mac = isolated_device_macs(self._us, network.vni)
         ensure_bridge(bridge_mac, self._mtu(), network)
-        ensure_ports(network, vxlan_mac, self._mtu(), self._udp_port, self._tunnel)
+        ensure_ports(
+            network, vxlan_mac, self._mtu(), self._udp_port, self._tunnel, has_vxlan6=self._has_vxlan6()
+        )

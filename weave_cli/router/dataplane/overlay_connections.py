@@ -74,6 +74,8 @@ class OverlayConnections:
             may_inherit=settings.may_be_carried,
             tell=self.sleeve.set_vxlan_mode,
         )
+        #: A change of the host's devices that new connections wait for.
+        self.preparation: asyncio.Task[None] | None = None
         self._settings = settings
         self._mtu = mtu
         self._tasks = tasks
@@ -107,7 +109,10 @@ class OverlayConnections:
     async def resume(self, network: HostNetwork) -> None:
         """The devices are new, so entries and sockets of the old ones are gone."""
         self._keys.tunnel = network.tunnel
-        await self.kernel.resume(has_tunnel=network.tunnel is not None)
+        self.vxlan.set_mtu(network.mtu)
+        await self.kernel.resume(
+            has_tunnel=network.tunnel is not None, has_vxlan6=network.vxlan6_index is not None
+        )
         self.vxlan.open()
         for conn_id, connection in self._connections.items():
             if connection.has_our_key:  # a device that was made anew has another one
@@ -275,6 +280,10 @@ class OverlayConnections:
     async def _start(self, conn_id: int, connection: Connection) -> None:
         """Without a forwarding entry, heartbeats would be flooded to all neighbours."""
         self.sleeve.start(conn_id)
+        if self.preparation is not None and not self.preparation.done():
+            await asyncio.wait((self.preparation,))
+            if self._connections.get(conn_id) is not connection:
+                return
         try:
             await self.kernel.begin(connection.vxlan_end)
         except (HostProblem, OSError) as problem:

@@ -38,9 +38,11 @@ class DataPlaneSettings:
     control_address: str = HTTP_ADDRESS
     clear_sources: tuple[Cidr, ...] | None = None
     wants_vxlan: bool = True
+    uses_ipv6: bool = False
+    """Some hosts of the mesh are known to be connected by IPv6."""
 
     def may_be_carried(self, address: str) -> bool:
-        """Whether VXLAN may carry frames to and from this IPv4 address: through the tunnel, or in clear."""
+        """Whether VXLAN may carry frames to and from this IP address: through the tunnel, or in clear."""
         if self.clear_sources is None:
             return True
         if self.tunnel is not None and is_tunnel_address(address):
@@ -74,4 +76,5 @@ def make_network_config(settings: DataPlaneSettings) -> HostNetworkConfig:
             clear_sources=settings.clear_sources,
         ),
         tunnel=settings.tunnel,
+        uses_ipv6=settings.uses_ipv6,
     )

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from weave_cli.addresses import Cidr
 from weave_cli.errors import HostProblem
+from weave_cli.host.ip_sockets import family_of, has_ipv6, make_socket_address
 from weave_cli.host.listeners import find_listener
 from weave_cli.names import PeerName
 from weave_cli.router.dataplane.paths import Paths
@@ -71,7 +72,7 @@ class SleevePaths(Paths[SleeveConnection]):
     ) -> None:
         super().__init__(self._do, latency)
         self._us = us
-        self._udp_address = (host or "0.0.0.0", udp_port)
+        self._udp_address = (host or ("::" if has_ipv6() else "0.0.0.0"), udp_port)
         self._act = act
         self._paths: dict[int, _Path] = {}
         self._routes = _NO_ROUTES
@@ -90,6 +91,12 @@ class SleevePaths(Paths[SleeveConnection]):
         """Bind the UDP port and make the TAP device. Raises HostProblem that names what is in the way."""
         self._udp = _bind_udp(*self._udp_address)
         await self.taps.automatic.open()
+
+    def keep_to_ipv4(self) -> None:
+        """Between `prepare` and `open`: take no packets of IPv6. Raises HostProblem."""
+        if self._udp is not None and self._udp_address[0] == "::":
+            self._udp.close()
+            self._udp = _bind_udp("0.0.0.0", self._udp_address[1])
 
     async def open(self, mtu: int) -> None:
         """Add the TAP device to the bridge and start the process. Raises HostProblem."""
@@ -229,9 +236,11 @@ class SleevePaths(Paths[SleeveConnection]):
 
 
 def _bind_udp(host: str, port: int) -> socket.socket:
-    made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    made = socket.socket(family_of(host), socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     try:
-        made.bind((host, port))
+        if host == "::":
+            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        made.bind(make_socket_address(host, port))
     except OSError as error:
         made.close()
         owner = find_listener("udp", port)

@@ -8,6 +8,7 @@ thread.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -50,7 +51,7 @@ class VxlanFdb:
     ) -> None:
         """`linger_s`: how long frames still go to a neighbour whose connection ended.
 
-        `may_inherit`: whether an earlier run's entry for that IPv4 address is still valid.
+        `may_inherit`: whether an earlier run's entry for that IP address is still valid.
         """
         self._linger_s = linger_s
         self._may_inherit = may_inherit
@@ -66,9 +67,9 @@ class VxlanFdb:
         self._turn: asyncio.Task[None] | None = None
         self._rests_until = 0.0
         #: What the devices were told last, and until when we rely on their having it.
-        self._applied: dict[Network, Forwarding] = {}
+        self._applied: dict[str, Forwarding] = {}
         self._trusted_until = 0.0
-        self._has_tunnel = False
+        self._has_tunnel = self._has_vxlan6 = False
         #: What the WireGuard device was told last.
         self._admitted: dict[str, TunnelPeer | None] = {}
         self._indirect: frozenset[PeerName] = frozenset()
@@ -76,10 +77,11 @@ class VxlanFdb:
         # A single thread, so that the last update wins.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="entries")
 
-    async def open(self, *, has_tunnel: bool) -> None:
+    async def open(self, *, has_tunnel: bool, has_vxlan6: bool = False) -> None:
         """Take over the entries of an earlier run for a while."""
-        self._has_tunnel = has_tunnel
-        present = await self._in_thread(read_fdb)
+        self._has_tunnel, self._has_vxlan6 = has_tunnel, has_vxlan6
+        devices = self._list_devices(AUTOMATIC)
+        present = [entry for device in devices for entry in await self._in_thread(read_fdb, device)]
         hosts = await self._in_thread(read_endpoints) if has_tunnel else {}
         ours = (one.entry for one in present if one.is_ours)
         self._plan.inherit((entry for entry in ours if self._may_inherit(entry.address)), hosts)
@@ -158,9 +160,9 @@ class VxlanFdb:
         if self._plan.wanted() != before:
             self._soon()
 
-    async def resume(self, *, has_tunnel: bool) -> None:
+    async def resume(self, *, has_tunnel: bool, has_vxlan6: bool = False) -> None:
         """Devices were made anew: what the old ones were told is gone."""
-        self._has_tunnel = has_tunnel
+        self._has_tunnel, self._has_vxlan6 = has_tunnel, has_vxlan6
         self._admitted = {}
         await self.apply()
 
@@ -171,17 +173,17 @@ class VxlanFdb:
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
         """These MAC addresses, by network number, are no longer at that peer."""
-        if addresses := self._find_addresses((peer,)):
-            for network in self._networks:
-                if withdrawn := macs.get(network.vni):
-                    self._tasks.begin(self._in_thread(forget_learned, withdrawn, addresses, network.vxlan))
+        for address, network in itertools.product(self._find_addresses((peer,)), self._networks):
+            if withdrawn := macs.get(network.vni):
+                device = network.vxlan_to(address)
+                self._tasks.begin(self._in_thread(forget_learned, withdrawn, (address,), device))
 
     def forget_all_macs(self, peers: Container[PeerName]) -> None:
         """Forget which MAC addresses are at these peers, until frames from them arrive."""
         if addresses := self._find_addresses(peers):
             # one task each, as a device that somebody removed must not block the others
-            for network in self._networks:
-                self._tasks.begin(self._in_thread(forget_hosts, addresses, network.vxlan))
+            for device in {network.vxlan_to(one) for network in self._networks for one in addresses}:
+                self._tasks.begin(self._in_thread(forget_hosts, addresses, device))
 
     def modes(self) -> dict[int, VxlanMode]:
         """What the kernel is to carry, by connection."""
@@ -233,7 +235,9 @@ class VxlanFdb:
             self._admitted = peers
         for network in self._networks:
             try:
-                await self._update_device(network)
+                wanted = self._plan.wanted(network)
+                for device in self._list_devices(network):
+                    await self._update_device(device, wanted.in_family(ipv6=device == network.vxlan6))
             except (HostProblem, OSError) as problem:
                 if network.is_automatic:  # without its entries there are no heartbeats
                     raise
@@ -243,14 +247,17 @@ class VxlanFdb:
             # later changes have an update of their own
             self._tell_if_new(conn_id, min(vxlan_mode, aim.get(conn_id, VxlanMode.NOTHING)))
 
-    async def _update_device(self, network: Network) -> None:
+    def _list_devices(self, network: Network) -> tuple[str, ...]:
+        return (network.vxlan, network.vxlan6) if self._has_vxlan6 else (network.vxlan,)
+
+    async def _update_device(self, device: str, wanted: Forwarding) -> None:
         """Removals depend on what the kernel has learned, so they read its entries; as after a failure."""
-        wanted, before = self._plan.wanted(network), self._applied.pop(network, None)
+        before = self._applied.pop(device, None)
         if before is None or not before.entries <= wanted.entries:
-            await self._in_thread(reconcile_fdb, wanted, network.vxlan)
+            await self._in_thread(reconcile_fdb, wanted, device)
         elif added := wanted.entries - before.entries:
-            await self._in_thread(extend_fdb, added, network.vxlan)
-        self._applied[network] = wanted
+            await self._in_thread(extend_fdb, added, device)
+        self._applied[device] = wanted
 
     async def _in_thread(self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)

@@ -11,8 +11,18 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from weave_cli.addresses import is_ipv6
+from weave_cli.contracts.networks import AUTOMATIC
+from weave_cli.contracts.overlays import IPV6_OVERHEAD
 from weave_cli.errors import HostProblem
-from weave_cli.names import BRIDGE, VXLAN_DEVICE, PeerName
+from weave_cli.host.ip_sockets import (
+    PMTUDISC_PROBE,
+    family_of,
+    make_socket_address,
+    read_path_mtu,
+    set_fragmentation,
+)
+from weave_cli.names import BRIDGE, PeerName
 from weave_cli.router.dataplane.connection import Connection
 from weave_cli.router.dataplane.paths import Paths
 from weave_cli.router.overlay.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, decode_heartbeat
@@ -74,6 +84,10 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._ask_for_interval(end.conn_id)
         self._follow_pace()
 
+    def set_mtu(self, mtu: int) -> None:
+        for overlay in self.overlays.values():
+            overlay.set_mtu(mtu)
+
     def set_relays(self, names: frozenset[PeerName]) -> None:
         """Sleeve carries frames for others to these neighbours, so it is not only in reserve there."""
         changed, self._relays = names.symmetric_difference(self._relays), names
@@ -108,7 +122,7 @@ class VxlanPaths(Paths[VxlanConnection]):
             if path_mtu is not None:
                 self.overlays[conn_id].on_path_mtu(path_mtu, asyncio.get_running_loop().time())
         elif self._socket is not None:
-            refusal = self._socket.send(event.frame)
+            refusal = self._socket.send(event.frame, self._probes[conn_id].device)
         if refusal is not None:
             self.overlays[conn_id].on_refusal(refusal)
 
@@ -154,10 +168,7 @@ class VxlanPaths(Paths[VxlanConnection]):
             self._socket = None
 
 
-# From linux/in.h and socket.h; the socket module does not have them.
-_IP_MTU_DISCOVER: Final = 10
-_IP_PMTUDISC_PROBE: Final = 3
-_IP_MTU: Final = 14
+# From asm/socket.h; the socket module does not have it.
 _SO_RCVBUFFORCE: Final = 33
 
 #: Room for large heartbeats of hundreds of neighbours while the router is busy; the default holds about 80.
@@ -182,24 +193,20 @@ class HeartbeatSocket:
             self._sender.close()
             raise
         try:
-            # protocol 0: this socket only sends
-            self._sender.bind((VXLAN_DEVICE, 0))
             self._receiver.bind((BRIDGE, ETHERTYPE))
             with suppress(PermissionError):  # in a user namespace
                 self._receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
         except OSError as error:
             self.close()
-            raise HostProblem(
-                f"cannot listen for heartbeats on {BRIDGE} and {VXLAN_DEVICE}: {error.strerror}"
-            ) from error
+            raise HostProblem(f"cannot listen for heartbeats on {BRIDGE}: {error.strerror}") from error
 
     def fileno(self) -> int:
         return self._receiver.fileno()
 
-    def send(self, frame: bytes) -> str | None:
-        """Send a frame; returns the reason if the kernel refused."""
+    def send(self, frame: bytes, device: str = AUTOMATIC.vxlan) -> str | None:
+        """Send a frame through a VXLAN device; returns the reason if the kernel refused."""
         try:
-            self._sender.send(frame)
+            self._sender.sendto(frame, (device, 0))
         except OSError as error:
             return error.strerror
         return None
@@ -226,7 +233,7 @@ class HeartbeatSocket:
 class ProbeOutcome(NamedTuple):
     """What the kernel reported: the path MTU that it knows, and an error that came back, if any.
 
-    The MTU is None while the kernel has no route.
+    The MTU counts the header of IPv4, also on a path of IPv6. It is None while the kernel has no route.
     """
 
     path_mtu: int | None
@@ -238,11 +245,14 @@ class PathProbe:
 
     def __init__(self, address: str, udp_port: int, *, source: str = "") -> None:
         """`source`: the address of this host to send from. Raises HostProblem if there is no route."""
-        self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        #: The VXLAN device that sends there.
+        self.device = AUTOMATIC.vxlan_to(address)
+        self._overhead = IPV6_OVERHEAD * is_ipv6(address)
+        self._socket = socket.socket(family_of(address), socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
-            self._socket.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_PROBE)
+            set_fragmentation(self._socket, address, PMTUDISC_PROBE)
             self._socket.bind((source, 0))
-            self._socket.connect((address, udp_port))
+            self._socket.connect(make_socket_address(address, udp_port))
         except OSError as error:
             self._socket.close()
             raise HostProblem(f"cannot reach {address}: {error.strerror}") from error
@@ -267,7 +277,7 @@ class PathProbe:
 
     def _path_mtu(self) -> int | None:
         try:
-            return self._socket.getsockopt(socket.IPPROTO_IP, _IP_MTU)
+            return read_path_mtu(self._socket) - self._overhead
         except OSError:  # ENOTCONN: the route that it was connected by is gone
             return None
 

@@ -29,10 +29,10 @@ _LONGEST_PAUSE_S: Final = 10.0
 #: While dialling pauses, rounds are up to this far apart.
 _LONGEST_EVALUATION_GAP_S: Final = 2.0
 
-#: Other peers send these addresses, so anything else is ignored. That includes IPv6, which routers since 2.6
-#: may report.
+#: Other peers send these addresses, so anything else is ignored. That includes link-local addresses of IPv6,
+#: whose interface is one of another host.
 _is_address: Final = functools.lru_cache(1024)(
-    re.compile(r"[0-9A-Za-z.-]{1,253}:\d{1,5}", re.ASCII).fullmatch
+    re.compile(r"([0-9A-Za-z.-]{1,253}|\[(?!fe[89ab])[0-9a-f:]{2,39}\]):\d{1,5}", re.ASCII).fullmatch
 )
 
 
@@ -50,6 +50,7 @@ class ConnectionMaker:
         self._known = 0
         self._grew_at = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
+        self._silent: frozenset[PeerName] = frozenset()
         self._evaluations = RateLimiter(_EVALUATION_GAP_S)
 
     def connect(self, targets: Sequence[DirectTarget], *, replace: bool, now: float) -> None:
@@ -83,6 +84,11 @@ class ConnectionMaker:
         if changed:
             self.refresh(now)
         return changed
+
+    def fail_over(self, silent: frozenset[PeerName], now: float) -> None:
+        """These neighbours do not respond: dial their other addresses, as only one family may fail."""
+        self._silent = silent
+        self.refresh(now)
 
     def is_direct(self, address: str) -> bool:
         """Did the user name this address? Then any peer may answer there."""
@@ -133,16 +139,23 @@ class ConnectionMaker:
         direct = self._direct_addresses()
         self._detect_own_addresses(direct)
         wanted = self._wanted()
-        deferred = {address for address, remote in wanted.items() if remote > self._local_peer.name} - direct
+        us = self._local_peer.name
+        deferred = {
+            one for one, remote in wanted.items() if remote > us and remote not in self._silent
+        } - direct
         # Try the first address of a name before the others.
-        deferred |= direct - {target.dialled(self._port) for target in self._direct.values()}
+        fallbacks = self._list_fallbacks()
+        deferred |= (
+            direct - {target.dialled(self._port) for target in self._direct.values()} - fallbacks.keys()
+        )
         due = self._targets.due(
             wanted,
             direct,
-            self._local_peer.is_connected_to,
+            lambda name: self._local_peer.is_connected_to(name) and name not in self._silent,
             now,
             deferred,
             paused_until=self._find_pause(now),
+            fallbacks=fallbacks,
         )
         gap_s = max(_EVALUATION_GAP_S, self._targets.pace.pause_s / 5)
         self._evaluations.gap_s = min(gap_s, _LONGEST_EVALUATION_GAP_S)
@@ -152,6 +165,15 @@ class ConnectionMaker:
         for address in due:
             self._targets.failed(address, problem, now)
         return []
+
+    def _list_fallbacks(self) -> dict[str, str]:
+        """The IPv6 addresses of names that have IPv4, too, each with the first of those."""
+        return {
+            address: first
+            for first, *others in (target.all_dialled(self._port) for target in self._direct.values())
+            for address in others
+            if address.startswith("[") and not first.startswith("[")
+        }
 
     def _find_pause(self, now: float) -> float:
         """Until when only direct peers are dialled.
@@ -222,6 +244,9 @@ class ConnectionMaker:
         if self._discovery:
             us = self._local_peer.peer
             wanted.update(self._discovery.find(self._peers.names - us.linked - {us.name}))
+        for connection in filter(None, map(self._local_peer.connection_to, self._silent)):
+            if self._discovery and _is_address(connection.other_address):
+                wanted[connection.other_address] = connection.remote
         for connection in connections:
             wanted.pop(connection.address, None)
         return wanted

@@ -1,10 +1,12 @@
 """Known addresses, and when to dial each of them next (docs/protocol/mesh.md#dialing).
 
-Go routers lack three of the rules:
+Go routers lack four of the rules:
 
 - Only a few addresses are dialled at a time (dial_pace.py).
 - A target whose peer is already connected through another address is not dialled: that would only create a
   duplicate connection.
+- A name's IPv6 address is dialled a moment after each attempt at its IPv4 address (RFC 8305, but IPv4 first:
+  so a mesh keeps its family, and its MTU, when names get AAAA records).
 - Of two peers that discover each other, only the one with the higher name dials immediately; otherwise each
   pair of a forming mesh would connect twice.
 """
@@ -13,7 +15,7 @@ from __future__ import annotations
 
 import enum
 import random
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -26,6 +28,9 @@ LONGEST_INTERVAL_S: Final = 60.0
 INTERVAL_GROWTH: Final = 1.5
 #: Longest interval for a host that refused us because of the password: somebody is changing it.
 LONGEST_PASSWORD_INTERVAL_S: Final = 10.0
+
+#: Head start of the preferred family; the "Connection Attempt Delay" of RFC 8305.
+FALLBACK_DELAY_S: Final = 0.25
 
 #: After discovery, the peer with the lower name waits one to two times as long before dialling.
 DEFERRAL_S: Final = 2.0
@@ -41,6 +46,7 @@ RETURN_S: Final = 60.0
 @dataclass(frozen=True, slots=True)
 class DirectTarget:
     """A peer as the user gave it (`host` or `host:port`), with its resolved address, `ip` or `ip:port`.
+    An IPv6 address has brackets in both forms.
 
     Without a port, ours is used, and the peer is not dialled while its host is connected to us: it may listen
     on another port. `others` are further addresses of the name, tried until one is connected.
@@ -109,6 +115,10 @@ class _Target:
     remote: PeerName | None = None
 
     @property
+    def is_pursued(self) -> bool:
+        return self.state in (_State.WAITING, _State.ATTEMPTING) and not self.given_up
+
+    @property
     def is_idle(self) -> bool:
         return self.state in (_State.WAITING, _State.SUSPENDED)
 
@@ -122,6 +132,7 @@ class Targets:
         self._next_try: float | None = None
         self.pace = DialPace()
         self._deferred = 0
+        self._fallbacks: dict[_Target, _Target] = {}
 
     @property
     def next_try(self) -> float | None:
@@ -137,11 +148,13 @@ class Targets:
         deferred: Collection[str] = (),
         *,
         paused_until: float = 0.0,
+        fallbacks: Mapping[str, str] | None = None,
     ) -> list[str]:
         """Return the addresses to dial now, and mark them as being dialled.
 
         `wanted` are the currently valid targets, `direct` all addresses of direct peers, and `deferred` those
         of peers that are expected to dial us. Before `paused_until` only direct peers are dialled.
+        `fallbacks`: addresses that are dialled only after another one, with that.
         """
         deferral_s = DEFERRAL_S * (1 + len(deferred) / _DEFERRAL_DOUBLES_AT)
         for address in sorted(set(wanted) - self._targets.keys()):
@@ -161,6 +174,16 @@ class Targets:
             for target in self._targets.values()
             if target.state is _State.WAITING and target.next_try is not None
         }
+        self._fallbacks = {
+            self._targets[address]: self._targets[first]
+            for address, first in (fallbacks or {}).items()
+            if address in self._targets and first in self._targets and self._targets[first].is_pursued
+        }
+        for fallback, first in self._fallbacks.items():
+            if fallback in tries and first.tried_at > fallback.tried_at:
+                tries[fallback] = first.tried_at + FALLBACK_DELAY_S
+            else:
+                tries.pop(fallback, None)
         return self._begin_attempts(tries, now)
 
     def _begin_attempts(self, tries: dict[_Target, float], now: float) -> list[str]:
@@ -173,6 +196,9 @@ class Targets:
         for target in dialled:
             target.state, target.tried_at, target.round_trip_s = _State.ATTEMPTING, now, None
             del tries[target]
+        for fallback, first in self._fallbacks.items():
+            if first in dialled and fallback.state is _State.WAITING and not fallback.given_up:
+                tries[fallback] = now + FALLBACK_DELAY_S
         later = self._list_attempts(now) if len(dialled) < len(due) else tries.values()
         self._next_try = min(later, default=None)
         return sorted(target.address for target in dialled)
@@ -315,6 +341,8 @@ class Targets:
             )
             for target in self._targets.values()
             if target.state in (_State.WAITING, _State.ATTEMPTING)
+            # One host is listed once, unless a router answered at its second address.
+            and not (target in self._fallbacks and (target.error or "dial ").startswith("dial "))
         )
 
 

@@ -30,6 +30,8 @@ class LocalConnection:
     sends_to_all: bool = False
     #: Since when the remote has its name at its address, in Unix seconds; None if it does not tell.
     name_since: int | None = None
+    #: Where the remote says that it listens in the other address family; empty if it does not tell.
+    other_address: str = ""
     #: Does it only shorten routes, between peers that have several other connections?
     is_shortcut: bool = False
     #: The connection as described to other peers.

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.errors import RemoteProtocolError, UsageProblem
 from weave_cli.escaping import escape_line
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
@@ -195,8 +196,8 @@ def encode_conflicts(seen: Mapping[NameConflict, float], now: float) -> str:
         {
             "name": format_peer_name(one.name),
             "nickname": one.nickname[:_MOST_OF_NICKNAME],
-            "original": one.original,
-            "copy": one.copy,
+            **_encode_address("original", one.original),
+            **_encode_address("copy", one.copy),
             "since": one.since,
             "copyUid": one.copy_uid,
             "age": max(0, math.ceil(now - when)),
@@ -204,6 +205,18 @@ def encode_conflicts(seen: Mapping[NameConflict, float], now: float) -> str:
         for one, when in list(seen.items())[-_MOST_CONFLICTS:]
     ]
     return json.dumps(told, separators=(",", ":"), ensure_ascii=False)
+
+
+def _encode_address(key: str, ip: str) -> dict[str, str]:
+    """Earlier releases close the connection for anything but IPv4 under that key."""
+    return {key: "0.0.0.0", f"{key}6": ip} if is_ipv6(ip) else {key: ip}
+
+
+def _decode_address(ipv4: str, ipv6: object) -> str:
+    """Raises ValueError."""
+    return escape_line(
+        str(ipaddress.IPv6Address(ipv6) if isinstance(ipv6, str) else ipaddress.IPv4Address(ipv4))
+    )
 
 
 def decode_conflicts(data: bytes, now: float) -> dict[NameConflict, float]:
@@ -235,8 +248,8 @@ def _read_all(told: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, f
                     conflict = NameConflict(
                         name=parse_peer_name(name),
                         nickname=escape_line(nickname),
-                        original=str(ipaddress.IPv4Address(original)),
-                        copy=str(ipaddress.IPv4Address(copy)),
+                        original=_decode_address(original, one.get("original6")),
+                        copy=_decode_address(copy, one.get("copy6")),
                         since=since,
                         copy_uid=copy_uid,
                     )

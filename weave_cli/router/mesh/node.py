@@ -45,6 +45,9 @@ from weave_cli.router.wire.intro import Features
 
 _log = logging.getLogger(__name__)
 
+#: Feature with `ip:port` of a router in the address family that the connection does not have.
+OTHER_ADDRESS_FEATURE = "OtherAddress"
+
 _COLLECT_GAP_S = 1.0
 _ROUTES_GAP_S = 0.1
 _ROUTES_GAP_PER_PEER_S = 0.005
@@ -152,6 +155,7 @@ class MeshNode:
             outbox=Outbox(self._local_peer.name, lambda: self._events.append(DataPending(conn_id))),
             sends_to_all=sends_to_all(features.extra),
             name_since=read_since(features.extra),
+            other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
         )
         try:
             self.check_introduction(features, address, outbound)
@@ -268,6 +272,11 @@ class MeshNode:
         """Use newly resolved addresses of direct targets; unknown ones are ignored."""
         for target in self._maker.update_addresses(targets, now):
             _log.info("Peer %s has the address %s now", target.text, " or ".join(target.addresses))
+        self._do_due_work(now)
+
+    def fail_over(self, silent: frozenset[PeerName], now: float) -> None:
+        """These neighbours do not respond; their addresses in the other family are dialled."""
+        self._maker.fail_over(silent, now)
         self._do_due_work(now)
 
     def dial_answered(self, address: str, round_trip_s: float) -> None:

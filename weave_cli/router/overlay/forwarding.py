@@ -76,9 +76,16 @@ class ForwardingPlan:
         )
 
     def carry(self, conn_id: int) -> None:
-        """VXLAN works on this connection."""
-        if conn_id in self._neighbours:
-            self._carried.add(conn_id)
+        """VXLAN works on this connection; other addresses of that peer would get broadcasts twice."""
+        if (neighbour := self._neighbours.get(conn_id)) is None:
+            return
+        self._carried.add(conn_id)
+        names = frozenset({neighbour.name})
+        for former in self._ended_at(names):
+            if self._neighbours[former].address != neighbour.address:
+                self.remove(former)
+        left = self._inherited_at(names) - {neighbour.address}
+        self._inherited = frozenset(entry for entry in self._inherited if entry.address not in left)
 
     def hold(self, conn_id: int) -> None:
         """VXLAN does not work, whatever earlier connections or runs found."""

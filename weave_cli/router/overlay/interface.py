@@ -28,7 +28,7 @@ def negotiate(ours: Iterable[str], theirs: Iterable[str]) -> tuple[str, ...]:
 class Neighbour:
     """The other end of a connection as an overlay needs to know it.
 
-    `uid` is the connection UID, `address` the IPv4 address of the TCP connection's other end, `udp_port`
+    `uid` is the connection UID, `address` the IP address of the TCP connection's other end, `udp_port`
     where its overlay listens.
     """
 

@@ -21,6 +21,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from weave_cli.addresses import is_ipv6, join_host_port
+from weave_cli.contracts.overlays import IPV6_OVERHEAD
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.heartbeat_pace import Latency
 from weave_cli.router.overlay.interface import ControlReady, Established, Failed, Neighbour
@@ -68,7 +70,7 @@ def completes_checksums(features: Mapping[str, str]) -> bool:
 class SleeveLink(NamedTuple):
     """How to send frames to the neighbour.
 
-    `address`: IPv4 address and UDP port, None until the neighbour has been heard. `mtu`: largest IP packet
+    `address`: IP address and UDP port, None until the neighbour has been heard. `mtu`: largest IP packet
     that goes unfragmented. `max_payload`: largest UDP payload in the DF stream. `fragments_pass`: whether the
     kernel may fragment large datagrams.
     """
@@ -184,7 +186,7 @@ class SleeveConnection:
     def on_path_mtu(self, path_mtu: int, now: float) -> None:
         """The kernel refused a packet in the DF stream: the path carries IP packets of this size."""
         if self._has_started and not self._has_failed:
-            self._search.on_path_mtu(path_mtu, now)
+            self._search.on_path_mtu(path_mtu - IPV6_OVERHEAD * is_ipv6(self.neighbour.address), now)
             self._follow_search()
 
     def verify(self, now: float) -> None:
@@ -323,5 +325,5 @@ class SleeveConnection:
         if self.link.address is None:
             place = f"{self.neighbour.address}, any port"
         else:
-            place = f"{self.link.address[0]}:{self.link.address[1]}"
+            place = join_host_port(*self.link.address)
         return f"UDP heartbeat from {self._who} at {place}{refusal}"

@@ -167,6 +167,10 @@ class VxlanConnection:
         self._wanted_s = seconds
         self._follow_interval(now)
 
+    def set_mtu(self, mtu: int) -> None:
+        """That of containers has changed."""
+        self._mtu = mtu
+
     def receive_heartbeat(self, heartbeat: Heartbeat, now: float) -> None:
         """A heartbeat with this connection's UID; ignored if it is between other peers."""
         if (heartbeat.sender, heartbeat.destination) != (self.neighbour.name, self._us):

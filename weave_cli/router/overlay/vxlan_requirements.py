@@ -33,8 +33,6 @@ def find_obstacle(
         return "the peer does not offer it"
     if is_sealed and overlay == VXLAN:
         return "it does not encrypt"
-    if ":" in neighbour.address:
-        return f"it needs IPv4, and {neighbour.nickname} is at {neighbour.address}"
     # In the tunnel the port depends on whether a host has trusted subnets; each redirects the other one.
     if abs(neighbour.udp_port - own_port) > (overlay == WIREGUARD):
         # The kernel sends to learned addresses with the device's own port.

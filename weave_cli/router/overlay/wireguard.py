@@ -25,7 +25,7 @@ import struct
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import format_address, parse_address
+from weave_cli.addresses import format_address, is_ipv6, parse_address
 from weave_cli.contracts.overlays import TUNNEL_SUBNET
 from weave_cli.names import PeerName, pack_peer_name
 
@@ -56,8 +56,8 @@ def tunnel_address(name: PeerName) -> str:
 
 
 def is_tunnel_address(address: str) -> bool:
-    """Whether an IPv4 address can only be one inside the tunnel."""
-    return parse_address(address) in TUNNEL_SUBNET.usable
+    """Whether an IP address can only be one inside the tunnel."""
+    return not is_ipv6(address) and parse_address(address) in TUNNEL_SUBNET.usable
 
 
 def derive_preshared_key(session_key: bytes) -> bytes:

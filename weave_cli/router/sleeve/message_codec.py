@@ -78,14 +78,12 @@ def _first(data: bytes, length: int) -> bytes:
 
 
 def _pack_udp_address(address: UdpAddress | None) -> bytes:
-    """IPv4 address and port; all zeros for None."""
-    if address is None:
-        return bytes(6)
-    return bytes(map(int, address[0].split("."))) + address[1].to_bytes(2, "big")
+    """Port and IP address as text; nothing for None."""
+    return b"" if address is None else address[1].to_bytes(2, "big") + address[0].encode()
 
 
 def _unpack_udp_address(data: bytes) -> UdpAddress | None:
-    return (".".join(map(str, data[:4])), int.from_bytes(data[4:], "big")) if any(data) else None
+    return (data[2:].decode(), int.from_bytes(data[:2], "big")) if data else None
 
 
 def _pack_frame(frame: bytes) -> bytes:
@@ -120,7 +118,7 @@ _BYTES: Final = _counted(1, bytes, bytes)
 _FLAG: Final = _fixed(1, lambda flag: bytes((flag,)), lambda byte: byte != b"\0")
 _PEER: Final = _fixed(_NAME_LEN, pack_peer_name, unpack_peer_name)
 _PEERS: Final = _counted(_NAME_LEN, _pack_names, lambda raw: tuple(_unpack_names(raw)))
-_ADDRESS: Final = _fixed(6, _pack_udp_address, _unpack_udp_address)
+_ADDRESS: Final = _counted(1, _pack_udp_address, _unpack_udp_address)
 
 _FORMS: Final[dict[str, _Form]] = {
     "conn_id": _number(8),

@@ -9,7 +9,7 @@ SOCK_SEQPACKET, one message a packet, in order. Only the router opens things. It
 with three inherited descriptors:
 
     tap      /dev/net/tun attached with IFF_TAP | IFF_NO_PI | IFF_VNET_HDR
-    udp      a UDP socket, IPv4, bound to the mesh port, that nobody else reads
+    udp      a UDP socket of one or both families, bound to the mesh port, that nobody else reads
     control  the process's end of the socketpair
 
 The process needs no privileges; with CAP_NET_ADMIN the buffers of the UDP socket may exceed the system's
@@ -32,7 +32,7 @@ from weave_cli.contracts.networks import SHARED_VNI
 from weave_cli.names import PeerName
 from weave_cli.router.overlay.interface import VxlanMode
 
-#: IPv4 address in dotted form, and UDP port.
+#: IP address, and UDP port.
 UdpAddress = tuple[str, int]
 
 #: Size of the buffer that receivers need.

@@ -14,21 +14,31 @@ import struct
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from functools import lru_cache, partial
+from typing import Any, Final
+
+from weave_cli.addresses import is_ipv6
+from weave_cli.host.ip_sockets import (
+    MAPPED_PREFIX,
+    PMTUDISC_DO,
+    PMTUDISC_DONT,
+    family_of,
+    make_socket_address,
+    read_ip,
+    read_path_mtu,
+    set_fragmentation,
+)
 
 log = logging.getLogger(__name__)
 
 # linux/in.h, linux/udp.h, asm/socket.h; the socket module does not name them all
 _IP_PKTINFO: Final = 8
-_IP_MTU_DISCOVER: Final = 10
-_IP_PMTUDISC_DONT: Final = 0
-_IP_PMTUDISC_DO: Final = 2
-_IP_MTU: Final = 14
 _UDP_SEGMENT: Final = 103
 _UDP_GRO: Final = 104
 _SO_SNDBUFFORCE: Final = 32
 _SO_RCVBUFFORCE: Final = 33
 
+_MOST_ADDRESSES: Final = 1024
 _BUFFER_BYTES: Final = 8 << 20
 #: The kernel joins at most this much on receiving: an IP packet.
 _LARGEST_RECEIVED: Final = 65536
@@ -69,7 +79,10 @@ class PacketSocket:
     def __init__(self, udp: socket.socket) -> None:
         self._udp = udp
         udp.setblocking(False)
-        udp.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
+        is_dual = udp.family == socket.AF_INET6
+        self._target = lru_cache(_MOST_ADDRESSES)(partial(_make_target, is_dual=is_dual))
+        for family in ("0.0.0.0", "::") if is_dual else ("0.0.0.0",):
+            set_fragmentation(udp, family, PMTUDISC_DO)
         _enlarge(udp, _SO_RCVBUFFORCE, socket.SO_RCVBUF)
         _enlarge(udp, _SO_SNDBUFFORCE, socket.SO_SNDBUF)
         self._joins = _allows(udp, _UDP_SEGMENT, 0)
@@ -90,7 +103,7 @@ class PacketSocket:
             if level == socket.IPPROTO_UDP and kind == _UDP_GRO:
                 (size,) = struct.unpack_from("=i", data)
                 is_joined = True
-        return Received(bytes(self._view[:count]), size, address, is_joined)
+        return Received(bytes(self._view[:count]), size, _read_source(address), is_joined)
 
     def send(
         self, packets: Sequence[bytes], address: tuple[str, int], *, dont_fragment: bool
@@ -98,23 +111,23 @@ class PacketSocket:
         """Send all packets; returns the last refusal of the kernel, if any."""
         if dont_fragment:
             return self._send_joined(packets, address)
-        self._udp.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT)
+        set_fragmentation(self._udp, address[0], PMTUDISC_DONT)
         try:
             return self._send_singly(packets, address)
         finally:
-            self._udp.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
+            set_fragmentation(self._udp, address[0], PMTUDISC_DO)
 
     def send_from(self, source: str, packets: Sequence[bytes], address: tuple[str, int]) -> None:
-        """Send packets, which may be fragmented, from this address of ours; refusals are ignored."""
+        """Send packets, which may be fragmented, from this IPv4 address of ours; refusals are ignored."""
         # struct in_pktinfo: the source is in its second field. The kernel refuses an address that is gone.
         control = [(socket.IPPROTO_IP, _IP_PKTINFO, struct.pack("=i4s4x", 0, socket.inet_aton(source)))]
-        self._udp.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT)
+        set_fragmentation(self._udp, source, PMTUDISC_DONT)
         try:
             for packet in packets:
                 with suppress(OSError):
-                    self._udp.sendmsg([packet], control, 0, address)
+                    self._udp.sendmsg([packet], control, 0, self._target(address))
         finally:
-            self._udp.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
+            set_fragmentation(self._udp, source, PMTUDISC_DO)
 
     def _send_joined(self, packets: Sequence[bytes], address: tuple[str, int]) -> Refusal | None:
         """Packets of the same length, and a shorter last one, are sent by one call."""
@@ -138,7 +151,7 @@ class PacketSocket:
     def _send_run(self, run: Sequence[bytes], size: int, address: tuple[str, int]) -> Refusal | None:
         control = [(socket.IPPROTO_UDP, _UDP_SEGMENT, struct.pack("=H", size))]
         try:
-            self._udp.sendmsg(run, control, 0, address)
+            self._udp.sendmsg(run, control, 0, self._target(address))
         except BlockingIOError:
             self._writable.poll(_FULL_PATIENCE_MS)
             return self._send_singly(run, address)
@@ -161,11 +174,11 @@ class PacketSocket:
 
     def _send_one(self, packet: bytes, address: tuple[str, int]) -> Refusal | None:
         try:
-            self._udp.sendto(packet, address)
+            self._udp.sendto(packet, self._target(address))
         except BlockingIOError:
             self._writable.poll(_FULL_PATIENCE_MS)
             try:
-                self._udp.sendto(packet, address)
+                self._udp.sendto(packet, self._target(address))
             except OSError as problem:
                 return self._explain(problem, address)
         except OSError as problem:
@@ -179,14 +192,25 @@ class PacketSocket:
 
 def _path_mtu(address: tuple[str, int]) -> int | None:
     """The path MTU that the kernel knows; only connected sockets can ask for it."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
-            probe.connect(address)
-            return probe.getsockopt(socket.IPPROTO_IP, _IP_MTU)
-        except OSError as problem:
-            log.debug("no path MTU to %s: %s", address[0], problem)
-            return None
+    try:
+        with socket.socket(family_of(address[0]), socket.SOCK_DGRAM) as probe:
+            set_fragmentation(probe, address[0], PMTUDISC_DO)
+            probe.connect(make_socket_address(*address))
+            return read_path_mtu(probe)
+    except OSError as problem:
+        log.debug("no path MTU to %s: %s", address[0], problem)
+        return None
+
+
+def _make_target(address: tuple[str, int], *, is_dual: bool) -> tuple[Any, ...]:
+    """is_dual: for a socket of IPv6. Raises OSError."""
+    ip, port = address
+    return make_socket_address(MAPPED_PREFIX + ip if is_dual and not is_ipv6(ip) else ip, port)
+
+
+@lru_cache(_MOST_ADDRESSES)
+def _read_source(socket_address: tuple[Any, ...]) -> tuple[str, int]:
+    return read_ip(socket_address), socket_address[1]
 
 
 def _enlarge(udp: socket.socket, forced: int, asked: int) -> None:

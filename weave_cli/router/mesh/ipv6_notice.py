@@ -1,0 +1,58 @@
+"""The gossip channel `ipv6`: tells all hosts that some of them are connected by IPv6. No I/O.
+
+Its headers are 20 bytes longer, and all hosts need the same MTU: a bridge drops what is too large for a
+container, and tells nobody. See docs/design/data-path.md#one-connection-by-ipv6-lowers-the-mtu-of-all-hosts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, Self
+
+from weave_cli.names import PeerName
+from weave_cli.router.mesh.gossip import Gossiper
+
+CHANNEL: Final = "ipv6"
+
+_IN_USE: Final = b"\x01"
+
+
+class _InUse:
+    def merge(self, other: Self) -> Self:
+        return self
+
+    def split(self) -> tuple[Self]:
+        return (self,)
+
+    def encode(self, now: float) -> bytes:
+        return _IN_USE
+
+
+class Ipv6Notice(Gossiper):
+    """`is_in_use` never goes back: a host that is away for a while must not change the MTU of all others."""
+
+    def __init__(self, *, is_in_use: bool, on_first_use: Callable[[], None]) -> None:
+        self.is_in_use = is_in_use
+        self._on_first_use = on_first_use
+
+    def announce(self) -> None:
+        """This host has a connection by IPv6."""
+        if news := self._learn(_IN_USE):
+            self.channel.broadcast(news)
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _InUse | None:
+        return self._learn(data)
+
+    def on_gossip(self, data: bytes, now: float) -> _InUse | None:
+        return self._learn(data)
+
+    def complete_state(self, now: float) -> _InUse | None:
+        return _InUse() if self.is_in_use else None
+
+    def _learn(self, data: bytes) -> _InUse | None:
+        """Returns what was new. Later versions may say more after the first byte."""
+        if self.is_in_use or not data.startswith(_IN_USE):
+            return None
+        self.is_in_use = True
+        self._on_first_use()
+        return _InUse()
