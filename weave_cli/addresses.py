@@ -23,6 +23,7 @@ _DOTTED_QUAD = re.compile(rf"{_BYTE}\.{_BYTE}\.{_BYTE}\.{_BYTE}", re.ASCII)
 
 # Whether a word of a command line is meant as an address; whether it is one shows later.
 _LIKE_AN_ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
+_LIKE_ANY_ADDRESS = re.compile(rf"{_LIKE_AN_ADDRESS.pattern}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]*", re.ASCII)
 _ADDRESS_SPEC = re.compile(r"(ip:|net:)?\d{1,3}(\.\d{1,3}){3}/\d{1,2}|net:default", re.ASCII)
 
 # What Docker takes for a container's name or id; other words can only be meant as addresses.
@@ -39,7 +40,9 @@ def parse_address(text: str) -> Address:
 
 
 def format_address(address: int) -> str:
-    """The dotted quad of an integer address."""
+    """The text of an address of either family."""
+    if is_address6(address):
+        return format_address6(address)
     return f"{address >> 24 & 255}.{address >> 16 & 255}.{address >> 8 & 255}.{address & 255}"
 
 
@@ -87,6 +90,11 @@ class Cidr:
         return Range(whole.start + 1, whole.end - 1)
 
     @property
+    def subnet(self) -> Cidr:
+        """The same without host bits."""
+        return type(self)(self.network.start, self.prefix_len)
+
+    @property
     def is_network(self) -> bool:
         return self.address == self.network.start
 
@@ -107,6 +115,20 @@ class Cidr6(Cidr):
 def is_ipv6(ip: str) -> bool:
     """Of an IP address or a CIDR, without a port."""
     return ":" in ip
+
+
+def is_address6(address: int) -> bool:
+    """Where numbers stand for addresses of both families. No host has one of the lowest 2**32 in IPv6."""
+    return address > 1 << 32
+
+
+def parse_any_address(text: str) -> Address:
+    """An address of either family, for `is_address6`; raises UsageProblem naming the text otherwise."""
+    if not is_ipv6(text):
+        return parse_address(text)
+    if "%" in text or not is_address6(address := parse_address6(text)):
+        raise UsageProblem(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS)
+    return Address(address)
 
 
 def parse_address6(text: str) -> int:
@@ -131,7 +153,7 @@ def normalize_ip(text: str) -> str:
         return format_address(parse_address(text))
     address, device = parse_address6(text), text.partition("%")[2]
     if address >> 32 == 0xFFFF:  # RFC 4291, 2.5.5.2
-        return format_address(address)
+        return format_address(address & 0xFFFFFFFF)
     if address >> 118 != 0xFE80 >> 6:
         return format_address6(address)
     if not device:
@@ -201,7 +223,7 @@ def parse_trusted_subnets(text: str) -> tuple[Cidr, ...]:
         raise UsageProblem(
             problem.message, hint="Subnets look like 10.0.0.0/8,2001:db8::/48.", code=Code.BAD_ADDRESS
         ) from None
-    return tuple(type(one)(one.network.start, one.prefix_len) for one in found)
+    return tuple(one.subnet for one in found)
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,8 +271,7 @@ def _find_special(cidr: Cidr) -> str | None:
             return kind
     # Subnets with one address or two (RFC 3021) have no such addresses.
     if cidr.prefix_len <= 30 and cidr.address not in cidr.usable:
-        subnet = Cidr(cidr.network.start, cidr.prefix_len)
-        return f"the {'network' if cidr.is_network else 'broadcast'} address of {subnet}"
+        return f"the {'network' if cidr.is_network else 'broadcast'} address of {cidr.subnet}"
     return None
 
 
@@ -283,8 +304,8 @@ def explain_invalid_address(word: str) -> str | None:
 
 def split_addresses(words: Sequence[str]) -> tuple[tuple[Address, ...], tuple[str, ...]]:
     """The plain addresses that a command line begins with, and the other words."""
-    count = _count_leading(_LIKE_AN_ADDRESS, words)
-    return tuple(parse_address(word) for word in words[:count]), tuple(words[count:])
+    count = _count_leading(_LIKE_ANY_ADDRESS, words)
+    return tuple(parse_any_address(word) for word in words[:count]), tuple(words[count:])
 
 
 def _count_leading(pattern: re.Pattern[str], words: Sequence[str]) -> int:

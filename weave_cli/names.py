@@ -98,6 +98,8 @@ SWARM_SOCKET: Final = "weave-swarm.sock"
 MULTICAST_OPTION: Final = "works.weave.multicast"
 ISOLATED_OPTION: Final = "works.weave.isolated"
 SHARED_KEY_OPTION: Final = "works.weave.network"
+#: The IPv6 subnet of a network of `weave network`; an option, as earlier releases pass those on unchanged.
+IPV6_OPTION: Final = "works.weave.ipv6-subnet"
 MTU_OPTION: Final = "com.docker.network.driver.mtu"
 
 # The Docker API proxy

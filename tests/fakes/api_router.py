@@ -17,6 +17,7 @@ from yarl import URL
 
 from weave_cli.addresses import parse_cidr
 from weave_cli.contracts.control_socket import TcpChanges
+from weave_cli.contracts.ipv6 import Ipv6Subnets
 from weave_cli.contracts.networks import Network
 from weave_cli.contracts.rejoin import Rejoined
 from weave_cli.contracts.reports import Report
@@ -139,6 +140,7 @@ class ApiRouter:
         self.names = NameRecordService(self.registry, cast(Any, _DnsServer()), self.clock, self.pump)
         self.exposed: tuple[Exposure, ...] = ()
         """What the host was asked to have on its bridge."""
+        self.ipv6_subnets = Ipv6Subnets()
         self.exposures = ExposureManager(self.store, self.want_exposures, self.pump)
         self.exposures._is_recalled.set()  # there was no last run
         self.isolated_networks = IsolatedNetworkManager(US, 6784, lambda: 1450, _nobody_follows)

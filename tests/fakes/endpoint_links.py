@@ -23,7 +23,7 @@ class FakeLinks(VethPairs):
         self.problem: str | None = None
         self.hangs = False
 
-    async def create(self, endpoint_id: str, mac: str | None, address: int | None = None) -> str:
+    async def create(self, endpoint_id: str, mac: str | None, *addresses: int) -> str:
         if self.hangs:
             await asyncio.Event().wait()
         if self.problem:

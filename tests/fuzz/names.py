@@ -6,7 +6,7 @@ from tests.fakes.directory import Everybody, NoNeighbours
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
-from weave_cli.router.nameserver.entries import wire_order
+from weave_cli.router.nameserver.entries import Entry, wire_order
 from weave_cli.router.nameserver.gossip import decode_message, encode_message
 from weave_cli.router.nameserver.known_states import KnownStates
 from weave_cli.router.nameserver.registry import NameRegistry
@@ -18,23 +18,27 @@ _NOW = 1_450_000_000.0
 def seeds() -> list[bytes]:
     recordings = recorded("nameserver-gossip", "nameserver-merge")
     moved = [encode_message(int(_NOW), decode_message(one)[1]) for one in recordings if _is_message(one)]
-    return with_choice([*recordings, *moved], 2)
+    far = Entry(container_id="c2", origin=PeerName(2), address=0xFD << 120 | 1, hostname="db.weave.local.")
+    return [*with_choice([*recordings, *moved], 2), b"\x02" + encode_message(int(_NOW), [far])]
 
 
 def check(data: bytes) -> None:
     registry = _registry()
+    is_ipv6 = bool(data and data[0] & 2)
     try:
-        if data and data[0] & 1:
+        if is_ipv6:
+            passed_on = registry.ipv6.on_gossip(data[1:], _NOW)
+        elif data and data[0] & 1:
             passed_on = registry.on_broadcast(PeerName(2), data[1:], _NOW)
         else:
             passed_on = registry.on_gossip(data[1:], _NOW)
             _check_again(registry, data[1:])
     except RemoteProtocolError:
         return
-    for gossip in (passed_on, registry.complete_state(_NOW)):
+    for gossip in (passed_on, registry.complete_state(_NOW, ipv6=is_ipv6)):
         if gossip is None:
             continue
-        _, entries = decode_message(gossip.encode(_NOW))
+        _, entries = decode_message(gossip.encode(_NOW), ipv6=is_ipv6)
         assert len({entry.identity for entry in entries}) == len(entries)
         assert list(entries) == sorted(entries, key=wire_order)
     registry.remove(now=_NOW)

@@ -6,14 +6,10 @@ from typing import Final
 
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.fuzz.seeds import recorded, with_choice
+from weave_cli.contracts.checksum import internet_checksum
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
-from weave_cli.router.overlay.fragmentation import (
-    fragment_frame,
-    fragmentation_needed,
-    internet_checksum,
-    ip_header_length,
-)
+from weave_cli.router.overlay.fragmentation import fragment_frame, fragmentation_needed, ip_header_length
 from weave_cli.router.overlay.frame_switch import FrameSwitch
 from weave_cli.router.overlay.interface import Neighbour
 from weave_cli.router.overlay.sleeve import SleeveConnection

@@ -36,7 +36,7 @@ def test_containers_host_and_bridge_follow_an_announcement(host: Host) -> None:
     call_in(
         host.namespace,
         lambda: announce_endpoint(
-            MAC, parse_address(ADDRESS), bridge="weave", uplinks=["far", "uplink", "absent"]
+            MAC, [parse_address(ADDRESS)], bridge="weave", uplinks=["far", "uplink", "absent"]
         ),
     )
 

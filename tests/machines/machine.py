@@ -33,7 +33,15 @@ class Machine:
     `sh`, `run` and what they raise are those of a LabHost. Use as a context manager: nothing stays.
     """
 
-    def __init__(self, row: Row, lab: Lab, number: int = 1, *, is_alone: bool = False) -> None:
+    def __init__(
+        self,
+        row: Row,
+        lab: Lab,
+        number: int = 1,
+        *,
+        is_alone: bool = False,
+        boot_options: tuple[str, ...] = (),
+    ) -> None:
         """`is_alone`: it talks to nobody outside, so its clock may skip the time in which it only waits."""
         self.row = row
         self.name = f"host{number}"
@@ -42,6 +50,7 @@ class Machine:
         self.console: Path = lab.slot.directory / f"{self.name}.console"
         self._lab = lab
         self._is_alone = is_alone
+        self._boot_options = boot_options
         self._environment = lab.environment() | {"PATH": "/opt/weave/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         self._socket = lab.slot.directory / f"{self.name}.agent"
         self._agent: socket.socket | None = None
@@ -179,6 +188,7 @@ class Machine:
             f"ip={self.ip}::{gateway}:255.255.255.0::eth0:none",
             *(f"NAMESERVER={gateway}", f"FIREWALL={self.row.firewall}"),
             *(["security=selinux"] if self.row.userland.selinux else []),
+            *self._boot_options,
             *more,
         ]
 

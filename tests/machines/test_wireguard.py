@@ -43,7 +43,12 @@ def machine(row: Row, lab: Lab) -> Iterator[Machine]:
 
 @pytest.mark.timeout(4 * 3600)
 @pytest.mark.parametrize("row", _ROWS, ids=str)
-def test_wireguard_encrypts_between_hosts_with_a_password(machine: Machine) -> None:
-    for scenario in ("switching", "guards", "reconnecting"):
+@pytest.mark.parametrize(
+    "scenarios", [("switching", "guards", "reconnecting"), ("families",)], ids=["ipv4", "ipv6"]
+)
+def test_wireguard_encrypts_between_hosts_with_a_password(
+    machine: Machine, scenarios: tuple[str, ...]
+) -> None:
+    for scenario in scenarios:
         command = f"cd /run/scenarios && python -m tests.machines.wireguard.{scenario}"
         sys.stdout.write(f"{machine.run(command, timeout=3600)}\n")

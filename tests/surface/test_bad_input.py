@@ -146,7 +146,7 @@ _WORDS = {
     "status peers --svg x": ("--svg and --dot are for 'weave status topology'", "usage"),
     "status topology --watch --dot": ("--watch shows text only", "usage"),
     "status peers --web": ("--web takes no page", "usage"),
-    "network ls --internal": ("--subnet, --internal and --opt are for 'create'", "usage"),
+    "network ls --internal": ("--subnet, --ipv6, --internal and --opt are for 'create'", "usage"),
     # commands
     "status weather": ("unknown status page: weather", "unknown-page"),
     "lunch": ("unknown command: lunch\nDid you mean 'weave launch'?\nRun 'weave --help'", "unknown-command"),

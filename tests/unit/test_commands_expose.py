@@ -107,8 +107,10 @@ def test_the_router_exposes_and_names(bridge: Bridge, api: FakeRouterApi) -> Non
         "PUT /ip/weave:expose/10.2.1.1/24",
         "POST /ip/weave:expose",
         "POST /expose/10.2.1.1/24",
+        "GET /ipinfo/ipv6subnet/10.2.1.1/24",
         "PUT /name/weave:expose/10.2.1.1 fqdn=gate.weave.local",
         "POST /expose/10.32.0.1/12",
+        "GET /ipinfo/ipv6subnet/10.32.0.1/12",
         "PUT /name/weave:expose/10.32.0.1 fqdn=gate.weave.local",
     ]
     assert bridge.cidrs == [], "the router's own work"

@@ -138,7 +138,7 @@ def test_endpoint_keeps_what_docker_knows_of_it(version: str, is_told: bool) -> 
     }
     assert api.asked == ([f"http://docker/v1.44/containers/{'c' * 64}/json"] if version == "1.52" else [])
     assert found.describe_connecting("weave") == (
-        "docker network connect --ip=10.32.0.7 --alias=db.x weave db"
+        "docker network connect --ip=10.32.0.7 --ip6=fd00::7 --alias=db.x weave db"
     )
 
 

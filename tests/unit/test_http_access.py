@@ -123,8 +123,9 @@ def test_closed_connection_has_no_owner() -> None:
         accepted, _ = listener.accept()
         with accepted:
             client.close()
-            port = f":{here[1]:04X} "
-            listed = [line for line in Path("/proc/net/tcp").read_text().splitlines() if port in line]
+            ports = (f":{here[1]:04X} ", f":{there[1]:04X} ")
+            lines = Path("/proc/net/tcp").read_text().splitlines()
+            listed = [line for line in lines if all(port in line for port in ports)]
             assert len(listed) == 2
             assert find_tcp_owner(here, there) is None
 

@@ -224,6 +224,7 @@ async def test_without_an_allocator_no_peer_has_anything_to_take_over(path: Path
                 exposures=None,
                 isolated_networks=None,
                 networks=None,
+                ipv6_subnets=None,
             ),
         )
     )

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.addresses import parse_address
+from weave_cli.contracts.checksum import internet_checksum
 from weave_cli.names import TEST_GROUP, TEST_PORT
 from weave_cli.router.inquiry.echo_host import EchoHost
-from weave_cli.router.overlay.fragmentation import internet_checksum
 
 _MAC, _THEIR_MAC = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
 _US, _THEM = parse_address("10.32.0.1"), parse_address("10.36.0.7")

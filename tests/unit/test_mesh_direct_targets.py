@@ -149,3 +149,34 @@ def test_reordered_addresses_are_no_change(node: MeshNode) -> None:
     before = node.targets()
     node.update_addresses([DirectTarget("h", "10.0.1.2", ("10.0.0.2",))], 0)
     assert node.targets() == before
+
+
+def test_ipv6_address_of_a_name_is_dialled_shortly_after_its_ipv4_address(node: MeshNode) -> None:
+    node.connect([DirectTarget("host2", "10.0.0.2", others=("[2001:db8::2]",))], replace=False, now=1)
+    assert dials(node, 1) == ["10.0.0.2:6783"]
+    assert dials(node, 1.2) == []
+    assert dials(node, 1.4) == ["[2001:db8::2]:6783"]
+    assert [target.address for target in node.targets()] == ["10.0.0.2:6783"], "one host is listed once"
+
+
+def test_ipv6_address_of_a_name_is_not_dialled_when_ipv4_answers(node: MeshNode) -> None:
+    node.connect([DirectTarget("host2", "10.0.0.2", others=("[2001:db8::2]",))], replace=False, now=1)
+    dials(node, 1)
+    meet(node, 1, "10.0.0.2:6783")
+    assert [dials(node, now) for now in (1.3, 5, 100)] == [[], [], []]
+
+
+@pytest.mark.parametrize(
+    ("address", "is_dialled"), [("[2001:db8::3]:6783", True), ("[fe80::3%eth0]:6783", False)]
+)
+def test_discovered_ipv6_addresses_are_dialled_unless_link_local(
+    node: MeshNode, address: str, is_dialled: bool
+) -> None:
+    meet(node, 1, "10.0.0.2:40000", outbound=False)
+    links = (
+        Link(remote=US, address="10.0.0.1:6783", outbound=True, established=True),
+        Link(remote=PeerName(3), address=address, outbound=True, established=True),
+    )
+    told = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=links)])
+    node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=told)), 1)
+    assert dials(node, 5) + dials(node, 30) == [address] * is_dialled

@@ -100,6 +100,7 @@ def test_addresses_are_returned_in_order_and_named(
         "POST /ip/ID/10.32.8.0/24 check-alive=true",
         "PUT /ip/ID/10.2.1.1/24 check-alive=true",
         "POST /ip/ID check-alive=true",
+        *(f"GET /ipinfo/ipv6subnet/{cidr}" for cidr in cidrs),
         "PUT /name/ID/10.32.8.1 fqdn=box.weave.local&check-alive=true&hostname=true",
         "PUT /name/ID/10.2.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
         "PUT /name/ID/10.32.0.1 fqdn=box.weave.local&check-alive=true&hostname=true",

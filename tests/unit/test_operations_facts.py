@@ -152,20 +152,22 @@ def test_dns_arguments_need_dockers_bridge() -> None:
 def test_lookup_asks_weavedns_at_dockers_bridge(monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[tuple[str, str]] = []
 
-    def answer(name: str, server: str, **_: object) -> list[str]:
+    def answer(name: str, server: str, ipv6: bool = False, **_: object) -> list[str]:
         asked.append((name, server))
-        return ["10.32.0.1", "10.32.0.2"]
+        return ["fd00::1"] if ipv6 else ["10.32.0.1", "10.32.0.2"]
 
     monkeypatch.setattr(dns_question, "ask_addresses", answer)
     with serving({"GET /domain": (200, "weave.local.")}) as api:
-        assert look_up_name("web", _settings(api.address)) == ["10.32.0.1", "10.32.0.2"]
-    assert asked == [("web", "127.0.0.1")]
+        assert look_up_name("web", _settings(api.address)) == ["10.32.0.1", "10.32.0.2", "fd00::1"]
+    assert asked == [("web", "127.0.0.1")] * 2
 
 
 def test_lookup_adds_the_domain_to_names_with_dots_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """As 'weave status dns' prints them."""
     known = {"printer.2.weave.local.": ["192.0.2.7"], "example.com": ["192.0.2.8"]}
-    monkeypatch.setattr(dns_question, "ask_addresses", lambda name, *_, **__: known.get(name, []))
+    monkeypatch.setattr(
+        dns_question, "ask_addresses", lambda name, *_, ipv6=False, **__: [] if ipv6 else known.get(name, [])
+    )
     with serving({"GET /domain": (200, "weave.local.")}) as api:
         for name, found in (("printer.2", ["192.0.2.7"]), ("example.com", ["192.0.2.8"]), ("no.such", [])):
             assert look_up_name(name, _settings(api.address)) == found

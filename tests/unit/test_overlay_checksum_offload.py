@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from weave_cli.contracts.checksum import internet_checksum
 from weave_cli.router.overlay.checksum_offload import (
     GSO_TCPV4,
     NEEDS_CHECKSUM,
@@ -16,7 +17,6 @@ from weave_cli.router.overlay.checksum_offload import (
     pseudo_header_sum,
     unfinished_header,
 )
-from weave_cli.router.overlay.fragmentation import internet_checksum
 from weave_cli.router.overlay.tcp_segments import SegmentJoiner
 
 MACS = bytes(range(12))

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from weave_cli.contracts.checksum import internet_checksum
 from weave_cli.router.overlay.fragmentation import (
     fragment_frame,
     fragmentation_needed,
     has_df,
-    internet_checksum,
     ip_header_length,
 )
 

@@ -463,7 +463,7 @@ def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
 
 
 async def time_out(host: Host, **body: Any) -> None:
-    with pytest.raises(RouterProblem, match="within"):
+    with pytest.raises(RouterProblem, match="does not answer" if body else "within"):
         await host.request(**body)
 
 
@@ -677,5 +677,15 @@ def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         with pytest.raises(UsageProblem, match="not supported"):
             await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=None)
+
+    with_host(tmp_path, scenario)
+
+
+def test_claim_behind_an_unanswered_one_names_the_cause(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        for _ in range(2):
+            with pytest.raises(RouterProblem, match=r"10\.32\.0\.9: the host that owns it does not answer"):
+                await host.request(Address="10.32.0.9")
 
     with_host(tmp_path, scenario)

@@ -41,8 +41,8 @@ def test_unknown_pool_ids_are_refused(text: str) -> None:
     [
         ({"Pool": "10.40.0.1/16"}, "bits after network prefix"),
         ({"Pool": "10.40.0.0/31"}, "smaller than minimum size"),
-        ({"Pool": "fd00::/64"}, "not support IPv6"),
-        ({"Pool": "", "V6": True}, "not support IPv6"),
+        ({"Pool": "fd00::/112"}, "too small"),
+        ({"Pool": "fd00::/64", "SubPool": "fd01::/80", "V6": True}, "not within subnet"),
         ({"Pool": "", "SubPool": "10.40.0.0/24"}, "10.40.0.0/24 without a subnet"),
         ({"Pool": "10.40.0.0/16", "SubPool": "10.41.0.0/24"}, "not within subnet"),
         ({"Pool": "10.40.0.0/24", "SubPool": "10.40.0.0/16"}, "not within subnet"),

@@ -14,7 +14,7 @@ import pytest
 from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from tests.fakes.router_api import OTHER_ORIGIN, FakeRouterApi, running_router
 from tests.fakes.until import until
-from weave_cli.addresses import format_address, parse_address, parse_cidr
+from weave_cli.addresses import format_address, parse_address, parse_any_cidr, parse_cidr
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.events import ContainerEvent, NetworkEvent, read_event
 from weave_cli.containers.facts import NetworkEndpoint, RunningContainer
@@ -196,14 +196,17 @@ def test_names_on_a_network_of_one_host_are_told_as_such() -> None:
     watching(scenario)
 
 
+_SHOP = (parse_any_cidr("fd00::/64"), parse_cidr("10.40.0.0/16"))
+
+
 @pytest.mark.parametrize(
     ("facts", "subnets"),
     [
-        ({}, (parse_cidr("10.40.0.0/16"),)),
+        ({}, _SHOP),
         ({"Scope": "global"}, None),
         ({"Options": {"works.weave.network": "mall"}}, None),
         ({"Options": {"works.weave.isolated": "false"}}, None),
-        ({"Options": {"works.weave.multicast": "true"}}, (parse_cidr("10.40.0.0/16"),)),
+        ({"Options": {"works.weave.multicast": "true"}}, _SHOP),
         ({"Driver": "weavemesh"}, None),
         ({"Driver": "weave:swarm", "Scope": "swarm"}, None),
     ],

@@ -59,7 +59,9 @@ class Host:
 
 @pytest.fixture(autouse=True)
 def _interface(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.proxy.registrar.read_guest", lambda _: (parse_cidr("10.32.0.9/12"),))
+    monkeypatch.setattr(
+        "weave_cli.proxy.registrar.read_guest", lambda pid, **_: (parse_cidr("10.32.0.9/12"),)
+    )
 
 
 @asynccontextmanager

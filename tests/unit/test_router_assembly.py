@@ -156,7 +156,7 @@ async def test_start_that_fails_late_leaves_no_thread(
 ) -> None:
     weaver = make_router("--dns-listen-address=127.0.0.1:0")
 
-    async def fail() -> None:
+    async def fail(*_: object) -> None:
         raise HostProblem("port in use")
 
     monkeypatch.setattr(weaver._transport, "listen", fail)

@@ -67,6 +67,7 @@ class AsyncRouterClient:
     contact = _method(endpoints.get_contact)
     own_name = _method(endpoints.get_own_name)
     default_subnet = _method(endpoints.get_default_subnet)
+    find_subnet6 = _method(endpoints.find_subnet6)
     allocate = _method(endpoints.allocate)
     claim = _method(endpoints.claim)
     release = _method(endpoints.release_anonymous)

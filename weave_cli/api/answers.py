@@ -10,10 +10,10 @@ import json
 import re
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.addresses import Cidr, parse_any_address, parse_any_cidr
 from weave_cli.error_codes import Code
 from weave_cli.errors import RouterProblem, UsageProblem
-from weave_cli.names import PeerName, parse_peer_name
+from weave_cli.names import IPV6_OPTION, PeerName, parse_peer_name
 
 #: Body of a 200 answer when the router gave an operation up: the container died, or the router stops.
 _CANCELLED: Final = "cancelled"
@@ -81,6 +81,11 @@ class MeshWideNetwork(NamedTuple):
     is_internal: bool
     hosts: tuple[str, ...]
 
+    @property
+    def subnet6(self) -> str:
+        """Empty without IPv6."""
+        return dict(self.options).get(IPV6_OPTION, "")
+
     def as_data(self) -> dict[str, object]:
         """As programs read it."""
         return {
@@ -136,6 +141,10 @@ def read_cidr(answer: Answer) -> Cidr:
     return _parse_cidr(answer.text.strip())
 
 
+def find_cidr(answer: Answer) -> Cidr | None:
+    return None if answer.status == 404 else _parse_cidr(read_text(answer).strip())
+
+
 def read_cidrs(answer: Answer) -> tuple[Cidr, ...]:
     """None without an allocator."""
     return () if answer.status == 404 else tuple(map(_parse_cidr, read_text(answer).split()))
@@ -173,7 +182,7 @@ def read_names(answer: Answer) -> list[NameRecord]:
         NameRecord(
             container=row["ContainerID"],
             origin=row["Origin"],
-            address=parse_address(row["Addr"]),
+            address=parse_any_address(row["Addr"]),
             fqdn=row["Hostname"],
             local_subnet=row.get("LocalSubnet", ""),
         )
@@ -218,6 +227,6 @@ def read_allocator_status(answer: Answer) -> str | None:
 
 def _parse_cidr(text: str) -> Cidr:
     try:
-        return parse_cidr(text)
+        return parse_any_cidr(text)
     except UsageProblem as problem:
         raise RouterProblem(f"the router answered with no address but {text!r}") from problem

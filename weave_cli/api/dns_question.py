@@ -2,7 +2,7 @@
 
 It does without dnspython, whose import alone takes half as long as a command that only asks may last.
 
-    question  id | flags 0x0100 | 1 0 0 0 | name | type A 1 | class IN 1        (RFC 1035, section 4)
+    question  id | flags 0x0100 | 1 0 0 0 | name | type A 1 or AAAA 28 | class IN 1    (RFC 1035, section 4)
     answer    id | flags | counts of questions, answers, others | questions | answers: name, type, class, TTL,
               length, bytes
 """
@@ -19,7 +19,7 @@ _PORT: Final = 53
 _HEAD: Final = struct.Struct("!6H")
 _RECORD: Final = struct.Struct("!HHIH")
 _LENGTH: Final = struct.Struct("!H")
-_TYPE_A: Final = 1
+_TYPE_A, _TYPE_AAAA = 1, 28
 _CLASS_IN: Final = 1
 _IS_ANSWER: Final = 0x8000
 _IS_CUT: Final = 0x0200
@@ -38,13 +38,15 @@ class BadAnswer(ValueError):
     """The answer is not what RFC 1035 says; the text tells why."""
 
 
-def ask_addresses(name: str, server: str, *, timeout_s: float, port: int | None = None) -> list[str]:
+def ask_addresses(
+    name: str, server: str, *, timeout_s: float, port: int | None = None, ipv6: bool = False
+) -> list[str]:
     """The addresses, in the order of the answer; empty for an unknown name.
 
     Raises BadName, BadAnswer, TimeoutError, and OSError when nobody listens there.
     """
     ident = int.from_bytes(os.urandom(2), "big")
-    question = make_question(name, ident)
+    question = make_question(name, ident, ipv6=ipv6)
     place = (server, port or _PORT)
     answer = _ask_by_datagram(question, ident, place, timeout_s)
     if read_head(answer)[1] & _IS_CUT:
@@ -52,12 +54,12 @@ def ask_addresses(name: str, server: str, *, timeout_s: float, port: int | None 
     return read_addresses(answer, ident)
 
 
-def make_question(name: str, ident: int) -> bytes:
+def make_question(name: str, ident: int, *, ipv6: bool = False) -> bytes:
     """The bytes of the question; raises BadName."""
     return (
         _HEAD.pack(ident, _RECURSION_DESIRED, 1, 0, 0, 0)
         + _spell(name)
-        + struct.pack("!HH", _TYPE_A, _CLASS_IN)
+        + struct.pack("!HH", _TYPE_AAAA if ipv6 else _TYPE_A, _CLASS_IN)
     )
 
 
@@ -72,7 +74,7 @@ def read_head(data: bytes) -> tuple[int, int]:
 
 
 def read_addresses(data: bytes, ident: int) -> list[str]:
-    """The IPv4 addresses among the answers; raises BadAnswer."""
+    """The addresses among the answers; raises BadAnswer."""
     if read_head(data)[0] != ident:
         raise BadAnswer("the answer is to another question")
     _, _, questions, answers, *_ = _HEAD.unpack_from(data)
@@ -86,8 +88,9 @@ def read_addresses(data: bytes, ident: int) -> list[str]:
             place += _RECORD.size
             if len(data) < place + length:
                 raise BadAnswer("the answer is cut off")
-            if (kind, of_class, length) == (_TYPE_A, _CLASS_IN, 4):
-                found.append(socket.inet_ntoa(data[place : place + length]))
+            if of_class == _CLASS_IN and (kind, length) in ((_TYPE_A, 4), (_TYPE_AAAA, 16)):
+                family = socket.AF_INET if kind == _TYPE_A else socket.AF_INET6
+                found.append(socket.inet_ntop(family, data[place : place + length]))
             place += length
     except (IndexError, struct.error) as problem:
         raise BadAnswer("the answer is cut off") from problem

@@ -106,6 +106,11 @@ def get_default_subnet() -> Call[Cidr]:
     return Call(method="GET", path="/ipinfo/defaultsubnet", read=answers.read_cidr)
 
 
+def find_subnet6(cidr: Cidr | None = None) -> Call[Cidr | None]:
+    """The IPv6 subnet beside that of the CIDR (None: the default one); None on a host without `--ipv6`."""
+    return Call(method="GET", path=_path("ipinfo", "ipv6subnet", *_parts(cidr)), read=answers.find_cidr)
+
+
 def wait_for_ring() -> Call[None]:
     """Answers once the peers agree on who owns which addresses; raises NoAllocator."""
     return Call(method="GET", path="/ring", is_waiting=True, read=answers.check_allocator)
@@ -275,7 +280,7 @@ def remove_names(container: str, address: int | None = None, *, fqdn: str | None
 
 def list_names() -> Call[list[NameRecord]]:
     """All living names that the router knows, those of its peers included."""
-    return Call(method="GET", path="/name", accept=_JSON, read=answers.read_names)
+    return Call(method="GET", path="/name", form=_flags(ipv6=True), accept=_JSON, read=answers.read_names)
 
 
 def _path(*parts: str) -> str:

@@ -58,6 +58,7 @@ class RouterClient:
     allocate = _method(endpoints.allocate)
     find_owned = _method(endpoints.find_owned)
     default_subnet = _method(endpoints.get_default_subnet)
+    find_subnet6 = _method(endpoints.find_subnet6)
     list_owned = _method(endpoints.list_owned)
     release = _method(endpoints.release)
     release_all = _method(endpoints.release_all)

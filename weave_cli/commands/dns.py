@@ -141,12 +141,18 @@ def look_up_name(name: str, settings: Settings) -> Sequence[str]:
     if domain is None:
         raise NoDns
     server, port = find_dns_server(settings)
-    ask = partial(ask_addresses, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
+
+    def ask(asked: str) -> list[str]:
+        """Other servers are asked for IPv4 only."""
+        is_ours = "." not in asked.strip(".") or _is_in_domain(asked, domain)
+        ask_for = partial(ask_addresses, asked, server, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
+        return [*ask_for(), *(ask_for(ipv6=True) if is_ours else ())]
+
     try:
-        found = ask(name, server)
+        found = ask(name)
         if not found and "." in name.strip(".") and not name.endswith("."):
             # The router adds the domain only to names without a dot.
-            found = ask(f"{name}.{domain}", server)
+            found = ask(f"{name}.{domain}")
         return found
     except BadName as problem:
         raise UsageProblem(f"cannot look up {name!r}: {problem}") from problem

@@ -104,9 +104,9 @@ def add_addresses(
                     if isinstance(spec, FromSubnet) or not is_router_down(settings):
                         raise explain_unreachable(problem, settings) from problem
                     _expose_here(settings, cidr, reporter, masquerades=masquerades)
-                if fqdn is not None:
+                for one in () if fqdn is None else address_claims.with_ipv6(api, [cidr]):
                     with suppress(RouterProblem):
-                        api.add_name(EXPOSE_OWNER, cidr.address, fqdn, check_alive=False)
+                        api.add_name(EXPOSE_OWNER, one.address, fqdn or "", check_alive=False)
     return cidrs
 
 

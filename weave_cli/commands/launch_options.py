@@ -20,11 +20,13 @@ from weave_cli.commands.options import Function, duration_option, parsed_by
 from weave_cli.commands.suggestions import one_of, weave_networks
 from weave_cli.commands.typed_words import OptionalValue
 from weave_cli.contracts.ipam_init import parse_ipam_init
+from weave_cli.contracts.ipv6 import parse_subnet6
 from weave_cli.errors import UsageProblem
 from weave_cli.names import LOG_LEVELS, format_peer_name, parse_peer_name
 
 _parse_peer = parsed_by(lambda text: format_peer_name(parse_peer_name(text)))
 _parse_subnet = parsed_by(lambda text: text and str(parse_subnet(text)))
+_parse_subnet6 = parsed_by(lambda text: str(parse_subnet6(text)))
 _parse_trusted = parsed_by(lambda text: ",".join(map(str, parse_trusted_subnets(text))) or None)
 _parse_host = parsed_by(lambda text: normalize_ip(text) if text else None)
 
@@ -117,6 +119,13 @@ router_options = stack(
         metavar="HOW",
         callback=_parse_init,
         help="How hosts first divide the range: consensus[=N], seed=NAME,... or observer (default consensus)",
+    ),
+    click.option("--ipv6", is_flag=True, help="Give containers IPv6 addresses, too"),
+    click.option(
+        "--ipv6-subnet",
+        metavar="CIDR",
+        callback=_parse_subnet6,
+        help="The same in this subnet, on all hosts (default: a unique local /64)",
     ),
     click.option(
         "--init-peer-count",

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from weave_cli.addresses import parse_subnet
+from weave_cli.addresses import is_ipv6, parse_subnet
 from weave_cli.commands.command import command
 from weave_cli.commands.output_options import get_output
 from weave_cli.commands.session import docker_session
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
 from weave_cli.interrupts import FINISHED, uninterruptible
-from weave_cli.names import MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
+from weave_cli.names import IPV6_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.operations.router_call import call_router
 from weave_cli.output.drawing import format_list
 from weave_cli.settings import read_settings
@@ -32,13 +32,25 @@ _PATIENCE_S: Final = 8.0
 
 
 @command("network")
-@click.option("--subnet", metavar="CIDR", help="Subnet of the network (default: a free /24)")
+@click.option(
+    "--subnet",
+    multiple=True,
+    metavar="CIDR",
+    help="Subnet of the network, one for each family (default: a free /24)",
+)
+@click.option("--ipv6", is_flag=True, help="Give containers IPv6 addresses, too")
 @click.option("--internal", is_flag=True, help="No access from its containers to other networks")
 @click.option("--opt", multiple=True, metavar="KEY=VALUE", help="Driver option; repeatable")
 @click.argument("action", type=click.Choice(("create", "inspect", "ls", "list", "rm", "remove")))
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 def network(
-    *, action: str, names: tuple[str, ...], subnet: str | None, internal: bool, opt: tuple[str, ...]
+    *,
+    action: str,
+    names: tuple[str, ...],
+    subnet: tuple[str, ...],
+    ipv6: bool,
+    internal: bool,
+    opt: tuple[str, ...],
 ) -> None:
     """Create, list or remove networks shared by all hosts.
 
@@ -48,8 +60,8 @@ def network(
 
     'inspect' prints networks as JSON. 'list' is the same as 'ls', and 'remove' the same as 'rm'.
     """
-    if action != "create" and (subnet or internal or opt):
-        raise click.UsageError("--subnet, --internal and --opt are for 'create'")
+    if action != "create" and (subnet or ipv6 or internal or opt):
+        raise click.UsageError("--subnet, --ipv6, --internal and --opt are for 'create'")
     if action == "inspect":
         _inspect(names)
     elif action in ("ls", "list"):
@@ -57,7 +69,10 @@ def network(
     elif len(names) != 1:
         raise click.UsageError(f"{action} takes the name of one network")
     elif action == "create":
-        _create(names[0], subnet, opt, is_internal=internal)
+        last = {is_ipv6(one): one for one in subnet}
+        if ipv6 or True in last:
+            opt = (*opt, f"{IPV6_OPTION}={last.get(True, '')}")
+        _create(names[0], last.get(False), opt, is_internal=internal)
     else:
         _remove(names[0])
 
@@ -68,7 +83,9 @@ def _list(names: tuple[str, ...]) -> None:
         get_output().tell(
             f"network {name} does not exist; 'weave network ls' lists all networks.", NoticeCode.NOTHING_TO_DO
         )
-    cells = [(one.name, one.subnet, " ".join(one.hosts)) for one in rows]
+    cells = [
+        (one.name, ",".join(filter(None, (one.subnet, one.subnet6))), " ".join(one.hosts)) for one in rows
+    ]
     if sys.stdout.isatty():
         text = format_list(("NAME", "SUBNET", "USED ON"), cells)
     else:
@@ -124,7 +141,11 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
             f" their subnets {made.subnet} and {automatic} overlap.\n"
             f"{reason or 'Without --subnet, it gets one that does not overlap.'}"
         )
-    get_output().answer("Networks", {"networks": [made.as_data()]}, text=f"{made.subnet}\n")
+    get_output().answer(
+        "Networks",
+        {"networks": [made.as_data()]},
+        text="".join(f"{one}\n" for one in (made.subnet, made.subnet6) if one),
+    )
 
 
 def _remove(name: str) -> None:

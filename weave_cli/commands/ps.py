@@ -85,4 +85,6 @@ def _list_interfaces(pid: int | None, owner: str, name: str = "") -> Iterator[At
         for interface in read_interfaces(pid):
             is_ours = interface.name == BRIDGE if pid is None else interface.is_guest
             if is_ours:
-                yield AttachedInterface(owner, interface.mac, interface.addresses, name)
+                yield AttachedInterface(
+                    owner, interface.mac, (*interface.addresses, *interface.addresses6), name
+                )

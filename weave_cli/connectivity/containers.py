@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from weave_cli.addresses import FromSubnet, format_address
+from weave_cli.addresses import FromSubnet, format_address, is_ipv6
 from weave_cli.containers import lookup, networks
 from weave_cli.containers.client import Docker, docker_errors, list_container_rows
 from weave_cli.containers.own_containers import remove_container
@@ -23,10 +23,10 @@ from weave_cli.settings import Settings
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbeContainer:
-    """A running container; address is the one on our network."""
+    """A running container; addresses: on our network, one for each family that it has."""
 
     pid: int
-    address: str
+    addresses: tuple[str, ...]
     fqdn: str
 
 
@@ -74,7 +74,8 @@ def two_containers(
         addresses = read_guest_addresses(found.pid)
         if not addresses:
             raise HostProblem(f"container {name} got no address on the network")
-        return ProbeContainer(pid=found.pid, address=format_address(addresses[0].address), fqdn=fqdn)
+        firsts = {type(cidr): format_address(cidr.address) for cidr in reversed(addresses)}
+        return ProbeContainer(pid=found.pid, addresses=tuple(sorted(firsts.values(), key=is_ipv6)), fqdn=fqdn)
 
     try:
         network, problem = _find_network(client)

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from weave_cli.addresses import format_address
+from weave_cli.addresses import format_address, is_ipv6
 from weave_cli.host.netns import call_in_namespace
 from weave_cli.names import TEST_GROUP, TEST_PORT
 
@@ -32,6 +32,10 @@ def echoing(pid: int, address: str) -> Iterator[None]:
 
 def _open(address: str) -> tuple[socket.socket, socket.socket]:
     """A UDP socket that has joined the multicast group, and a TCP listener."""
+    if is_ipv6(address):  # everybody is in ff02::1
+        datagrams = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+        datagrams.bind(("::", TEST_PORT))
+        return datagrams, socket.create_server((address, TEST_PORT), family=socket.AF_INET6)
     datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     datagrams.bind(("0.0.0.0", TEST_PORT))
     membership = socket.inet_aton(format_address(TEST_GROUP)) + socket.inet_aton(address)

@@ -9,22 +9,29 @@ import struct
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from weave_cli.addresses import format_address
+from weave_cli.addresses import format_address, is_ipv6
 from weave_cli.api.dns_question import BadAnswer, make_question, read_addresses
 from weave_cli.connectivity.results import Probe, ProbeResult
-from weave_cli.host.netns import call_in_namespace
+from weave_cli.contracts.checksum import internet_checksum
+from weave_cli.contracts.overlays import IPV6_OVERHEAD
+from weave_cli.host.arp import is_neighbour_known
+from weave_cli.host.ip_sockets import (
+    PMTUDISC_DO,
+    family_of,
+    make_socket_address,
+    read_path_mtu,
+    set_fragmentation,
+)
+from weave_cli.host.netns import call_in_namespace, read_interfaces
 from weave_cli.names import TEST_GROUP, TEST_PORT
 
 _TRIES: Final = 3
 _PATIENCE_S: Final = 0.8
 _NAME_PATIENCE_S: Final = 4.0
 
-_IP_MTU_DISCOVER, _PMTUDISC_DO, _IP_MTU = 10, 2, 14
 _IP_AND_UDP_HEADERS: Final = 28
-_ARP_COMPLETE: Final = 0x02
 
 
 class Prober:
@@ -33,20 +40,23 @@ class Prober:
     def __init__(self, pid: int, own: str) -> None:
         self._pid = pid
         self._own = own
+        self._is_ipv6 = is_ipv6(own)
 
     def ping(self, address: str) -> ProbeResult:
         """ICMP echo."""
         number = os.getpid() & 0xFFFF
-        with self._socket(socket.SOCK_RAW, socket.IPPROTO_ICMP) as opened:
+        protocol = socket.IPPROTO_ICMPV6 if self._is_ipv6 else socket.IPPROTO_ICMP
+        request, reply = (b"\x80\x00", b"\x81") if self._is_ipv6 else (b"\x08\x00", b"\x00")
+        with self._socket(socket.SOCK_RAW, protocol) as opened:
 
             def once(payload: bytes) -> None:
                 body = struct.pack(">HH", number, 1) + payload
-                whole = b"\x08\x00" + _checksum(b"\x08\x00\x00\x00" + body) + body
-                opened.sendto(whole, (address, 0))
+                checksum = internet_checksum(request + body).to_bytes(2, "big")  # in IPv6 the kernel sets it
+                opened.sendto(request + checksum + body, (address, 0))
 
             def fits(received: bytes, sender: str, payload: bytes) -> bool:
-                message = received[(received[0] & 15) * 4 :]
-                return sender == address and message[:1] == b"\x00" and message[8:] == payload
+                message = received if self._is_ipv6 else received[(received[0] & 15) * 4 :]
+                return sender == address and message[:1] == reply and message[8:] == payload
 
             return _try("address", opened, once, fits)
 
@@ -68,9 +78,9 @@ class Prober:
         )
 
     def _send_datagrams(self, probe: Probe, address: str, *, size: int) -> ProbeResult:
-        filling = b"x" * (size - _IP_AND_UDP_HEADERS)
+        filling = b"x" * (size - _IP_AND_UDP_HEADERS - IPV6_OVERHEAD * self._is_ipv6)
         with self._socket(socket.SOCK_DGRAM) as opened:
-            opened.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _PMTUDISC_DO)
+            set_fragmentation(opened, address, PMTUDISC_DO)
             return _try(
                 probe,
                 opened,
@@ -82,7 +92,7 @@ class Prober:
         """The path MTU that the kernel knows by now."""
         with self._socket(socket.SOCK_DGRAM) as opened:
             opened.connect((address, TEST_PORT))
-            return opened.getsockopt(socket.IPPROTO_IP, _IP_MTU)
+            return read_path_mtu(opened)
 
     def tcp(self, address: str) -> ProbeResult:
         """Connect, send a line, and expect it back."""
@@ -103,12 +113,11 @@ class Prober:
         """Send one datagram to the group and collect the answers of the expected hosts."""
         started, answered = time.monotonic(), dict[str, ProbeResult]()
         with self._socket(socket.SOCK_DGRAM) as opened:
-            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(self._own))
-            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 1)
+            group = self._aim_at_group(opened)
             problem = "no answer"
             for _ in range(_TRIES):
                 try:
-                    opened.sendto(b"who is there", (format_address(TEST_GROUP), TEST_PORT))
+                    opened.sendto(b"who is there", group)
                 except OSError as refusal:
                     problem = refusal.strerror or str(refusal)
                 deadline = time.monotonic() + _PATIENCE_S
@@ -118,13 +127,23 @@ class Prober:
         lost = ProbeResult(probe="multicast", passed=False, detail=problem)
         return {address: answered.get(address, lost) for address in expected}
 
+    def _aim_at_group(self, opened: socket.socket) -> tuple[Any, ...]:
+        """Let the socket send multicast into our network; returns where to."""
+        if not self._is_ipv6:
+            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(self._own))
+            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 1)
+            return format_address(TEST_GROUP), TEST_PORT
+        opened.bind((self._own, 0))  # so that the answers come from the addresses that we know
+        device = next(one.name for one in read_interfaces(self._pid) if one.is_guest)
+        return call_in_namespace(self._pid, lambda: make_socket_address(f"ff02::1%{device}", TEST_PORT))
+
     def name(self, fqdn: str, address: str, server: str) -> ProbeResult:
         """Ask the DNS server; names of other hosts may take a moment to arrive. Raises BadName."""
         started = time.monotonic()
         ident = int.from_bytes(os.urandom(2), "big")
-        question = make_question(fqdn, ident)
+        question = make_question(fqdn, ident, ipv6=self._is_ipv6)
         detail = f"{server} does not answer"
-        with self._socket(socket.SOCK_DGRAM) as opened:
+        with self._socket(socket.SOCK_DGRAM, towards=server) as opened:
             while time.monotonic() < started + _NAME_PATIENCE_S:
                 try:
                     opened.sendto(question, (server, 53))
@@ -143,16 +162,11 @@ class Prober:
         return ProbeResult(probe="name", passed=False, detail=detail)
 
     def knows_mac(self, address: str) -> bool:
-        """Whether ARP found the address."""
-        lines = call_in_namespace(self._pid, Path("/proc/thread-self/net/arp").read_text).splitlines()[1:]
-        return any(
-            columns[0] == address and int(columns[2], 16) & _ARP_COMPLETE
-            for columns in map(str.split, lines)
-            if columns
-        )
+        return call_in_namespace(self._pid, lambda: is_neighbour_known(address))
 
-    def _socket(self, kind: int, protocol: int = 0) -> socket.socket:
-        return call_in_namespace(self._pid, lambda: socket.socket(socket.AF_INET, kind, protocol))
+    def _socket(self, kind: int, protocol: int = 0, *, towards: str = "") -> socket.socket:
+        family = family_of(towards or self._own)
+        return call_in_namespace(self._pid, lambda: socket.socket(family, kind, protocol))
 
 
 def _try(
@@ -183,10 +197,3 @@ def _passed(probe: Probe, started: float) -> ProbeResult:
 
 def _is_readable(opened: socket.socket, deadline: float) -> bool:
     return bool(select.select([opened], [], [], max(0.0, deadline - time.monotonic()))[0])
-
-
-def _checksum(data: bytes) -> bytes:
-    """The Internet checksum (RFC 1071) of an even number of bytes."""
-    total = sum(struct.unpack(f">{len(data) // 2}H", data))
-    total = (total & 0xFFFF) + (total >> 16)
-    return struct.pack(">H", ~(total + (total >> 16)) & 0xFFFF)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from weave_cli.addresses import format_address, parse_cidr
+from weave_cli.addresses import format_address, is_ipv6, parse_any_cidr
 from weave_cli.api.dns_question import BadName, make_question
 from weave_cli.api.sync import RouterClient
 from weave_cli.connectivity.containers import ContainerPair, remove_test_containers, two_containers
@@ -74,10 +74,9 @@ def run_trial(
             reporter.notice(
                 f"Removed what an earlier test left: {', '.join(left)}", NoticeCode.LEFTOVERS_REMOVED
             )
-        with (
-            two_containers(client, settings, reporter, image=router.image_id, domain=domain, dns=dns) as pair,
-            echoing(pair.second.pid, pair.second.address),
-        ):
+        with two_containers(
+            client, settings, reporter, image=router.image_id, domain=domain, dns=dns
+        ) as pair:
             return list(_try_all(settings, reporter, pair, dns, hosts))
 
 
@@ -88,23 +87,38 @@ def _try_all(
     if pair.problem:
         loss = Loss(leg="plugin", reason=pair.problem, mend="weave doctor; weave launch-plugin")
         yield TargetResult(host="", address="", probes=(), loss=loss)
-    targets = [_Target(host="", address=pair.second.address, fqdn=pair.second.fqdn)]
+    targets = [_Target(host="", address=one, fqdn=pair.second.fqdn) for one in pair.second.addresses]
     if hosts.names:
         reporter.progress("asking the other hosts to answer")
-        offers = [_read_offer(one) for one in api.inquire("responder") if one["name"] in hosts.names]
+        offers = [
+            offer
+            for one in api.inquire("responder")
+            if one["name"] in hosts.names
+            for offer in _read_offers(one)
+        ]
         targets += (one for one in offers if isinstance(one, _Target))
         yield from (one for one in offers if isinstance(one, TargetResult))
     for address, why in hosts.down.items():
         reason = f"no connection to {address}: {why}"
         loss = Loss(leg="router-router", reason=reason, mend="weave doctor; weave status connections")
         yield TargetResult(host=address, address="", probes=(), loss=loss)
-    prober = Prober(pair.first.pid, pair.first.address)
     server = dns and (dns if pair.problem else _DOCKER_DNS)
-    before = _read_seen(api, pair.first.address) if hosts.names else {}
+    for own, local in zip(pair.first.addresses, pair.second.addresses, strict=False):
+        family = [one for one in targets if is_ipv6(one.address) == is_ipv6(own)]
+        with echoing(pair.second.pid, local):
+            yield from _try_family(settings, reporter, pair.first.pid, own, family, server)
+
+
+def _try_family(
+    settings: Settings, reporter: Reporter, pid: int, own: str, targets: Sequence[_Target], server: str | None
+) -> Iterator[TargetResult]:
+    """From the container of that process and address; the first target is on this host."""
+    api, prober, has_others = RouterClient(settings.http_address), Prober(pid, own), len(targets) > 1
+    before = _read_seen(api, own) if has_others else {}
     groups = prober.multicast([one.address for one in targets])
     probed = [(one, tuple(_probe(prober, one, groups, server, reporter))) for one in targets]
     local_passed = all(one.passed for one in probed[0][1] if one.probe in ("address", "udp", "tcp"))
-    seen = _read_seen(api, pair.first.address) if hosts.names else {}
+    seen = _read_seen(api, own) if has_others else {}
     # again, as a connection may have broken since
     report = read_report(settings)
     for target, probes in probed:
@@ -140,26 +154,27 @@ def _probe(
         yield prober.name(target.fqdn, target.address, server)
 
 
-def _read_offer(answer: Mapping[str, Any]) -> _Target | TargetResult:
-    """The address at which a peer answers, or why it does not."""
+def _read_offers(answer: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
+    """The addresses at which a peer answers, or why it does not."""
     host = str(answer["nickname"] or answer["name"])
     content = answer["content"]
     if content is None:
         reason = f"the router of {host} does not answer questions: is it another router than ours, or gone?"
     else:
         try:
-            address, fqdn = parse_cidr(str(content["address"])), str(content.get("fqdn", ""))
+            texts = (content["address"], *filter(None, [content.get("address6")]))
+            cidrs, fqdn = [parse_any_cidr(str(text)) for text in texts], str(content.get("fqdn", ""))
             try:
                 make_question(fqdn, 0)
             except BadName:
                 fqdn = ""
-            return _Target(host=host, address=format_address(address.address), fqdn=fqdn)
+            return [_Target(host=host, address=format_address(one.address), fqdn=fqdn) for one in cidrs]
         except (KeyError, UsageProblem):
             reason = (
                 f"the router of {host} cannot answer trials: {content.get('problem', 'it does not say why')}"
             )
     loss = Loss(leg="peer-router", reason=reason, mend=f"weave doctor (on {host}); docker logs weave (there)")
-    return TargetResult(host=host, address="", probes=(), loss=loss)
+    return [TargetResult(host=host, address="", probes=(), loss=loss)]
 
 
 def _read_seen(api: RouterClient, own: str) -> dict[str, dict[str, int]]:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.containers.client import Docker, list_container_rows
 from weave_cli.containers.facts import read_endpoints
 from weave_cli.containers.networks import inspect_network, list_rows
@@ -20,7 +21,8 @@ class DockerNetwork(NamedTuple):
     options: Mapping[str, str]
     labels: Mapping[str, str]
     subnet: str
-    """The first one, with prefix length; empty for none."""
+    """The first one of IPv4, with prefix length; empty for none."""
+    subnet6: str = ""
 
     def uses(self, drivers: Collection[str]) -> bool:
         return self.driver in drivers or self.address_driver in drivers
@@ -45,10 +47,16 @@ def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
             address_driver=(row.get("IPAM") or {}).get("Driver") or "",
             options=row.get("Options") or {},
             labels=row.get("Labels") or {},
-            subnet=next((one.get("Subnet") or "" for one in (row.get("IPAM") or {}).get("Config") or ()), ""),
+            subnet=next((one for one in list_subnets(row) if not is_ipv6(one)), ""),
+            subnet6=next(filter(is_ipv6, list_subnets(row)), ""),
         )
         for row in list_rows(client)
     )
+
+
+def list_subnets(row: Mapping[str, Any]) -> list[str]:
+    """Those in Docker's row of a network."""
+    return [one["Subnet"] for one in (row.get("IPAM") or {}).get("Config") or () if one.get("Subnet")]
 
 
 def list_running_networks(client: Docker) -> dict[str, set[str]]:

@@ -64,6 +64,7 @@ class NetworkEndpoint(NamedTuple):
     network_id: str
     address: str
     aliases: tuple[str, ...]
+    address6: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -184,6 +185,7 @@ def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
             network_id=entry.get("NetworkID") or "",
             address=entry.get("IPAddress") or "",
             aliases=tuple(entry.get("Aliases") or ()),
+            address6=entry.get("GlobalIPv6Address") or "",
         )
         for entry in read_networks(facts).values()
     )

@@ -123,6 +123,7 @@ def create_network(
     options: Mapping[str, str],
     labels: Mapping[str, str] = MappingProxyType({}),
     is_internal: bool = False,
+    subnet6: str = "",
 ) -> bool:
     """False if there is a network of that name. Docker calls the plugin.
 
@@ -133,7 +134,10 @@ def create_network(
             client.api.create_network(
                 name,
                 driver=driver,
-                ipam=IPAMConfig(driver=driver, pool_configs=[IPAMPool(subnet=subnet)]),
+                ipam=IPAMConfig(
+                    driver=driver, pool_configs=[IPAMPool(subnet=one) for one in (subnet, subnet6) if one]
+                ),
+                enable_ipv6=bool(subnet6),
                 options=dict(options),
                 labels={LABEL: __version__, **labels},
                 internal=is_internal,

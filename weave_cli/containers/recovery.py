@@ -148,8 +148,9 @@ class DisconnectedContainer(NamedTuple):
 
     def describe_connecting(self, network: str) -> str:
         """The command that does the same as `reconnect`, as far as Docker's command line can."""
-        address = (self.endpoint.get("IPAMConfig") or {}).get("IPv4Address")
-        options = [f"--ip={address} "] if address else []
+        fixed = self.endpoint.get("IPAMConfig") or {}
+        keys = (("--ip", "IPv4Address"), ("--ip6", "IPv6Address"))
+        options = [f"{option}={fixed[key]} " for option, key in keys if fixed.get(key)]
         options += (f"--alias={alias} " for alias in self.endpoint.get("Aliases") or ())
         return f"docker network connect {''.join(options)}{network} {self.name}"
 

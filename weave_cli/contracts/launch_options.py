@@ -44,6 +44,8 @@ class LaunchOptions:
     ipalloc_range: str | None = None
     ipalloc_default_subnet: str | None = None
     ipalloc_init: str | None = None
+    ipv6: bool = False
+    ipv6_subnet: str | None = None
     no_dns: bool = False
     dns_listen_address: str | None = None
     dns_domain: str | None = None
@@ -85,7 +87,7 @@ _PASSED_ON: Final[Mapping[Component, Sequence[str]]] = {
     "router": (
         "log_level", "resume", "name", "host", "no_discovery", "conn_limit", "min_protocol_version",
         "trusted_subnets", "ipalloc_range", "ipalloc_default_subnet", "ipalloc_init", "no_dns", "dns_domain",
-        "dns_ttl", "metrics_addr",
+        "dns_ttl", "metrics_addr", "ipv6", "ipv6_subnet",
     ),
     "plugin": ("log_level", "mesh_network_name", "no_multicast_route"),
     "proxy": (

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from weave_cli.addresses import Cidr
+from weave_cli.contracts.ipv6 import find_ipv4, list_derived
 from weave_cli.contracts.networks import AUTOMATIC, Network
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
@@ -68,10 +69,11 @@ def _in_the_way(what: str) -> HostProblem:
     return HostProblem(f"network device {what}", hint=_RESET_HINT, code=Code.BRIDGE_FOREIGN)
 
 
-def remove_link_local() -> None:
-    """Remove the IPv6 address that the kernel gave the bridge; an operator's own ones stay."""
+def remove_other_ipv6(exposed: Collection[Cidr]) -> None:
+    """Remove IPv6 addresses that the kernel or we gave the bridge, but these; an operator's own ones stay."""
     for one in list_ipv6_addresses():
-        if one.device == BRIDGE and one.is_link_local:
+        is_ours = one.is_link_local or find_ipv4(one.cidr.address) is not None
+        if one.device == BRIDGE and is_ours and one.cidr not in exposed:
             with suppress(HostProblem):  # somebody else removed it
                 remove_address(get_link(BRIDGE), one.cidr)
 
@@ -124,6 +126,10 @@ def ensure_exposed(cidrs: Iterable[Cidr]) -> None:
 
 
 def remove_exposed(cidr: Cidr) -> bool:
-    """Returns False if the bridge does not have it."""
+    """Remove an IPv4 address with its IPv6 addresses; returns False if the bridge does not have it."""
     link = find_link(BRIDGE)
-    return link is not None and remove_address(link, cidr)
+    if link is None:
+        return False
+    for one in list_derived((one.cidr for one in list_ipv6_addresses() if one.device == BRIDGE), (cidr,)):
+        remove_address(link, one)
+    return remove_address(link, cidr)

@@ -9,7 +9,7 @@ sleeve process, then tell the sender what the path carries.
 from __future__ import annotations
 
 import socket
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from typing import Final
 
 from weave_cli.contracts.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
@@ -24,6 +24,7 @@ from weave_cli.names import BRIDGE
 
 _RTNLGRP_LINK: Final = 1
 _IFLA_BRPORT_ISOLATED: Final = 33
+_ALWAYS: Final = 2  # MDB_RTR_TYPE_PERM
 #: What TAP and VXLAN devices take, with room for the headers of a tunnel.
 _LARGEST_MTU: Final = 65_000
 #: What a virtual machine behind a TAP device sends, whatever MTU the device has here.
@@ -36,8 +37,14 @@ def isolate_port(device: Link, **options: int) -> None:
     Frames that come in at one isolated port never leave through another. Both overlays are ports of each
     bridge: otherwise, what one brings from a peer, the other would send on to all others, in circles.
     """
+    from pyroute2.netlink.exceptions import NetlinkError
+
     with changing(f"isolate the bridge port {device.name}") as netlink:
         netlink.brport("set", index=device.index, isolated=1, **options)
+        # Once a querier is heard, a bridge sends multicast only where it has seen members, and their reports
+        # only travel towards the querier. Neighbour discovery would fail behind the other ports to hosts.
+        with suppress(NetlinkError):  # a kernel without snooping
+            netlink.brport("set", index=device.index, multicast_router=_ALWAYS)
     # An older kernel ignores what it does not know.
     if not read_number(read_attributes(get_link(device.name).port_options).get(_IFLA_BRPORT_ISOLATED)):
         raise HostProblem(

@@ -7,10 +7,12 @@ a number that is valid in ours, and it lists the addresses there (Linux 5.0 and 
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 from dataclasses import dataclass
 
 from weave_cli.addresses import Cidr
-from weave_cli.host.netlink import dump_addresses, dump_links
+from weave_cli.errors import HostProblem
+from weave_cli.host.netlink import dump_addresses, dump_links, find_link
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,8 +36,16 @@ def list_container_links() -> list[ContainerLink]:
 
 
 def read_container_addresses(namespace: int) -> dict[int, list[Cidr]]:
-    """All IPv4 addresses in a namespace, by the index of the interface there. Raises OSError."""
-    return dump_addresses(namespace)
+    """All addresses in a namespace, by the index of the interface there. Raises OSError."""
+    return dump_addresses(namespace, with_ipv6=True)
+
+
+def read_addresses_behind(device: str) -> list[Cidr]:
+    """Those of the other end of a veth pair; none if the kernel does not tell."""
+    with suppress(HostProblem, OSError):
+        if (link := find_link(device)) and link.namespace is not None:
+            return read_container_addresses(link.namespace).get(link.peer, [])
+    return []
 
 
 def map_container_addresses() -> dict[int, list[int]]:

@@ -47,7 +47,7 @@ from weave_cli.names import VXLAN_DEVICE
 log = logging.getLogger(__name__)
 
 # From linux/neighbour.h and rtnetlink.h.
-NDA_DST, _NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
+NDA_DST, NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX, _NDA_MASTER = 1, 2, 3, 8, 9
 _NTF_SELF, _NTF_MASTER, _NTF_EXT_LEARNED = 0x02, 0x04, 0x10
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
 _RTNLGRP_NEIGH: Final = 3
@@ -164,7 +164,7 @@ def _read_entries(index: int) -> list[PresentEntry]:
     return [
         PresentEntry(
             FdbEntry(
-                found[_NDA_LLADDR].hex(":"), unpack_ip(found[NDA_DST], read_number(found.get(_NDA_IFINDEX)))
+                found[NDA_LLADDR].hex(":"), unpack_ip(found[NDA_DST], read_number(found.get(_NDA_IFINDEX)))
             ),
             is_ours=bool(state & (_NUD_NOARP | _NUD_PERMANENT)),
             idle=read_number(found.get(_NDA_CACHEINFO, b"")[4:]),
@@ -257,14 +257,14 @@ def read_removed(datagram: bytes) -> list[RemovedEntry]:
     messages = split_messages(datagram)
     bodies = (body for kind, _, body in messages if kind == DELNEIGH and body[0] == socket.AF_BRIDGE)
     return [
-        RemovedEntry(read_number(found[_NDA_MASTER]), port, found[_NDA_LLADDR])
+        RemovedEntry(read_number(found[_NDA_MASTER]), port, found[NDA_LLADDR])
         for port, state, found in map(_decode, bodies)
-        if not state & _NUD_PERMANENT and _NDA_MASTER in found and _NDA_LLADDR in found
+        if not state & _NUD_PERMANENT and _NDA_MASTER in found and NDA_LLADDR in found
     ]
 
 
 def _encode(index: int, state: int, flags: int, mac: bytes, address: str = "") -> bytes:
-    values: dict[int, bytes | int] = {_NDA_LLADDR: mac}
+    values: dict[int, bytes | int] = {NDA_LLADDR: mac}
     if address:
         values[NDA_DST] = pack_ip(address)
     if device := address.partition("%")[2]:

@@ -8,11 +8,12 @@ from __future__ import annotations
 import errno
 import socket
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, Cidr6
+from weave_cli.contracts.ipv6 import list_derived
 from weave_cli.host.arp import announce
 from weave_cli.host.netlink import (
     add_address,
@@ -22,6 +23,7 @@ from weave_cli.host.netlink import (
     find_link,
     get_link,
     list_addresses,
+    list_addresses6,
     open_netlink,
     remove_address,
     remove_link,
@@ -40,11 +42,12 @@ _IFLA_BRPORT_STATE, _FORWARDING = 1, b"\3"  # from linux/if_link.h and if_bridge
 _MULTICAST: Final = "224.0.0.0/4"
 
 
-def read_guest(pid: int) -> tuple[Cidr, ...] | None:
+def read_guest(pid: int, *, with_ipv6: bool = False) -> tuple[Cidr, ...] | None:
     """Addresses of `ethwe`; None without that interface."""
-
-    found = (one.addresses for one in read_interfaces(pid) if one.name == GUEST_LINK)
-    return next(found, None)
+    for one in read_interfaces(pid):
+        if one.name == GUEST_LINK:
+            return (*one.addresses, *list_derived(one.addresses6 if with_ipv6 else (), one.addresses))
+    return None
 
 
 def read_guest_of_docker(pid: int) -> tuple[Cidr, ...]:
@@ -58,7 +61,7 @@ def read_guest_of_docker(pid: int) -> tuple[Cidr, ...]:
 
 
 def attach_guest(pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool) -> None:
-    """Add addresses to the container, and create its interface if necessary.
+    """Add addresses of both families to the container, and create its interface if necessary.
 
     Raises HostProblem, or ProcessLookupError if the container has died; `restore_guest` then undoes the rest.
     """
@@ -89,8 +92,8 @@ def is_entrypoint_released(pid: int) -> bool:
     return call_in_namespace(pid, lambda: read_sysctl(GO_SYSCTL)) not in (None, "0")
 
 
-def detach_guest(pid: int, cidrs: Iterable[Cidr]) -> None:
-    """Remove addresses if they exist, and the interface with the last one."""
+def detach_guest(pid: int, cidrs: Collection[Cidr]) -> None:
+    """Remove IPv4 addresses with their IPv6 addresses, and the interface with the last one."""
     call_in_namespace(pid, lambda: _remove(cidrs))
 
 
@@ -120,7 +123,7 @@ def _connect(pid: int) -> None:
 
 def _set_up(cidrs: Sequence[Cidr]) -> list[Cidr]:
     """Add addresses and bring the interface up; returns the new addresses."""
-    ensure_interface_sysctls(GUEST_LINK)
+    ensure_interface_sysctls(GUEST_LINK, ipv6=any(isinstance(cidr, Cidr6) for cidr in cidrs))
     link = get_link(GUEST_LINK)
     added = [cidr for cidr in cidrs if add_address(link, cidr)]
     set_link(link, f"bring up {GUEST_LINK}", state="up")
@@ -151,11 +154,11 @@ def _ensure_multicast_route() -> None:
             netlink.route("add", dst=_MULTICAST, oif=get_link(GUEST_LINK).index, scope="link")
 
 
-def _remove(cidrs: Iterable[Cidr]) -> None:
+def _remove(cidrs: Collection[Cidr]) -> None:
     link = find_link(GUEST_LINK)
     if link is None:
         return
-    for cidr in cidrs:
+    for cidr in (*list_derived(list_addresses6(link), cidrs), *cidrs):
         remove_address(link, cidr)
     if not list_addresses(link):
         remove_link(link.name)
@@ -164,6 +167,6 @@ def _remove(cidrs: Iterable[Cidr]) -> None:
 def _remove_all_but(kept: tuple[Cidr, ...]) -> None:
     link = find_link(GUEST_LINK)
     if link is not None:
-        for cidr in list_addresses(link):
-            if cidr not in kept:
-                remove_address(link, cidr)
+        others = [cidr for cidr in list_addresses(link) if cidr not in kept]
+        for cidr in (*list_derived(list_addresses6(link), others), *others):
+            remove_address(link, cidr)

@@ -1,4 +1,4 @@
-"""Quick questions about this namespace's interfaces: their IPv4 addresses, MTU and state."""
+"""Quick questions about this namespace's interfaces: their addresses, MTU and state."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import struct
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from weave_cli.addresses import Cidr
-from weave_cli.host.netlink import dump_addresses, dump_links, explained
+from weave_cli.addresses import Cidr, Cidr6
+from weave_cli.host.netlink import Link, dump_addresses, dump_links, explained
 from weave_cli.host.netlink_socket import read_number
 from weave_cli.names import BRIDGE, DOCKER_GATEWAY_BRIDGE, GUEST_LINK
 
@@ -26,6 +26,8 @@ class Interface(NamedTuple):
     addresses: tuple[Cidr, ...]
     alias: str = ""
     """A free text of the kernel's."""
+    addresses6: tuple[Cidr, ...] = ()
+    """Those of IPv6, without link-local ones."""
 
     @property
     def is_guest(self) -> bool:
@@ -36,8 +38,12 @@ class Interface(NamedTuple):
 def dump_interfaces() -> list[Interface]:
     """All devices of the calling thread's namespace, by index; raises HostProblem."""
     with explained("list network devices"):
-        links, addresses = dump_links(), dump_addresses()
-    return [Interface(one.name, one.mac, tuple(addresses.get(one.index, ())), one.alias) for one in links]
+        links, addresses = dump_links(), dump_addresses(with_ipv6=True)
+
+    def select(link: Link, kind: type[Cidr]) -> tuple[Cidr, ...]:
+        return tuple(cidr for cidr in addresses.get(link.index, ()) if type(cidr) is kind)
+
+    return [Interface(one.name, one.mac, select(one, Cidr), one.alias, select(one, Cidr6)) for one in links]
 
 
 def find_dns_address(docker_bridge: str) -> str | None:

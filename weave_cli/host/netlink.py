@@ -41,6 +41,7 @@ _IFLA_LINK, _IFLA_OPERSTATE, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 5, 16, 29, 37
 IFLA_INFO_KIND, IFLA_INFO_DATA, _IFLA_INFO_SLAVE_DATA = 1, 2, 5
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
 _IFA_F_NODAD: Final = 2
+_SCOPE_GLOBAL: Final = 0
 IFF_UP, _IF_OPER_UP, _SKIP_STATISTICS = 1, 6, 8
 
 NEEDS_ROOT: Final = "This needs the capability NET_ADMIN in the host's network: run it as root."
@@ -224,24 +225,37 @@ def pack_mac(mac: str) -> bytes:
     return bytes.fromhex(mac.replace(":", ""))
 
 
-def dump_addresses(namespace: int | None = None) -> dict[int, list[Cidr]]:
-    """IPv4 addresses by the index of their device; namespace: as in Link. Raises OSError."""
+def dump_addresses(namespace: int | None = None, *, with_ipv6: bool = False) -> dict[int, list[Cidr]]:
+    """Addresses by the index of their device; namespace: as in Link. Raises OSError.
+
+    with_ipv6: after those of IPv4, without link-local ones.
+    """
     target = b"" if namespace is None else encode_attributes({_IFA_TARGET_NETNSID: namespace})
     addresses: dict[int, list[Cidr]] = {}
-    question = ADDRESS.pack(socket.AF_INET, 0, 0, 0, 0) + target
+    question = ADDRESS.pack(socket.AF_UNSPEC if with_ipv6 else socket.AF_INET, 0, 0, 0, 0) + target
     for body in list_objects(GETADDR, question, is_strict=bool(target)):
-        _, prefix_len, _, _, index = ADDRESS.unpack_from(body)
+        family, prefix_len, _, scope, index = ADDRESS.unpack_from(body)
+        if family != socket.AF_INET and (family != socket.AF_INET6 or scope != _SCOPE_GLOBAL):
+            continue
         found = read_attributes(body[ADDRESS.size :])
         if not target or _IFA_TARGET_NETNSID in found:  # an older kernel lists ours instead
             # On point-to-point devices, IFA_ADDRESS is the peer's address.
             address = int.from_bytes(found.get(_IFA_LOCAL) or found[_IFA_ADDRESS], "big")
-            addresses.setdefault(index, []).append(Cidr(address, prefix_len))
+            addresses.setdefault(index, []).append(
+                (Cidr if family == socket.AF_INET else Cidr6)(address, prefix_len)
+            )
     return addresses
 
 
 def list_addresses(link: Link) -> list[Cidr]:
     with explained(f"list the addresses of {link.name}"):
         return dump_addresses().get(link.index, [])
+
+
+def list_addresses6(link: Link) -> list[Cidr]:
+    """Without link-local ones."""
+    with explained(f"list the addresses of {link.name}"):
+        return [one for one in dump_addresses(with_ipv6=True).get(link.index, ()) if isinstance(one, Cidr6)]
 
 
 def add_address(link: Link, cidr: Cidr) -> bool:

@@ -31,8 +31,12 @@ def read_interfaces(pid: int | None = None) -> Sequence[Interface]:
 
 
 def read_guest_addresses(pid: int) -> list[Cidr]:
-    """All weave addresses of the process's container; raises the same as read_interfaces."""
-    return [cidr for interface in read_interfaces(pid) if interface.is_guest for cidr in interface.addresses]
+    """All weave addresses of the process's container, IPv4 first; raises the same as read_interfaces."""
+    guests = [one for one in read_interfaces(pid) if one.is_guest]
+    return [
+        *(cidr for one in guests for cidr in one.addresses),
+        *(cidr for one in guests for cidr in one.addresses6),
+    ]
 
 
 def is_in_our_namespace(pid: int) -> bool:

@@ -11,7 +11,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import Cidr6
+from weave_cli.addresses import Cidr, Cidr6
+from weave_cli.contracts.ipv6 import derive_address6, find_ipv4
 from weave_cli.contracts.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
@@ -24,14 +25,14 @@ from weave_cli.contracts.networks import (
 from weave_cli.contracts.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
-from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_link_local
+from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_other_ipv6
 from weave_cli.host.bridge_ports import find_port_mtu
 from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.identity import choose_peer_name
 from weave_cli.host.ip_sockets import has_ipv6
 from weave_cli.host.netlink import Link, find_link, get_link, list_links, remove_link
-from weave_cli.host.sysctls import ensure_sysctls, set_sysctls
+from weave_cli.host.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
 from weave_cli.host.underlay import read_underlay_mtu
 from weave_cli.host.veth import is_link_present
@@ -54,6 +55,9 @@ _OUR_DEVICES: Final = (
 )
 
 _ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, VXLAN6_PREFIX, TAP_PREFIX)
+
+_LINK_LOCAL: Final = Cidr6(0xFE80 << 112, 64)
+_BRIDGE_WITHOUT_IPV6: Final = f"ipv6/conf/{BRIDGE}/disable_ipv6"
 
 _LEAST_MTU: Final = 576
 _LARGEST_MTU: Final = 65535
@@ -134,8 +138,11 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     vxlan, tap, refused = ensure_ports(
         AUTOMATIC, config.vxlan_mac, mtu, config.udp_port, config.tunnel, has_vxlan6=has_vxlan6
     )
-    remove_link_local()
-    ensure_exposed(exposure.cidr for exposure in config.firewall.exposures)
+    exposed = _list_exposed(
+        config.firewall, with_ipv6=not ipv6_problem and read_sysctl(_BRIDGE_WITHOUT_IPV6) == "0"
+    )
+    remove_other_ipv6(exposed)
+    ensure_exposed(exposed)
     return HostNetwork(
         mtu=mtu,
         underlay_mtu=underlay_mtu,
@@ -150,6 +157,13 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         tunnel=tunnel,
         tunnel_problem=tunnel_problem,
     )
+
+
+def _list_exposed(facts: FirewallFacts, *, with_ipv6: bool) -> list[Cidr]:
+    """The addresses of the bridge. With IPv6 also a link-local one, from which it probes its neighbours."""
+    cidrs = [one.cidr for one in facts.exposures if with_ipv6 or not isinstance(one.cidr, Cidr6)]
+    derived = filter(None, (find_ipv4(cidr.address) for cidr in cidrs))
+    return [*cidrs, *(derive_address6(_LINK_LOCAL, ipv4) for ipv4 in derived)]
 
 
 def ensure_ports(

@@ -56,9 +56,12 @@ def read_sysctl(name: str) -> str | None:
         return None
 
 
-def ensure_interface_sysctls(interface: str) -> list[str]:
+def ensure_interface_sysctls(interface: str, *, ipv6: bool = False) -> list[str]:
     """Set sysctls of a container's interface; call it inside the container's namespace."""
-    return set_sysctls(_for_addresses(interface))
+    # Docker turns IPv6 off in containers that have none from it.
+    return set_sysctls(
+        _for_addresses(interface) | ({f"ipv6/conf/{interface}/disable_ipv6": "0"} if ipv6 else {})
+    )
 
 
 def _for_addresses(interface: str) -> dict[str, str]:

@@ -14,6 +14,7 @@ from weave_cli.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assi
 from weave_cli.api.answers import NoAllocator
 from weave_cli.api.sync import RouterClient, RouterUnreachable
 from weave_cli.containers import fast_lookup
+from weave_cli.contracts.ipv6 import derive_address6
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import RouterProblem, UsageProblem
 from weave_cli.operations import preflight
@@ -187,3 +188,13 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
 def _is_dead(container_id: str, settings: Settings, *, is_outside: bool) -> bool:
     found = fast_lookup.find_our_container(settings, container_id)
     return found is None or (is_outside and found.status in ("exited", "dead"))
+
+
+def with_ipv6(api: RouterClient, cidrs: Sequence[Cidr]) -> list[Cidr]:
+    """These addresses, then the IPv6 addresses that go with them after `weave launch --ipv6`."""
+    found = list(cidrs)
+    with suppress(RouterProblem):  # fixed addresses need no router
+        found += (
+            derive_address6(subnet, cidr.address) for cidr in cidrs if (subnet := api.find_subnet6(cidr))
+        )
+    return found

@@ -42,6 +42,7 @@ from weave_cli.operations.address_claims import (
     release_all,
     release_old_addresses,
     warn_of_missing_addresses,
+    with_ipv6,
 )
 from weave_cli.operations.bridge import ensure_bridge
 from weave_cli.operations.dns import add_container_names, remove_container_names
@@ -112,6 +113,7 @@ def _attach(
         cidrs = claim_addresses(api, found.id, specs, settings, reporter, check_alive=True)
         if before is None and found.has_ended_before:
             release_old_addresses(api, found.id, cidrs)
+        both = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
             if lookup.get_running(client, found.id).pid != found.pid:
@@ -124,11 +126,11 @@ def _attach(
                 check_still_owned(api, found.id, specs, cidrs, settings)
             ensure_bridge(settings, reporter)
             if options.rewrites_hosts:
-                _rewrite_hosts(found, cidrs, options.extra_hosts)
+                _rewrite_hosts(found, both, options.extra_hosts)
             with naming_container(found.pid, name):
-                attach_guest(found.pid, cidrs, wants_multicast_route=options.wants_multicast_route)
+                attach_guest(found.pid, both, wants_multicast_route=options.wants_multicast_route)
         if options.wants_dns:
-            add_container_names(api, found, cidrs)
+            add_container_names(api, found, both)
         with naming_container(found.pid, name):
             release_entrypoint(found.pid)  # the entrypoint wrapper waits for this
     return cidrs

@@ -37,7 +37,7 @@ from weave_cli.contracts.launch_options import (
     parse_daemon,
 )
 from weave_cli.error_codes import Code, NoticeCode
-from weave_cli.errors import DockerProblem, UsageProblem
+from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
 from weave_cli.host.interfaces import find_dns_address
 from weave_cli.images.recipe import content_id
 from weave_cli.interrupts import undone_by, uninterruptible
@@ -52,6 +52,7 @@ from weave_cli.names import (
 )
 from weave_cli.operations import preflight, services
 from weave_cli.operations.bridge import accept_bridges, warn_of_firewall
+from weave_cli.operations.ipv6_network import ensure_ipv6
 from weave_cli.operations.passwords import choose_password
 from weave_cli.operations.proxy import plan_proxy
 from weave_cli.operations.reporter import Reporter
@@ -86,6 +87,7 @@ def launch(
     supervisors: dict[Component, Supervisor] = {"router": main, "proxy": containers, "plugin": main}
     running: dict[Component, str] = {}
     new: dict[Component, Daemon] = {}
+    network = ""
 
     if wanted.get("router"):
         password = choose_password(options, settings, reporter)
@@ -95,8 +97,9 @@ def launch(
         if found := main.find_running("plugin"):
             _warn_of_other_options(found, plugin, reporter)
             running["plugin"] = found.id
+            network = find_mesh_network_name(found.command)
         else:
-            _check_network(client, find_mesh_network_name(plugin.arguments))
+            _check_network(client, network := find_mesh_network_name(plugin.arguments))
             new["plugin"] = plugin
     if only == "proxy":
         containers.check_not_running("proxy")
@@ -109,11 +112,22 @@ def launch(
         new["router"] = _plan_router(client, options, settings, password, reporter)
 
     running |= _start([(one, new[name]) for name, one in supervisors.items() if name in new], reporter)
+    if network:
+        _follow_ipv6(client, network, settings, reporter)
     if only is None:
         if settings.wants_plugin:
             enable_managed_plugin(client, reporter)
         _check_subnet(options, settings, reporter)
     return running
+
+
+def _follow_ipv6(client: Docker, network: str, settings: Settings, reporter: Reporter) -> None:
+    try:
+        subnet6 = RouterClient(settings.http_address).find_subnet6()
+    except RouterProblem:  # the plugin may run without a router
+        return
+    if subnet6 is not None:
+        ensure_ipv6(client, network, subnet6, reporter)
 
 
 def _start(planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter) -> dict[Component, str]:
@@ -139,6 +153,8 @@ def _plan_router(
     settings = _admit_older_clients(client, settings, reporter)
     preflight.check_subnet(options.ipalloc_range, options.ipalloc_default_subnet)
     preflight.check_tun()
+    if options.ipv6 or options.ipv6_subnet:
+        preflight.check_ipv6()
     preflight.check_first_ring(options.ipalloc_range, options.ipalloc_init)
     preflight.check_range(options.ipalloc_range, reporter)
     for variable in settings.ignored:

@@ -15,7 +15,7 @@ from weave_cli.contracts.kernel_ports import choose_ports, list_kernel_ports
 from weave_cli.contracts.peer_targets import split_target
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import HostProblem, UsageProblem
-from weave_cli.host.ip_sockets import make_socket_address, resolve_host
+from weave_cli.host.ip_sockets import has_ipv6, make_socket_address, resolve_host
 from weave_cli.host.listeners import UNSEEN_OWNER, find_listener
 from weave_cli.host.own_addresses import is_own_address
 from weave_cli.host.routes import list_routes
@@ -68,6 +68,16 @@ def check_tun() -> None:
         raise HostProblem(
             f"this host has no {TUN_CONTROL}, which the router needs for overlay sleeve",
             hint="Load the kernel's module with `modprobe tun`, then launch again.",
+            code=Code.KERNEL_FEATURE,
+        )
+
+
+def check_ipv6() -> None:
+    """Raise HostProblem if containers cannot have IPv6 addresses."""
+    if not has_ipv6():
+        raise HostProblem(
+            "cannot give containers IPv6 addresses: the kernel of this host has no IPv6",
+            hint="Boot it without ipv6.disable=1, or launch without --ipv6.",
             code=Code.KERNEL_FEATURE,
         )
 

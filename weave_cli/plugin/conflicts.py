@@ -68,7 +68,7 @@ class ConflictDetector:
         while self._endpoints < last:
             await self._endpoint_added.wait()
 
-    async def grant(self, address: int) -> None:
+    async def grant(self, address: int, *, besides: str = "") -> None:
         """Reserve the address for the container that asks now. Raises UsageProblem if another one has it."""
         while (earlier := self._grants.get(address)) is not None:
             await wait_for_event(earlier, self._grant_s)
@@ -76,7 +76,7 @@ class ConflictDetector:
                 self.end_grant(address)
         ours = self._grants[address] = asyncio.Event()
         try:
-            await self.check(address)
+            await self.check(address, besides=besides)
         except BaseException:
             if self._grants.get(address) is ours:
                 self.end_grant(address)

@@ -17,7 +17,15 @@ from weave_cli.containers.attachments import DockerNetwork, list_driver_networks
 from weave_cli.containers.networks import create_network, remove_network
 from weave_cli.containers.recovery import list_disconnected, reconnect
 from weave_cli.errors import DockerProblem, RouterProblem
-from weave_cli.names import GLOBAL_DRIVER, MESH_DRIVER, MULTICAST_OPTION, SHARED_KEY_OPTION, SHARED_LABEL
+from weave_cli.host.ip_sockets import has_ipv6
+from weave_cli.names import (
+    GLOBAL_DRIVER,
+    IPV6_OPTION,
+    MESH_DRIVER,
+    MULTICAST_OPTION,
+    SHARED_KEY_OPTION,
+    SHARED_LABEL,
+)
 
 log = logging.getLogger(__name__)
 
@@ -122,8 +130,14 @@ class DefaultNetwork(_Networks):
             await self._reconnect(self._name)
             return
         subnet = await self._router.default_subnet()
+        subnet6 = await self._router.find_subnet6()
         was_made = await self._docker.call(
-            create_network, self._name, driver=MESH_DRIVER, subnet=str(subnet), options=self._options
+            create_network,
+            self._name,
+            driver=MESH_DRIVER,
+            subnet=str(subnet),
+            subnet6=str(subnet6 or ""),
+            options=self._options,
         )
         if was_made:
             log.info("created network %s with subnet %s", self._name, subnet)
@@ -202,14 +216,14 @@ class MeshWideNetworks(_Networks):
             return False
 
     async def _create(self, row: Row, present: DockerNetwork | None) -> bool:
-        name = row["name"]
+        name, subnet6 = row["name"], row["options"].get(IPV6_OPTION, "") if has_ipv6() else ""
         if present is not None:
             if present.labels.get(SHARED_LABEL) != name:
                 self._warn_once(
                     f"cannot create shared network {name}: this host has a different network of that name"
                 )
-            elif present.subnet != row["subnet"]:
-                # Removed and created again elsewhere while this host was away.
+            elif (present.subnet, present.subnet6) != (row["subnet"], subnet6):
+                # Removed and created again while this host was away, or created by a release without IPv6.
                 await self._remove(row, present)
                 return False
             return True
@@ -218,6 +232,7 @@ class MeshWideNetworks(_Networks):
             name,
             driver=GLOBAL_DRIVER,
             subnet=row["subnet"],
+            subnet6=subnet6,
             options={**row["options"], SHARED_KEY_OPTION: row["key"]},
             labels={SHARED_LABEL: name},
             is_internal=row["internal"],

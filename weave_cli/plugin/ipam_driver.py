@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from weave_cli.addresses import Cidr, Range, format_address, parse_address
+from weave_cli.addresses import Cidr, Range, format_address, is_ipv6, parse_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.errors import RouterProblem, StoreProblem, UsageProblem, WeaveError
@@ -24,6 +24,7 @@ from weave_cli.plugin import protocol
 from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import PendingAllocations, ReleaseQueue
 from weave_cli.plugin.conflicts import ConflictDetector
+from weave_cli.plugin.ipv6_addresses import choose_ipv6, find_default_subnet6
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
 from weave_cli.plugin.server import CallHandler, always
@@ -99,7 +100,9 @@ class IpamDriver:
         request = protocol.parse_pool_request(body)
         subnet = request.subnet
         if subnet is None:
-            subnet = await self._router.default_subnet()
+            subnet = await (
+                find_default_subnet6(self._router) if request.is_ipv6 else self._router.default_subnet()
+            )
             self._check_pool_accepted(subnet)
         return protocol.pool_reply(Pool(subnet=subnet, part=request.part or subnet))
 
@@ -109,6 +112,9 @@ class IpamDriver:
 
     async def request_address(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_address_request(body)
+        if request.pool is not None and request.pool.is_ipv6:
+            address = await choose_ipv6(self._router, request, request.pool)
+            return protocol.address_reply(address, request.pool.subnet.prefix_len)
         if request.is_gateway and request.address is None and request.pool is not None:
             return protocol.address_reply(request.pool.subnet.address, request.pool.subnet.prefix_len)
         async with self._releases.paused():
@@ -132,6 +138,8 @@ class IpamDriver:
         If the plugin is killed before the router learns of the release, the reconciler finds the address.
         """
         pool_id, text = protocol.read_release(body)
+        if is_ipv6(text):
+            return {}
         try:
             address = parse_address(text)
             pool = protocol.parse_pool_id(pool_id)

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import format_address
+from weave_cli.addresses import format_address, is_address6, parse_address6
 from weave_cli.daemons.sqlite_wal import reserve_log
 from weave_cli.errors import StoreProblem
 from weave_cli.names import PLUGIN_STATE
@@ -29,7 +29,8 @@ CREATE TABLE IF NOT EXISTS networks (id TEXT PRIMARY KEY, driver TEXT NOT NULL, 
 CREATE TABLE IF NOT EXISTS endpoints (
     id TEXT PRIMARY KEY, network TEXT NOT NULL, address TEXT NOT NULL,
     sandbox TEXT NOT NULL DEFAULT '', has_route INTEGER NOT NULL DEFAULT 0,
-    is_gone INTEGER NOT NULL DEFAULT 0, interface TEXT NOT NULL DEFAULT '');
+    is_gone INTEGER NOT NULL DEFAULT 0, interface TEXT NOT NULL DEFAULT '',
+    address6 TEXT NOT NULL DEFAULT '');
 CREATE TABLE IF NOT EXISTS addresses (
     serial INTEGER PRIMARY KEY AUTOINCREMENT, address INTEGER NOT NULL UNIQUE,
     prefix_len INTEGER NOT NULL, is_releasing INTEGER NOT NULL DEFAULT 0,
@@ -135,10 +136,19 @@ class Journal:
             self._row("SELECT 1 FROM endpoints WHERE NOT is_gone AND network = ?", (network_id,)) is not None
         )
 
-    def save_endpoint(self, endpoint_id: str, network_id: str, address: str, interface: str = "") -> None:
+    def save_endpoint(
+        self,
+        endpoint_id: str,
+        network_id: str,
+        address: str,
+        interface: str = "",
+        address6: int | None = None,
+    ) -> None:
         """interface: its name in the container, if the user chose one."""
-        query = "INSERT OR REPLACE INTO endpoints (id, network, address, interface) VALUES (?, ?, ?, ?)"
-        self._write(query, (endpoint_id, network_id, address, interface))
+        columns = "id, network, address, interface, address6"
+        query = f"INSERT OR REPLACE INTO endpoints ({columns}) VALUES (?, ?, ?, ?, ?)"
+        text6 = "" if address6 is None else format_address(address6)
+        self._write(query, (endpoint_id, network_id, address, interface, text6))
 
     def save_join(self, endpoint_id: str, sandbox: str, *, has_route: bool) -> None:
         self._write(
@@ -168,8 +178,8 @@ class Journal:
 
     def list_endpoints_at(self, address: int) -> list[str]:
         """Endpoints with that address that Docker has not deleted."""
-        query = "SELECT id FROM endpoints WHERE NOT is_gone AND address LIKE ? || '/%' ORDER BY id"
-        return [row[0] for row in self._rows(query, (format_address(address),))]
+        query = "SELECT id FROM endpoints WHERE NOT is_gone AND (address LIKE ? || '/%' OR address6 = ?)"
+        return sorted(row[0] for row in self._rows(query, (format_address(address),) * 2))
 
     def list_endpoint_addresses(self) -> list[tuple[str, str]]:
         """Id and address, without prefix length, of all endpoints that Docker has not deleted."""
@@ -236,11 +246,17 @@ class Journal:
         """Replace the registered names of a container; names: pairs of address and FQDN."""
         with self._transaction():
             self._database.execute("DELETE FROM names WHERE container = ?", (container,))
-            rows = [(container, address, fqdn) for address, fqdn in names]
+            # SQLite's numbers are too small for IPv6.
+            rows = [
+                (container, format_address(one) if is_address6(one) else one, fqdn) for one, fqdn in names
+            ]
             self._database.executemany("INSERT INTO names VALUES (?, ?, ?)", rows)
 
     def list_names(self) -> list[tuple[str, int, str]]:
-        return self._rows("SELECT container, address, fqdn FROM names", ())
+        return [
+            (container, parse_address6(address) if isinstance(address, str) else address, fqdn)
+            for container, address, fqdn in self._rows("SELECT container, address, fqdn FROM names", ())
+        ]
 
     def save_fact(self, name: str, value: str) -> None:
         self._write("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value), is_durable=True)
@@ -305,6 +321,7 @@ def _migrate(database: sqlite3.Connection) -> None:
         ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
         ("networks", "is_guess INTEGER NOT NULL DEFAULT 0"),
         ("endpoints", "interface TEXT NOT NULL DEFAULT ''"),
+        ("endpoints", "address6 TEXT NOT NULL DEFAULT ''"),
         ("addresses", "is_kept INTEGER NOT NULL DEFAULT 0"),
     ):
         present = {row[1] for row in database.execute(f"PRAGMA table_info({table})")}

@@ -17,6 +17,7 @@ from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
 from weave_cli.names import (
     GLOBAL_DRIVER,
+    IPV6_OPTION,
     ISOLATED_OPTION,
     MTU_OPTION,
     MULTICAST_OPTION,
@@ -28,7 +29,7 @@ _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
 _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
-_KNOWN: Final = frozenset({MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION})
+_KNOWN: Final = frozenset({MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION})
 
 _SMALLEST_MTU: Final = 68  # minimum for IPv4, RFC 791
 _LARGEST_MTU: Final = 65_535

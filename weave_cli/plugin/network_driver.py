@@ -101,6 +101,16 @@ class NetworkDriver:
 
     async def create_endpoint(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_create_endpoint(body)
+        if request.address6 is None:
+            return await self._create_endpoint(request)
+        # Two containers with the same `--ip6` may start at once.
+        await self._conflicts.grant(request.address6, besides=request.endpoint_id)
+        try:
+            return await self._create_endpoint(request)
+        finally:
+            self._conflicts.end_grant(request.address6)
+
+    async def _create_endpoint(self, request: CreateEndpointRequest) -> Reply:
         if self._journal.find_network(request.network_id) is None:
             # Created on another host. Use the defaults unless Docker tells the options at once.
             self._journal.save_network(request.network_id, default_config(self._name, request.network_id))
@@ -110,12 +120,16 @@ class NetworkDriver:
             # The last chance to notice: here Docker names the endpoint for the first time.
             await self._conflicts.check(request.address, besides=request.endpoint_id)
         self._journal.save_endpoint(
-            request.endpoint_id, request.network_id, request.cidr, request.interface_name
+            request.endpoint_id, request.network_id, request.cidr, request.interface_name, request.address6
         )
         if request.address is not None:
             self._conflicts.end_grant(request.address)
         try:
-            mac = await self._links.create(request.endpoint_id, self._choose_mac(request), request.address)
+            mac = await self._links.create(
+                request.endpoint_id,
+                self._choose_mac(request),
+                *filter(None, (request.address, request.address6)),
+            )
         except BaseException:  # includes cancellation: Docker forgets a failed endpoint
             self._forget(request.endpoint_id)
             raise

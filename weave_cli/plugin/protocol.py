@@ -10,8 +10,19 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr, parse_subnet
+from weave_cli.addresses import (
+    Cidr,
+    Cidr6,
+    format_address,
+    is_ipv6,
+    parse_address,
+    parse_address6,
+    parse_any_cidr,
+    parse_cidr,
+    parse_subnet,
+)
 from weave_cli.contracts.endpoint_options import INTERFACE_NAME_OPTION, MAC_OPTION
+from weave_cli.contracts.ipv6 import parse_subnet6
 from weave_cli.errors import UsageProblem, WeaveError
 
 Body = Mapping[str, Any]
@@ -35,7 +46,7 @@ _ENDPOINT_DIGITS: Final = 9
 _ID = re.compile(r"[0-9A-Za-z_-]{1,128}", re.ASCII)
 _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}", re.ASCII)
 _INTERFACE_NAME = re.compile(r"(?!\.{1,2}\Z)[!-$&-.0-9;-~]{1,15}")
-_POOL_ID = re.compile(r"weave-([0-9./]+)-([0-9./]+)", re.ASCII)
+_POOL_ID = re.compile(r"weave-([0-9a-f:./]+)-([0-9a-f:./]+)", re.ASCII)
 
 
 class BadRequest(WeaveError):
@@ -53,6 +64,10 @@ class Pool(NamedTuple):
         return f"weave-{self.subnet}-{self.part}"
 
     @property
+    def is_ipv6(self) -> bool:
+        return isinstance(self.subnet, Cidr6)
+
+    @property
     def fake_gateway(self) -> str:
         """The subnet's network address as placeholder: a real gateway would cost an address on each host."""
         return str(self.subnet)
@@ -63,6 +78,7 @@ class PoolRequest(NamedTuple):
 
     subnet: Cidr | None
     part: Cidr | None
+    is_ipv6: bool = False
 
 
 class AddressRequest(NamedTuple):
@@ -97,6 +113,7 @@ class CreateEndpointRequest(NamedTuple):
     """That of MAC_OPTION."""
     interface_name: str = ""
     """In the container; empty: Docker appends a number to INTERFACE_PREFIX."""
+    address6: int | None = None
 
     @property
     def address(self) -> int | None:
@@ -121,26 +138,28 @@ def has_body(method: str) -> bool:
 
 
 def parse_pool_request(body: Body) -> PoolRequest:
-    """Raises UsageProblem for IPv6, and for an invalid subnet or range."""
+    """Raises UsageProblem for an invalid subnet or range."""
     pool, part = _text(body, "Pool"), _text(body, "SubPool")
-    if body.get("V6") or ":" in pool:
-        raise UsageProblem("the weave IPAM driver does not support IPv6")
-    subnet = parse_subnet(pool) if pool else None
+    ipv6 = bool(body.get("V6")) or is_ipv6(pool)
+    parse = parse_subnet6 if ipv6 else parse_subnet
+    subnet = parse(pool) if pool else None
     if part and subnet is None:
         raise UsageProblem(f"address range {part} without a subnet", hint="Add --subnet.")
-    inner = parse_subnet(part) if part else None
+    inner = parse(part) if part else None
     if inner and subnet and (inner.prefix_len < subnet.prefix_len or inner.address not in subnet.network):
         raise UsageProblem(f"address range {inner} is not within subnet {subnet}")
-    return PoolRequest(subnet=subnet, part=inner)
+    return PoolRequest(subnet=subnet, part=inner, is_ipv6=ipv6)
 
 
 def parse_address_request(body: Body) -> AddressRequest:
     """Raises UsageProblem for an unknown pool id or an invalid address."""
     address = _text(body, "Address")
     options = body.get("Options") or {}
+    pool = parse_pool_id(_text(body, "PoolID"))
+    parse = parse_address6 if pool and pool.is_ipv6 else parse_address
     return AddressRequest(
-        pool=parse_pool_id(_text(body, "PoolID")),
-        address=parse_address(address) if address else None,
+        pool=pool,
+        address=parse(address) if address else None,
         is_gateway=isinstance(options, Mapping) and options.get(_ADDRESS_TYPE) == _GATEWAY,
     )
 
@@ -152,7 +171,8 @@ def parse_pool_id(text: str) -> Pool | None:
     match = _POOL_ID.fullmatch(text)
     if not match:
         raise UsageProblem(f"unknown pool id: {text!r}")
-    return Pool(subnet=parse_cidr(match[1]), part=parse_cidr(match[2]))
+    parse = parse_subnet6 if is_ipv6(text) else parse_cidr
+    return Pool(subnet=parse(match[1]), part=parse(match[2]))
 
 
 def parse_create_network(body: Body) -> CreateNetworkRequest:
@@ -178,6 +198,7 @@ def parse_create_endpoint(body: Body) -> CreateEndpointRequest:
         mac=_mac(interface),
         option_mac=_option_mac(body),
         interface_name=_interface_name(body),
+        address6=parse_any_cidr(cidr6).address if (cidr6 := _text(interface, "AddressIPv6")) else None,
     )
 
 

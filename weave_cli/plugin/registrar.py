@@ -11,14 +11,17 @@ import logging
 from collections.abc import Collection, Mapping, Sequence, Set
 from typing import Any, Final
 
-from weave_cli.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.containers.async_client import AsyncDockerClient
+from weave_cli.containers.attachments import list_subnets
 from weave_cli.containers.client import Docker
 from weave_cli.containers.events import Event, NetworkEvent
 from weave_cli.containers.facts import NetworkEndpoint, RunningContainer
 from weave_cli.containers.networks import list_rows
+from weave_cli.contracts.ipv6 import list_derived
 from weave_cli.errors import StoreProblem, UsageProblem
+from weave_cli.host.container_links import read_addresses_behind
 from weave_cli.host.veth import is_link_present
 from weave_cli.names import GLOBAL_DRIVER, HOST_LINK_PREFIX
 from weave_cli.plugin.journal import Journal
@@ -39,7 +42,7 @@ _SUBSCRIPTION_GAP_S: Final = 60.0
 #: A connection that a restart of the plugin interrupted still looks like one. It is undone within this time.
 _UNDO_S: Final = 10.0
 
-#: IPv4 subnets of a network that exists on this host only; None for a network of all hosts.
+#: Subnets of a network that exists on this host only; None for a network of all hosts.
 LocalSubnets = tuple[Cidr, ...] | None
 
 
@@ -104,8 +107,9 @@ class PluginRegistrar(Registrar):
             # another container's by now, but there is no interface.
             if is_link_present(host_link(one.id)):
                 names |= make_endpoint_names(container, one, self._networks, domain)
-        if is_link_present(f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
-            for cidr in (await self._read_owned()).get(container.id, ()):
+        if is_link_present(attached := f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
+            owned = (await self._read_owned()).get(container.id, ())
+            for cidr in (*owned, *list_derived(read_addresses_behind(attached), owned)):
                 names |= make_names(container, cidr.address, domain)
         return names
 
@@ -130,13 +134,17 @@ def make_endpoint_names(
     container: RunningContainer, endpoint: NetworkEndpoint, networks: Mapping[str, LocalSubnets], domain: str
 ) -> set[DnsName]:
     """Host name, container name, swarm service and aliases; networks: those that register names, by id."""
-    if endpoint.network_id not in networks or not endpoint.address:
+    if endpoint.network_id not in networks:
         return set()
-    address, local_subnet = parse_address(endpoint.address), ""
-    if (subnets := networks[endpoint.network_id]) is not None:
-        local_subnet = str(next((one for one in subnets if address in one.network), Cidr(address, 32)))
     more = (f"{container.name}.{domain}", f"{container.service}.{domain}", *endpoint.aliases)
-    return make_names(container, address, domain, more, local_subnet)
+    names: set[DnsName] = set()
+    for address in map(parse_any_address, filter(None, (endpoint.address, endpoint.address6))):
+        local_subnet = ""
+        if (subnets := networks[endpoint.network_id]) is not None:
+            alone = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
+            local_subnet = str(next((one for one in subnets if address in one.network), alone))
+        names |= make_names(container, address, domain, more, local_subnet)
+    return names
 
 
 def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubnets]:
@@ -155,10 +163,8 @@ def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
         alone = parse_config(GLOBAL_DRIVER, row["Id"], {})
     except UsageProblem:  # Docker would not have made it
         return None
-    return tuple(_list_subnets(row)) if config.isolated_network == alone.isolated_network else None
-
-
-def _list_subnets(row: Mapping[str, Any]) -> Sequence[Cidr]:
-    texts = [one.get("Subnet") or "" for one in (row.get("IPAM") or {}).get("Config") or ()]
-    cidrs = [parse_cidr(text) for text in texts if "." in text]
-    return [Cidr(cidr.network.start, cidr.prefix_len) for cidr in cidrs]
+    return (
+        None
+        if config.isolated_network != alone.isolated_network
+        else tuple(parse_any_cidr(one).subnet for one in list_subnets(row))
+    )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
@@ -46,15 +46,15 @@ class VethPairs:
         self._gone: list[str] = []
         self._wake = asyncio.Event()
 
-    async def create(self, endpoint_id: str, mac: str | None, address: int | None = None) -> str:
+    async def create(self, endpoint_id: str, mac: str | None, *addresses: int) -> str:
         """Create a pair and return the MAC address of the guest end, `mac` if given.
 
-        Announces the IPv4 address to the other hosts. Raises HostProblem without a bridge, or if the kernel
+        Announces the IP addresses to the other hosts. Raises HostProblem without a bridge, or if the kernel
         refuses.
         """
-        return await self._startup.retry(partial(self._create, endpoint_id, mac, address), BridgeAbsent)
+        return await self._startup.retry(partial(self._create, endpoint_id, mac, addresses), BridgeAbsent)
 
-    async def _create(self, endpoint_id: str, mac: str | None, address: int | None) -> str:
+    async def _create(self, endpoint_id: str, mac: str | None, addresses: Sequence[int]) -> str:
         endpoint = self._journal.read_endpoint(endpoint_id)
         config = self._journal.find_network(endpoint.network)
         bridge, uplinks, mtu = BRIDGE, AUTOMATIC.uplinks, 0 if config is None else config.mtu
@@ -65,9 +65,9 @@ class VethPairs:
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))
         made = await loop.run_in_executor(self._thread, create)
-        if address is not None:
+        if addresses:
             # Docker need not wait for this; the container is up a moment later.
-            self._thread.submit(_announce, made, address, bridge, uplinks)
+            self._thread.submit(_announce, made, addresses, bridge, uplinks)
         return made
 
     async def _ensure_isolated_network(self, key: str, bridge: str) -> None:
@@ -162,8 +162,8 @@ def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_name
     return made.mac
 
 
-def _announce(mac: str, address: int, bridge: str, uplinks: Collection[str]) -> None:
+def _announce(mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:
     try:
-        announce_endpoint(mac, address, bridge=bridge, uplinks=uplinks)
+        announce_endpoint(mac, addresses, bridge=bridge, uplinks=uplinks)
     except (HostProblem, OSError) as problem:
-        log.warning("could not announce %s to other hosts: %s", format_address(address), problem)
+        log.warning("could not announce %s to other hosts: %s", format_address(addresses[0]), problem)

@@ -68,7 +68,11 @@ class ProxyRegistrar(Registrar):
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
         """The interface knows the addresses even if the router has no allocator."""
         try:
-            cidrs = await in_thread(lambda: read_guest(container.pid), "namespace") if self._wants_dns else ()
+            cidrs = (
+                await in_thread(lambda: read_guest(container.pid, with_ipv6=True), "namespace")
+                if self._wants_dns
+                else ()
+            )
         except ProcessLookupError:
             cidrs = ()
         return {name for cidr in cidrs or () for name in make_names(container, cidr.address, domain)}

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.contracts.host_names import renew_copies
+from weave_cli.contracts.ipv6 import Ipv6Subnets
 from weave_cli.contracts.peer_targets import split_target
 from weave_cli.contracts.rejoin import Rejoined
 from weave_cli.contracts.reports import Report
@@ -190,6 +191,11 @@ class Router:
             if self._allocator
             else None
         )
+        self.ipv6_subnets = Ipv6Subnets(
+            is_on=options.ipv6 or options.ipv6_subnet is not None,
+            default=options.default_subnet,
+            chosen=options.ipv6_subnet,
+        )
         self._dns_server, self.names = make_dns(
             options,
             self._registry,
@@ -199,9 +205,11 @@ class Router:
             redirect=self._dataplane.upkeep.redirect_dns,
         )
         self.exposures = ExposureManager(
-            self._store, self._dataplane.upkeep.want_exposures, self._pump.run_for_caller
+            self._store, self._dataplane.upkeep.want_exposures, self._pump.run_for_caller, self.ipv6_subnets
         )
-        self._responder = Responder(self.addresses, self.names, name_responder(self._name, options.nickname))
+        self._responder = Responder(
+            self.addresses, self.names, name_responder(self._name, options.nickname), self.ipv6_subnets
+        )
         self._inquiries = self._make_inquiries()
         self.isolated_networks = self._dataplane.isolated_networks
         self._apis = make_apis(options, self)

@@ -11,9 +11,10 @@ from dataclasses import dataclass, field, fields
 from typing import Any, NoReturn
 
 from weave_cli import __version__
-from weave_cli.addresses import Cidr, parse_subnet, parse_trusted_subnets
+from weave_cli.addresses import Cidr, Cidr6, parse_subnet, parse_trusted_subnets
 from weave_cli.contracts.control_socket import TcpChanges
 from weave_cli.contracts.ipam_init import IpamInit, choose_ipam_init
+from weave_cli.contracts.ipv6 import parse_subnet6
 from weave_cli.errors import UsageProblem
 from weave_cli.logs import LEVELS
 from weave_cli.names import (
@@ -70,6 +71,8 @@ class Options:
     is_range_given: bool
     """False: the range is the default one, unless this host shares another with others."""
     first_ring: IpamInit = _option("--ipalloc-init", "consensus[=N], seed=NAME,... or observer")
+    ipv6: bool = _option("--ipv6", "containers get IPv6 addresses, too", action="store_true")
+    ipv6_subnet: Cidr6 | None = _option("--ipv6-subnet", "beside the default subnet", type=parse_subnet6)
     discovery: bool = _option("--no-discovery", "connect to the given peers only", action="store_false")
     resumes: bool = _option("--resume", "connect to the peers of the last time", action="store_true")
     connection_limit: int = _option("--conn-limit", "most connections; 0: no limit", type=int, default=200)

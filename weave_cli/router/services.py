@@ -28,7 +28,7 @@ from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.nameserver.recovery import RecoveringNames
 from weave_cli.router.nameserver.registry import CHANNEL as NAME_CHANNEL
-from weave_cli.router.nameserver.registry import NameRegistry
+from weave_cli.router.nameserver.registry import CHANNEL6, NameRegistry
 from weave_cli.router.options import Options
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
@@ -115,6 +115,7 @@ def make_registry(options: Options, name: PeerName, node: MeshNode) -> NameRegis
         name=name, domain=options.dns_domain, directory=node, default_subnet=options.default_subnet
     )
     node.open_channel(NAME_CHANNEL, registry)
+    node.open_channel(CHANNEL6, registry.ipv6)
     return registry
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
 from weave_cli.contracts.networks import BRIDGE_PREFIX
-from weave_cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.names import BRIDGE, DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 
 _STOPS: Final = re.compile(r"-j (DROP|REJECT)\b")
@@ -54,7 +54,9 @@ class FirewallState:
     docker_in_nftables: bool = False
     """Docker has rules in a table of its own there, as with its firewall-backend nftables."""
     ipv6: FirewallState | None = None
-    """Rules and ports in that family, on a host that uses it."""
+    """Rules and ports in that family, on a host that has a route in it."""
+    uses_ipv6: bool = False
+    """It has peers there, or no IPv4."""
 
     @property
     def is_ipv6(self) -> bool:
@@ -82,7 +84,13 @@ def check_firewall(facts: FirewallState) -> Iterator[Finding]:
     if facts.ipv6 is not None:
         ours = _check_ours(facts.ipv6) if facts.router_runs else ()
         for one in (*ours, *_check_ports(facts.ipv6)):
-            yield replace(one, seen=f"IPv6: {one.seen}")
+            # Ports that no host uses need not be open.
+            verdict = (
+                one.verdict
+                if facts.uses_ipv6 or one.code == "firewall.rules"
+                else min(one.verdict, Verdict.NOTE)
+            )
+            yield replace(one, seen=f"IPv6: {one.seen}", verdict=verdict)
     if facts.dns_trial is not None:
         yield from _check_dns(facts.dns_trial, facts.docker_bridges)
 

@@ -61,9 +61,7 @@ def read_firewall(around: Circumstances) -> FirewallState:
         docker_bridges=(around.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
         zone=_find_blocking_zone(port_trial),
     )
-    if port_trial is not None and not _list_peers(around, ipv6=True):
-        return state
-    # Only where IPv6 matters: nobody is to open ports that no other host uses.
+    uses_ipv6 = (port_trial is None and not untried) or bool(_list_peers(around, ipv6=True))
     port_trial, untried = _try_ports(around, ports, ipv6=True)
     if port_trial is None and not untried:
         return state
@@ -76,7 +74,7 @@ def read_firewall(around: Circumstances) -> FirewallState:
         untried=untried,
         zone=_find_blocking_zone(port_trial),
     )
-    return replace(state, ipv6=ipv6)
+    return replace(state, ipv6=ipv6, uses_ipv6=uses_ipv6)
 
 
 def _find_blocking_zone(trial: PortTrial | None) -> str:

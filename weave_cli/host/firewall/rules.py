@@ -151,7 +151,7 @@ class Exposure(NamedTuple):
 
     @property
     def subnet(self) -> Cidr:
-        return type(self.cidr)(self.cidr.network.start, self.cidr.prefix_len)
+        return self.cidr.subnet
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

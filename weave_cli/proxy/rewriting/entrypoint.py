@@ -116,6 +116,12 @@ def show_network(facts: Document, mac: str, address: str, prefix_len: int) -> No
     facts["NetworkSettings"] = settings
 
 
+def show_ipv6(facts: Document, address: str, prefix_len: int) -> None:
+    """The same for IPv6, after `show_network`."""
+    facts["NetworkSettings"]["GlobalIPv6Address"] = address
+    facts["NetworkSettings"]["GlobalIPv6PrefixLen"] = prefix_len
+
+
 def _is_ours(mount: Document) -> bool:
     """Whether this row of HostConfig.Mounts is the entrypoint wrapper's."""
     return get_text(mount, "Source") == WAIT_VOLUME and get_text(mount, "Target") in WAIT_MOUNTS

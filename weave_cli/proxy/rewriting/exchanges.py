@@ -24,6 +24,7 @@ from weave_cli.proxy.rewriting.entrypoint import (
     has_wrapper,
     hide_wrapper,
     hide_wrapper_in_row,
+    show_ipv6,
     show_network,
 )
 from weave_cli.proxy.rewriting.proxied import ProxiedContainer, uses_other_namespace
@@ -200,4 +201,6 @@ def _show_interface(document: documents.Document, pid: int) -> None:
             if interface.is_guest and interface.addresses:
                 first = interface.addresses[0]
                 show_network(document, interface.mac, format_address(first.address), first.prefix_len)
+                for one in interface.addresses6[:1]:
+                    show_ipv6(document, format_address(one.address), one.prefix_len)
                 return

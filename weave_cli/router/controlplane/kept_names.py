@@ -12,7 +12,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.addresses import Cidr, parse_any_cidr
+from weave_cli.contracts.ipv6 import find_ipv4
 from weave_cli.errors import UsageProblem
 from weave_cli.host.identity import read_boot_id
 from weave_cli.names import EXPOSE_OWNER, EXTERN_OWNER
@@ -42,7 +43,7 @@ class KeptName:
 
     @property
     def subnet(self) -> Cidr | None:
-        return parse_cidr(self.local_subnet) if self.local_subnet else None
+        return parse_any_cidr(self.local_subnet) if self.local_subnet else None
 
 
 class KeptNames:
@@ -100,7 +101,7 @@ class KeptNames:
             for name in self._names
             if (wanted is not None and fold_name(name.hostname) != wanted)
             or (owner is not None and name.owner != owner)
-            or (address is not None and name.address != address)
+            or (address is not None and address not in (name.address, find_ipv4(name.address)))
         ]
 
     def _replace(self, names: list[KeptName]) -> None:

@@ -11,10 +11,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from weave_cli.addresses import Cidr, Fixed, check_assignable
+from weave_cli.addresses import Cidr, Fixed, check_assignable, parse_any_cidr
+from weave_cli.contracts.ipv6 import derive_subnet6, parse_subnet6
 from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
-from weave_cli.names import PeerName, format_peer_name
+from weave_cli.names import IPV6_OPTION, PeerName, format_peer_name
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
     MOST_NETWORKS,
@@ -118,6 +119,8 @@ class NetworkDirectory:
             placement = self._choose(name, whole, around)
         else:
             placement = self._place(subnet, whole, around)
+        if IPV6_OPTION in options:
+            options = {**options, IPV6_OPTION: str(self._place6(options[IPV6_OPTION], placement.subnet))}
         definition = Definition(
             version=0,
             subnet=str(placement.subnet),
@@ -210,6 +213,15 @@ class NetworkDirectory:
                 hint="Choose a smaller subnet.",
             )
         return Placement(subnet, part)
+
+    def _place6(self, given: str, subnet: Cidr) -> Cidr:
+        """The IPv6 subnet that the user has chosen, or one that goes with `subnet`. Raises UsageProblem."""
+        subnet6 = parse_subnet6(given) if given else derive_subnet6(subnet)
+        for other in self._living():
+            text = dict(other.options).get(IPV6_OPTION)
+            if text and subnet6.network.overlaps(parse_any_cidr(text).network):
+                raise UsageProblem(f"subnet {subnet6} overlaps with {text} of another network")
+        return subnet6
 
     def _choose(self, name: str, whole: Cidr, around: SubnetSurvey | None) -> Placement:
         """A free subnet that does not overlap with the automatic network's, if there is one: inside the range

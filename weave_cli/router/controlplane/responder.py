@@ -10,11 +10,13 @@ import asyncio
 import logging
 import os
 import random
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.addresses import Address, Cidr
+from weave_cli.contracts.ipv6 import Ipv6Subnets, derive_address6
 from weave_cli.errors import HostProblem, RouterProblem, WeaveError
 from weave_cli.host.bridge import absence, read_bridge
 from weave_cli.host.tap import ensure_tap_port, open_tap
@@ -35,8 +37,9 @@ _ADDRESS_PATIENCE_S: Final = 2.0
 
 @dataclass(slots=True)
 class _Open:
-    host: EchoHost
-    cidr: Cidr
+    hosts: Sequence[EchoHost]
+    cidrs: Sequence[Cidr]
+    """Of IPv4, and of IPv6 if the network has it."""
     fqdn: str
     tap: Tap
     end: asyncio.TimerHandle
@@ -46,12 +49,17 @@ class Responder:
     """Open while it is requested again and again; `close` ends it at once."""
 
     def __init__(
-        self, addresses: AllocatorService | None, names: NameRecordService | None, label: str
+        self,
+        addresses: AllocatorService | None,
+        names: NameRecordService | None,
+        label: str,
+        ipv6_subnets: Ipv6Subnets,
     ) -> None:
         """label: beginning of its name in weaveDNS."""
         self._addresses = addresses
         self._names = names
         self._label = label
+        self._ipv6_subnets = ipv6_subnets
         self._open: _Open | None = None
         self._opening = asyncio.Lock()
 
@@ -62,10 +70,12 @@ class Responder:
                 self._open = await self._begin()
             self._open.end.cancel()
             self._open.end = asyncio.get_running_loop().call_later(_LIFE_S, self._close)
-            return {"address": str(self._open.cidr), "fqdn": self._open.fqdn}
+            addresses = dict(zip(("address", "address6"), map(str, self._open.cidrs), strict=False))
+            return {**addresses, "fqdn": self._open.fqdn}
 
     async def seen(self) -> dict[str, Any]:
-        return {"seen": {} if self._open is None else self._open.host.seen()}
+        hosts = () if self._open is None else self._open.hosts
+        return {"seen": {sender: counts for host in hosts for sender, counts in host.seen().items()}}
 
     def close(self) -> None:
         if self._open is not None:
@@ -74,17 +84,20 @@ class Responder:
 
     async def _begin(self) -> _Open:
         cidr = await self._find_address()
+        subnet6 = self._ipv6_subnets.find(cidr)
+        cidrs = (cidr,) if subnet6 is None else (cidr, derive_address6(subnet6, cidr.address))
         try:
-            host, tap = await asyncio.to_thread(_make_port, cidr)
+            hosts, tap = await asyncio.to_thread(_make_port, cidrs)
         except BaseException:
             self._release()
             raise
         loop = asyncio.get_running_loop()
         fqdn = "" if self._names is None else f"{self._label}.{self._names.domain}"
-        made = _Open(host, cidr, fqdn, tap, loop.call_later(_LIFE_S, self._close))
+        made = _Open(hosts, cidrs, fqdn, tap, loop.call_later(_LIFE_S, self._close))
         loop.add_reader(tap.fd, self._answer, made)
         if self._names is not None:
-            self._names.add(fqdn, TEST_OWNER, Address(cidr.address))
+            for one in cidrs:
+                self._names.add(fqdn, TEST_OWNER, Address(one.address))
         log.info("answering trials of other hosts at %s", cidr)
         return made
 
@@ -104,8 +117,8 @@ class Responder:
         with suppress(BlockingIOError):
             while True:
                 try:
-                    answer = made.host.receive(made.tap.read().frames[0])
-                    if answer is not None:
+                    frame = made.tap.read().frames[0]
+                    for answer in filter(None, [host.receive(frame) for host in made.hosts]):
                         made.tap.write(answer)
                 except BlockingIOError:
                     raise
@@ -132,10 +145,11 @@ class Responder:
                 self._addresses.delete(TEST_OWNER)
 
 
-def _make_port(cidr: Cidr) -> tuple[EchoHost, Tap]:
+def _make_port(cidrs: Sequence[Cidr]) -> tuple[list[EchoHost], Tap]:
     """Make the device and add it to the bridge. Blocks."""
     # Most routers are never tested.
     from weave_cli.router.inquiry.echo_host import EchoHost
+    from weave_cli.router.inquiry.echo_host6 import EchoHost6
     from weave_cli.router.sleeve.tap import Tap
 
     bridge = read_bridge()
@@ -150,4 +164,5 @@ def _make_port(cidr: Cidr) -> tuple[EchoHost, Tap]:
         os.close(descriptor)
         raise
     mac = bytes((0x02, *random.SystemRandom().randbytes(5)))
-    return EchoHost(mac, cidr.address, bridge.mtu), tap
+    kinds = zip((EchoHost, EchoHost6), cidrs, strict=False)
+    return [kind(mac, cidr.address, bridge.mtu) for kind, cidr in kinds], tap

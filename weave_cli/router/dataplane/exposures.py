@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from weave_cli.addresses import Cidr, parse_cidr
+from weave_cli.contracts.ipv6 import Ipv6Subnets, derive_address6
 from weave_cli.errors import StoreProblem, UsageProblem
 from weave_cli.host.bridge import read_exposed, remove_exposed
 from weave_cli.host.firewall.rules import Exposure
@@ -38,10 +39,12 @@ class ExposureManager:
         store: Store,
         apply: Callable[[tuple[Exposure, ...]], Awaitable[None]],
         pump: Callable[[], None],
+        ipv6_subnets: Ipv6Subnets | None = None,
     ) -> None:
         """apply: gives the host these addresses, and no others; pump: writes what was saved."""
         self._store = store
-        self._apply = apply
+        self._apply_all = apply
+        self._ipv6_subnets = ipv6_subnets or Ipv6Subnets()
         self._pump = pump
         self._boot_id = read_boot_id()
         self._exposures: dict[Cidr, Exposure] = {}
@@ -51,7 +54,7 @@ class ExposureManager:
 
     def addresses(self) -> frozenset[int]:
         """The host's own addresses on the network."""
-        return frozenset(cidr.address for cidr in self._exposures)
+        return frozenset(one.cidr.address for one in self._with_ipv6(self._exposures.values()))
 
     async def recall(self) -> None:
         """Restore the addresses, for which `expose` and `hide` wait; call this before the host's network is
@@ -92,6 +95,15 @@ class ExposureManager:
             self._exposures = wanted
             self._save()
             await asyncio.to_thread(remove_exposed, cidr)
+
+    async def _apply(self, exposures: Iterable[Exposure]) -> None:
+        await self._apply_all(tuple(self._with_ipv6(exposures)))
+
+    def _with_ipv6(self, exposures: Iterable[Exposure]) -> Iterator[Exposure]:
+        for one in exposures:
+            yield one
+            if subnet6 := self._ipv6_subnets.find(one.cidr):
+                yield one._replace(cidr=derive_address6(subnet6, one.cidr.address))
 
     def _save(self) -> None:
         self._store.save_text(_KEY, encode_exposures(self._boot_id, self._exposures.values()))

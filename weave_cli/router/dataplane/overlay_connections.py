@@ -259,6 +259,8 @@ class OverlayConnections:
         if VXLAN not in self.overlays:
             return _SWITCHED_OFF
         end = connection.vxlan_end
+        if connection.tunnel and "%" in connection.neighbour.address:
+            return "it cannot use link-local addresses"
         if connection.tunnel and (obstacle := self._keys.find_obstacle(end, self._connections.values())):
             return obstacle
         return find_obstacle(

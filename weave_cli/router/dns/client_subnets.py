@@ -88,8 +88,12 @@ class ClientSubnets:
         inner = self._links.read_container_addresses(link.namespace)
         if all(cidr.address != address for cidr in inner.get(link.inner_index, ())):
             return self._unknown()
-        subnets = {Cidr(cidr.network.start, cidr.prefix_len) for cidrs in inner.values() for cidr in cidrs}
-        return _Client(link=link, subnets=tuple(sorted(subnets)), until=self._clock() + _FRESH_S)
+        subnets = {cidr.subnet for cidrs in inner.values() for cidr in cidrs}
+        return _Client(
+            link=link,
+            subnets=tuple(sorted(subnets, key=lambda one: one.network)),
+            until=self._clock() + _FRESH_S,
+        )
 
     def _unknown(self) -> _Client:
         return _Client(link=None, subnets=(), until=self._clock() + _UNKNOWN_S)

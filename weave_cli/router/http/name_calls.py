@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from weave_cli.addresses import Address, Cidr, format_address, parse_address, parse_cidr
+from weave_cli.addresses import Address, format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.errors import UsageProblem
 from weave_cli.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.router.controlplane.name_service import NameRecordService
@@ -41,6 +41,7 @@ class NameCalls:
     async def records(self, request: web.Request) -> web.Response:
         if not accepts_json(request):
             return web.Response(status=405)
+        with_ipv6 = read_flag(await read_form(request), "ipv6")  # earlier clients would fail on them
         records = [
             {
                 "ContainerID": record.container_id,
@@ -52,11 +53,12 @@ class NameCalls:
                 **({"LocalSubnet": str(record.local_subnet)} if record.local_subnet else {}),
             }
             for record in self._names.records()
+            if with_ipv6 or not is_address6(record.address)
         ]
         return text_answer(to_json(records or None) + "\n")
 
     async def add(self, request: web.Request) -> web.Response:
-        address = parse_address(request.match_info["ip"])
+        address = parse_any_address(request.match_info["ip"])
         form = await read_form(request)
         fqdn, subnet = form.get("fqdn", ""), form.get("local-subnet", "")
         if not fqdn:
@@ -69,7 +71,7 @@ class NameCalls:
             _absolute(fqdn),
             owner,
             address,
-            local_subnet=_read_network(subnet) if subnet else None,
+            local_subnet=parse_any_cidr(subnet).subnet if subnet else None,
             is_hostname=read_flag(form, "hostname"),
         )
         return web.Response(status=204)
@@ -77,16 +79,11 @@ class NameCalls:
     async def remove(self, request: web.Request) -> web.Response:
         address: Address | None = None
         if "ip" in request.match_info:
-            address = parse_address(request.match_info["ip"])
+            address = parse_any_address(request.match_info["ip"])
         fqdn = (await read_form(request)).get("fqdn")
         container = request.match_info.get("container")
         self._names.remove(hostname=_absolute(fqdn) if fqdn else None, container=container, address=address)
         return web.Response(status=204)
-
-
-def _read_network(text: str) -> Cidr:
-    cidr = parse_cidr(text)
-    return Cidr(cidr.network.start, cidr.prefix_len)
 
 
 def _absolute(name: str) -> str:

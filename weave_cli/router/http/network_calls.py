@@ -5,6 +5,7 @@ from __future__ import annotations
 from aiohttp import web
 
 from weave_cli.addresses import Cidr, parse_cidr, parse_subnet
+from weave_cli.contracts.ipv6 import Ipv6Subnets
 from weave_cli.errors import UsageProblem, WeaveError
 from weave_cli.router.controlplane.network_directory import NetworkDirectory
 from weave_cli.router.dataplane.exposures import ExposureManager
@@ -51,6 +52,21 @@ class ExposureCalls:
         except WeaveError as problem:
             return text_answer(f"unable to hide: {problem.message}\n", status=500)
         return web.Response(status=204)
+
+
+class Ipv6Calls:
+    """The IPv6 subnet beside an IPv4 subnet: calls of ours. 404 on a host that was launched without IPv6."""
+
+    def __init__(self, subnets: Ipv6Subnets) -> None:
+        self._subnets = subnets
+
+    def routes(self) -> list[web.RouteDef]:
+        paths = ("/ipinfo/ipv6subnet", "/ipinfo/ipv6subnet/{ip}/{prefix}")
+        return [web.get(path, self.find, allow_head=False) for path in paths]
+
+    async def find(self, request: web.Request) -> web.Response:
+        found = self._subnets.find(parse_cidr(cidr_text(request)) if "ip" in request.match_info else None)
+        return web.Response(status=404) if found is None else text_answer(str(found))
 
 
 class IsolatedNetworkCalls:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
+from weave_cli.contracts.ipv6 import Ipv6Subnets
 from weave_cli.contracts.rejoin import Rejoined
 from weave_cli.contracts.reports import Report
 from weave_cli.router.controlplane.allocator_service import AllocatorService
@@ -33,6 +34,8 @@ class RouterService(Protocol):
     def isolated_networks(self) -> IsolatedNetworkManager: ...
     @property
     def networks(self) -> NetworkDirectory: ...
+    @property
+    def ipv6_subnets(self) -> Ipv6Subnets: ...
     def report(self) -> Report: ...
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         """Add targets; returns one line for each peer that could not be added."""

@@ -27,7 +27,7 @@ from weave_cli.router.http.address_calls import AddressCalls
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
 from weave_cli.router.http.name_calls import NameCalls
-from weave_cli.router.http.network_calls import ExposureCalls, IsolatedNetworkCalls, NetworkCalls
+from weave_cli.router.http.network_calls import ExposureCalls, Ipv6Calls, IsolatedNetworkCalls, NetworkCalls
 from weave_cli.router.http.parameters import text_answer
 from weave_cli.router.http.refusals import Refusals
 from weave_cli.router.http.roles import RouterService
@@ -75,6 +75,7 @@ def make_application(
     application.add_routes(ExposureCalls(router.exposures).routes())
     application.add_routes(IsolatedNetworkCalls(router.isolated_networks).routes())
     application.add_routes(NetworkCalls(router.networks).routes())
+    application.add_routes(Ipv6Calls(router.ipv6_subnets).routes())
     if router.addresses is not None:
         application.add_routes(AddressCalls(router.addresses).routes())
     if router.names is not None:

@@ -12,8 +12,8 @@ from collections import Counter
 from typing import Final
 
 from weave_cli.addresses import format_address
+from weave_cli.contracts.checksum import internet_checksum
 from weave_cli.names import TEST_GROUP, TEST_PORT
-from weave_cli.router.overlay.fragmentation import internet_checksum
 
 _ETHERNET: Final = struct.Struct(">6s6sH")
 _ARP: Final = struct.Struct(">HHBBH6sI6sI")
@@ -23,7 +23,7 @@ _TCP: Final = struct.Struct(">HHIIBBHHH")
 
 _ETHERTYPE_IP: Final = 0x0800
 _ETHERTYPE_ARP: Final = 0x0806
-_ICMP, _TCP_PROTOCOL, _UDP_PROTOCOL = 1, 6, 17
+_ICMP, TCP_PROTOCOL, UDP_PROTOCOL = 1, 6, 17
 _TTL: Final = 64
 
 _FIN, _SYN, _RST, _PSH, _ACK = 1, 2, 4, 8, 16
@@ -36,6 +36,9 @@ _MOST_SENDERS: Final = 64
 
 class EchoHost:
     """`receive` takes a frame from the bridge and returns the reply, if any."""
+
+    #: Of IP and TCP.
+    _HEADERS_LEN = 40
 
     def __init__(self, mac: bytes, address: int, mtu: int) -> None:
         self.mac = mac
@@ -58,14 +61,13 @@ class EchoHost:
         target, sender, ethertype = _ETHERNET.unpack_from(frame)
         if sender[0] & 1 or (not target[0] & 1 and target != self.mac):
             return None
-        body = frame[_ETHERNET.size :]
-        if ethertype == _ETHERTYPE_ARP:
-            answer = self._answer_arp(body)
-        elif ethertype == _ETHERTYPE_IP:
-            answer = self._answer_ip(body)
-        else:
-            return None
+        answer = self._answer(ethertype, frame[_ETHERNET.size :])
         return None if answer is None else _ETHERNET.pack(sender, self.mac, ethertype) + answer
+
+    def _answer(self, ethertype: int, body: bytes) -> bytes | None:
+        if ethertype == _ETHERTYPE_ARP:
+            return self._answer_arp(body)
+        return self._answer_ip(body) if ethertype == _ETHERTYPE_IP else None
 
     def _count(self, sender: int, kind: str) -> None:
         if sender in self._seen or len(self._seen) < _MOST_SENDERS:
@@ -90,12 +92,12 @@ class EchoHost:
             return None
         payload = body[header:length]
         if target == TEST_GROUP:
-            answer = self._answer_udp(payload, sender, "multicast") if protocol == _UDP_PROTOCOL else None
+            answer = self._answer_udp(payload, sender, "multicast") if protocol == UDP_PROTOCOL else None
         elif protocol == _ICMP:
             answer = self._answer_ping(payload, sender)
-        elif protocol == _UDP_PROTOCOL:
+        elif protocol == UDP_PROTOCOL:
             answer = self._answer_udp(payload, sender, "udp")
-        elif protocol == _TCP_PROTOCOL:
+        elif protocol == TCP_PROTOCOL:
             answer = self._answer_tcp(payload, sender)
         else:
             return None
@@ -115,7 +117,7 @@ class EchoHost:
             return None
         self._count(sender, kind)
         answer = _UDP.pack(target, source, length, 0) + payload[_UDP.size : length]
-        checksum = self._checksum(answer, _UDP_PROTOCOL, sender) or 0xFFFF
+        checksum = self._checksum(answer, UDP_PROTOCOL, sender) or 0xFFFF
         return answer[:6] + checksum.to_bytes(2, "big") + answer[8:]
 
     def _answer_tcp(self, segment: bytes, sender: int) -> bytes | None:
@@ -127,7 +129,7 @@ class EchoHost:
         options = b""
         if flags & _SYN:
             own, answered, reply = _FIRST_NUMBER, number + 1, _SYN | _ACK
-            options, data = struct.pack(">BBH", 2, 4, self._mtu - 40), b""
+            options, data = struct.pack(">BBH", 2, 4, self._mtu - self._HEADERS_LEN), b""
         elif data or flags & _FIN:
             own, answered = expected, number + len(data) + bool(flags & _FIN)
             reply = _ACK | (_PSH if data else 0) | (flags & _FIN)
@@ -136,7 +138,7 @@ class EchoHost:
         size = (_TCP.size + len(options)) // 4 << 4
         fields = (TEST_PORT, source, own, answered & 0xFFFFFFFF, size, reply, _WINDOW, 0, 0)
         answer = _TCP.pack(*fields) + options + data
-        checksum = self._checksum(answer, _TCP_PROTOCOL, sender)
+        checksum = self._checksum(answer, TCP_PROTOCOL, sender)
         return answer[:16] + checksum.to_bytes(2, "big") + answer[18:]
 
     def _checksum(self, packet: bytes, protocol: int, receiver: int) -> int:

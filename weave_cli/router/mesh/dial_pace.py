@@ -13,10 +13,10 @@ from typing import Final
 _AT_ONCE: Final = 4
 _BUSY_S: Final = 0.15
 #: Else one at a time, unless so few addresses are left.
-_FEW: Final = 8
+_UNPACED_BACKLOG: Final = 8
 #: From so many addresses on, also with a pause of this many times the delay. Routers that share a machine
 #: must leave some of it idle, or those with the most neighbours fall behind and lose them.
-_MANY: Final = 64
+_PAUSING_BACKLOG: Final = 64
 _PAUSE_FACTOR: Final = 20
 _LONGEST_PAUSE_S: Final = 15.0
 #: An introduction takes at most so many round trips of the network.
@@ -34,7 +34,7 @@ class DialPace:
     def __init__(self) -> None:
         self._delays_s = deque([0.0] * 3, maxlen=3)
         self._measured_at = 0.0
-        self._were_many = False
+        self._is_pausing = False
         #: One slow peer says nothing about the others, so this is their median.
         self.delay_s = 0.0
 
@@ -45,8 +45,8 @@ class DialPace:
 
     def update(self, waiting: int, now: float) -> None:
         """Call this before reading the rest; waiting: the number of addresses without a connection."""
-        self._were_many = waiting >= _MANY or (self._were_many and waiting > _FEW)
-        is_known = waiting > _FEW and 0 <= now - self._measured_at < _REMEMBERED_S
+        self._is_pausing = waiting >= _PAUSING_BACKLOG or (self._is_pausing and waiting > _UNPACED_BACKLOG)
+        is_known = waiting > _UNPACED_BACKLOG and 0 <= now - self._measured_at < _REMEMBERED_S
         self.delay_s = delay_s if is_known and (delay_s := sorted(self._delays_s)[1]) >= _BUSY_S else 0.0
 
     @property
@@ -55,7 +55,7 @@ class DialPace:
 
     @property
     def pause_s(self) -> float:
-        return min(_PAUSE_FACTOR * self.delay_s, _LONGEST_PAUSE_S) if self._were_many else 0.0
+        return min(_PAUSE_FACTOR * self.delay_s, _LONGEST_PAUSE_S) if self._is_pausing else 0.0
 
     @property
     def paused_until(self) -> float:

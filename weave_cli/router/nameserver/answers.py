@@ -11,11 +11,11 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
-from ipaddress import IPv4Address
+from ipaddress import ip_address
 from itertools import repeat
 from typing import Final, Protocol
 
-from weave_cli.addresses import parse_address
+from weave_cli.addresses import is_address6, parse_address
 from weave_cli.errors import UsageProblem
 from weave_cli.router.nameserver.edns import Edns, append_opt, encode_opt
 from weave_cli.router.nameserver.queries import (
@@ -29,6 +29,7 @@ from weave_cli.router.nameserver.queries import (
     RD,
     TC,
     TYPE_A,
+    TYPE_AAAA,
     TYPE_DS,
     TYPE_PTR,
     ZONE_TYPES,
@@ -48,6 +49,7 @@ _NOTIMP: Final = 4
 _BADVERS: Final = 16
 
 _REVERSE: Final = (b"in-addr", b"arpa")
+_REVERSE6: Final = (b"ip6", b"arpa")
 
 _FLAGS: Final = struct.Struct("!H")
 _COUNTS: Final = struct.Struct("!4H")
@@ -155,7 +157,13 @@ class Answerer:
             if _is_below(name, self._domain):
                 return self._local(flags, query, is_limited, find_subnets)
             if _is_below(name, _REVERSE):
-                return self._reverse(flags, query)
+                return self._reverse(flags, query, _read_reverse(query.labels))
+            if (
+                _is_below(name, _REVERSE6)
+                and (address := _read_reverse6(name))
+                and self._names.reverse(address)
+            ):
+                return self._reverse(flags, query, address)
         if len(name) == 1 and query.question_count == 1:
             if query.record_type in ZONE_TYPES and not self._find_addresses(query):
                 return Unanswered.ASK_UPSTREAM
@@ -171,14 +179,15 @@ class Answerer:
             if query.question_count == 1 and not self._is_complete():
                 return Unanswered.WAIT
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
-        if query.record_type != TYPE_A:
-            return _fixed(_body(flags | AA | RA, _NOERROR, query))
-        subnets = None
-        if len(addresses) > 1:
+        subnets, wanted = None, _select(addresses, query.record_type)
+        if len(wanted) > 1:
             subnets = find_subnets()
-            addresses = self._find_addresses(query, subnets) or addresses
-        head = query.wire_name + _RECORD_HEAD.pack(TYPE_A, CLASS_IN, self._ttl, 4)
-        records = [head + address.to_bytes(4, "big") for address in addresses]
+            wanted = _select(self._find_addresses(query, subnets), query.record_type) or wanted
+        if not wanted:
+            return _fixed(_body(flags | AA | RA, _NOERROR, query))
+        size = 4 if query.record_type == TYPE_A else 16
+        head = query.wire_name + _RECORD_HEAD.pack(query.record_type, CLASS_IN, self._ttl, size)
+        records = [head + address.to_bytes(size, "big") for address in wanted]
         limit = min(query.udp_limit, _LONGEST_DATAGRAM) if is_limited else _LONGEST_MESSAGE
         room = max(limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH, 0)
         fitting = min(len(records), room // len(records[0]))
@@ -197,13 +206,8 @@ class Answerer:
         labels = query.labels if len(query.labels) > 1 else (*query.labels, *self._domain)
         return self._names.lookup("".join(f"{_label_text(label)}." for label in labels), subnets)
 
-    def _reverse(self, flags: int, query: Query) -> Ready | Unanswered:
-        """Section 4.3."""
-        raw = [_label_text(label) for label in query.labels[: -len(_REVERSE)]]
-        try:
-            address = parse_address(".".join(reversed(raw)))
-        except UsageProblem:
-            address = None
+    def _reverse(self, flags: int, query: Query, address: int | None) -> Ready | Unanswered:
+        """Section 4.3. address: None if the name has none."""
         if query.record_type in ZONE_TYPES:
             if address is None or self._names.reverse(address) is None:
                 return Unanswered.ASK_UPSTREAM
@@ -214,10 +218,30 @@ class Answerer:
         hostname = self._names.reverse(address)
         data = encode_name(hostname) if hostname is not None else None
         if data is None:
-            is_private = not IPv4Address(address).is_global
+            is_private = not ip_address(address).is_global
             return Unanswered.WAIT if is_private and not self._is_complete() else Unanswered.ASK_UPSTREAM
         record = query.wire_name + _RECORD_HEAD.pack(TYPE_PTR, CLASS_IN, self._ttl, len(data)) + data
         return _fixed(_body(flags | AA | RA, _NOERROR, query, [record]))
+
+
+def _select(addresses: Sequence[int], record_type: int) -> list[int]:
+    """Those that answer a question of this type."""
+    return [one for one in addresses if record_type == (TYPE_AAAA if is_address6(one) else TYPE_A)]
+
+
+def _read_reverse(labels: Sequence[bytes]) -> int | None:
+    try:
+        return parse_address(".".join(map(_label_text, reversed(labels[: -len(_REVERSE)]))))
+    except UsageProblem:
+        return None
+
+
+def _read_reverse6(labels: Sequence[bytes]) -> int | None:
+    """labels: in lower case, a hexadecimal digit each (RFC 3596, 2.5)."""
+    digits = labels[: -len(_REVERSE6)][::-1]
+    if len(digits) != 32 or not all(len(one) == 1 and one in b"0123456789abcdef" for one in digits):
+        return None
+    return address if is_address6(address := int(b"".join(digits), 16)) else None
 
 
 def server_failure(packet: bytes) -> bytes:

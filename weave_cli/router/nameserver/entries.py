@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Final, Generic, TypeVar
 
 from weave_cli.addresses import Cidr
+from weave_cli.contracts.ipv6 import find_ipv4
 from weave_cli.names import EXTERN_OWNER, PeerName
 
 #: (container id, origin, address, hostname), compared case-sensitively.
@@ -39,6 +40,7 @@ class Entry:
     origin: PeerName
     """The only peer that may change the entry."""
     address: int
+    """Of either family; see `is_address6`."""
     hostname: str
     """Absolute, with the final dot, in the case in which it was registered."""
     version: int = 0
@@ -132,13 +134,13 @@ def _preference(entry: Entry) -> tuple[bool, str]:
 def find_matching(
     entries: Iterable[Entry], hostname: str | None, container: str | None, address: int | None
 ) -> list[Entry]:
-    """Entries that match all filters; None matches everything."""
+    """Entries that match all filters; None matches everything, and an address those derived from it."""
     wanted = None if hostname is None else fold_name(hostname.removesuffix(".") + ".")
     return [
         entry
         for entry in entries
         if (container is None or entry.container_id == container)
-        and (address is None or entry.address == address)
+        and (address is None or address in (entry.address, find_ipv4(entry.address)))
         and (wanted is None or fold_name(entry.hostname) == wanted)
     ]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, Self
 
+from weave_cli.addresses import is_address6
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.nameserver.entries import Entry, Identity, merge_entries, wire_order, without_twins
@@ -93,27 +94,33 @@ _ENTRY: Final = StructOf(
     ),
 )
 _MESSAGE: Final = StructOf("GossipData", (("Timestamp", INT), ("Entries", SliceOf(_ENTRY))))
+#: On the channel for IPv6, `Addr` has the lower half of the address.
+_ENTRY6: Final = StructOf("Entry6", (*_ENTRY.fields, ("Prefix", UINT)))
+_MESSAGE6: Final = StructOf("GossipData6", (("Timestamp", INT), ("Entries", SliceOf(_ENTRY6))))
+_HALF: Final = 1 << 64
 
 
 def encode_message(timestamp: int, entries: Iterable[Entry]) -> bytes:
-    """The bytes of a message; the entries must have different identities."""
+    """The bytes of a message; the entries must have different identities, and be of one family."""
     fields = [
         {
             "ContainerID": entry.container_id,
             "Origin": entry.origin,
-            "Addr": entry.address,
+            "Addr": entry.address % _HALF,
             "Hostname": entry.hostname,
             "Version": entry.version,
             "Tombstone": entry.tombstone,
+            **({"Prefix": entry.address // _HALF} if is_address6(entry.address) else {}),
         }
         for entry in sorted(entries, key=wire_order)
     ]
-    return encode_stream((_MESSAGE, {"Timestamp": timestamp, "Entries": fields}))
+    kind = _MESSAGE6 if fields and "Prefix" in fields[0] else _MESSAGE
+    return encode_stream((kind, {"Timestamp": timestamp, "Entries": fields}))
 
 
-def decode_message(data: bytes) -> tuple[int, Sequence[Entry]]:
+def decode_message(data: bytes, *, ipv6: bool = False) -> tuple[int, Sequence[Entry]]:
     """The sender's Unix seconds and the entries; raises RemoteProtocolError when it is no such message."""
-    (message,) = decode_stream(data, _MESSAGE)
+    (message,) = decode_stream(data, _MESSAGE6 if ipv6 else _MESSAGE)
     return message["Timestamp"], [_entry_of(fields) for fields in message["Entries"]]
 
 
@@ -151,8 +158,8 @@ def _place_of_timestamp(data: bytes) -> slice | None:
 
 
 def _entry_of(fields: dict[str, Any]) -> Entry:
-    address = fields["Addr"]
-    if address >= 1 << 32:
+    address = fields.get("Prefix", 0) * _HALF + fields["Addr"]
+    if not (is_address6(address) if "Prefix" in fields else address < 1 << 32):
         raise RemoteProtocolError(f"name record with the address {address}")
     return Entry(
         container_id=fields["ContainerID"],

@@ -26,6 +26,7 @@ CD: Final = 0x0010
 
 TYPE_A: Final = 1
 TYPE_PTR: Final = 12
+TYPE_AAAA: Final = 28
 TYPE_DS: Final = 43
 CLASS_IN: Final = 1
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, is_address6
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
@@ -33,8 +33,9 @@ from weave_cli.router.nameserver.reachability import Subnets, without_unreachabl
 
 _log = logging.getLogger(__name__)
 
-#: Name of the gossip channel.
+#: Names of the gossip channels. Go routers and earlier releases take no IPv6 on the first one.
 CHANNEL: Final = "nameserver"
+CHANNEL6: Final = "nameserver6"
 
 #: Most difference between the clocks of two hosts; beyond it Go routers close the connection.
 CLOCK_SKEW_LIMIT_S: Final = 900
@@ -82,8 +83,10 @@ class NameRegistry(Gossiper):
         #: Our own entries by identity without case.
         self._ours: dict[tuple[str, int, str], Identity] = {}
         self._known_states = KnownStates()
-        #: The complete state at a generation.
-        self._state: tuple[int, NameGossip] | None = None
+        #: The complete state at a generation, by whether it is that of IPv6.
+        self._states: dict[bool, tuple[int, NameGossip]] = {}
+        #: For CHANNEL6.
+        self.ipv6 = _Ipv6Gossiper(self)
         self._pending = PendingEntries()
         self._silent: frozenset[PeerName] = frozenset()
         self._unrepeated: set[Identity] = set()
@@ -110,7 +113,13 @@ class NameRegistry(Gossiper):
             # A network of this host only may have the subnet of the automatic one, too. Then nobody knows
             # which of them the client is on.
             local = self._local.subnets() - {self._default_subnet}
-            found = without_unreachable(found, subnets, local=local, isolated=self._isolated_subnets)
+            found = [
+                entry
+                for family in _split_families(found)
+                for entry in without_unreachable(
+                    family, subnets, local=local, isolated=self._isolated_subnets
+                )
+            ]
         return [entry.address for entry in without_silent(found, self._silent) or found]
 
     def reverse(self, address: int) -> str | None:
@@ -204,27 +213,31 @@ class NameRegistry(Gossiper):
 
     # Methods of Gossiper
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> NameGossip | None:
+    def on_broadcast(
+        self, source: PeerName, data: bytes, now: float, *, ipv6: bool = False
+    ) -> NameGossip | None:
         """A peer's announcement. What is valid is relayed with its original timestamp."""
-        received = self._receive(data, now)
+        received = self._receive(data, now, ipv6=ipv6)
         return NameGossip(received.entries, received.timestamp) if received.entries else None
 
-    def on_gossip(self, data: bytes, now: float) -> NameGossip | None:
+    def on_gossip(self, data: bytes, now: float, *, ipv6: bool = False) -> NameGossip | None:
         """A neighbour's state; only what was new is relayed."""
         split = split_message(data) if len(data) >= SHORTEST else None
         if split is not None and self._known_states.has(split[1], self.generation):
             _check_clock(split[0], now)
             return None
-        received = self._receive(data, now)
+        received = self._receive(data, now, ipv6=ipv6)
         if split is not None and not received.has_pending:
             self._known_states.add(split[1], self.generation)
         return NameGossip(received.news) if received.news else None
 
-    def complete_state(self, now: float) -> NameGossip | None:
+    def complete_state(self, now: float, *, ipv6: bool = False) -> NameGossip | None:
         """All entries of all peers, including removed ones."""
-        if self._state is None or self._state[0] != self.generation:
-            self._state = (self.generation, NameGossip(self._entries.values()))
-        return self._state[1] if self._entries else None
+        state = self._states.get(ipv6)
+        if state is None or state[0] != self.generation:
+            entries = _split_families(self._entries.values())[ipv6]
+            state = self._states[ipv6] = (self.generation, NameGossip(entries))
+        return state[1] if state[1].entries else None
 
     # Topology and time
 
@@ -279,9 +292,9 @@ class NameRegistry(Gossiper):
         self._delete(old)
         self._sweep_at = now + TOMBSTONE_LIFE_S if len(old) < len(tombstones) else None
 
-    def _receive(self, data: bytes, now: float) -> _Received:
+    def _receive(self, data: bytes, now: float, *, ipv6: bool) -> _Received:
         """Apply a message, after correcting what it says about our own entries."""
-        timestamp, sent = decode_message(data)
+        timestamp, sent = decode_message(data, ipv6=ipv6)
         _check_clock(timestamp, now)
         origins = {origin for origin in {e.origin for e in sent} if self._directory.is_known(origin)}
         received: list[Entry] = []
@@ -318,8 +331,9 @@ class NameRegistry(Gossiper):
         except RemoteProtocolError as problem:
             _log.warning("%s", problem)
             return
-        if news:
-            self.channel.gossip(NameGossip(news))
+        for gossiper, entries in zip((self, self.ipv6), _split_families(news), strict=True):
+            if entries:
+                gossiper.channel.gossip(NameGossip(entries))
 
     def _set_right(self, claimed: Entry, now: float) -> Entry:
         """What others believe about an entry of ours, corrected if it is wrong.
@@ -384,8 +398,31 @@ class NameRegistry(Gossiper):
                 self._repeat_at = now + REPEAT_AFTER_S
 
     def _broadcast(self, entries: Collection[Entry]) -> None:
-        if entries:
-            self.channel.broadcast(NameGossip(entries))
+        for gossiper, family in zip((self, self.ipv6), _split_families(entries), strict=True):
+            if family:
+                gossiper.channel.broadcast(NameGossip(family))
+
+
+class _Ipv6Gossiper(Gossiper):
+    def __init__(self, registry: NameRegistry) -> None:
+        self._registry = registry
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> NameGossip | None:
+        return self._registry.on_broadcast(source, data, now, ipv6=True)
+
+    def on_gossip(self, data: bytes, now: float) -> NameGossip | None:
+        return self._registry.on_gossip(data, now, ipv6=True)
+
+    def complete_state(self, now: float) -> NameGossip | None:
+        return self._registry.complete_state(now, ipv6=True)
+
+
+def _split_families(entries: Iterable[Entry]) -> tuple[list[Entry], list[Entry]]:
+    """Those of IPv4, and those of IPv6."""
+    families: tuple[list[Entry], list[Entry]] = ([], [])
+    for entry in entries:
+        families[is_address6(entry.address)].append(entry)
+    return families
 
 
 def _check_clock(timestamp: int, now: float) -> None:

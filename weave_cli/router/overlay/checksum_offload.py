@@ -17,7 +17,8 @@ import struct
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from weave_cli.router.overlay.fragmentation import IPV4_ETHERTYPE, internet_checksum
+from weave_cli.contracts.checksum import internet_checksum
+from weave_cli.router.overlay.fragmentation import IPV4_ETHERTYPE
 
 VIRTIO: Final = struct.Struct("=BBHHHH")
 VIRTIO_HEADER_LEN: Final = VIRTIO.size

@@ -1,6 +1,6 @@
 """Makes frames fit the path: fragments IPv4 packets, or answers with ICMP "fragmentation needed".
 
-Only plain Ethernet frames with IPv4 are looked into, no VLAN tags and no IPv6. Offsets in the frame:
+IPv6 is answered with "packet too big". Frames with VLAN tags are not looked into. Offsets with IPv4:
 
     12-13 ethertype | 14 version, header length in words | 16-17 total length | 18-19 identification
     20-21 flags (0x4000 don't fragment, 0x2000 more fragments), offset in units of 8 bytes | 24-25 checksum
@@ -11,20 +11,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.contracts.checksum import internet_checksum
+from weave_cli.contracts.icmpv6 import ETHERTYPE_IPV6, ICMPV6, wrap_icmpv6
 from weave_cli.router.overlay.sleeve_packets import ETHERNET_HEADER_LEN
-
-
-def internet_checksum(data: bytes) -> int:
-    """The Internet checksum (RFC 1071).
-
-    65536 is 1 modulo 65535, so the sum of all 16-bit words is the whole number modulo 65535. This is much
-    faster than adding words one by one.
-    """
-    if len(data) & 1:
-        data += b"\0"
-    whole = int.from_bytes(data, "big")
-    return 65535 - (whole % 65535 or (65535 if whole else 0))
-
 
 IPV4_ETHERTYPE: Final = b"\x08\x00"
 LEAST_IP_HEADER_LEN: Final = 20
@@ -122,6 +111,24 @@ def _may_be_answered(frame: bytes, ip: bytes, header: int) -> bool:
     return ip[9] != _PROTOCOL_ICMP or (len(ip) > header and ip[header] in _QUESTIONS)
 
 
+_IPV6_HEADER_LEN: Final = 40
+_LEAST_IPV6_MTU: Final = 1280
+_PACKET_TOO_BIG: Final = 2
+_FIRST_INFORMATIONAL: Final = 128
+
+
+def packet_too_big(frame: bytes, mtu: int) -> bytes | None:
+    """The same for a frame with IPv6 (RFC 4443, 3.2); None where no reply can be given, or would help."""
+    ip = frame[ETHERNET_HEADER_LEN:]
+    if frame[0] & 1 or mtu < _LEAST_IPV6_MTU or len(ip) <= _IPV6_HEADER_LEN:
+        return None
+    source, target = int.from_bytes(ip[8:24], "big"), int.from_bytes(ip[24:40], "big")
+    if not source or 0xFF in (ip[8], ip[24]) or (ip[6] == ICMPV6 and ip[40] < _FIRST_INFORMATIONAL):
+        return None
+    body = mtu.to_bytes(4, "big") + ip[: _LEAST_IPV6_MTU - _IPV6_HEADER_LEN - 8]
+    return frame[6:12] + frame[0:6] + ETHERTYPE_IPV6 + wrap_icmpv6(target, source, _PACKET_TOO_BIG, body)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FittedFrame:
     """The frames to send, and in which stream; or none with the reason, and possibly a reply to the
@@ -143,6 +150,11 @@ def fit_frame(frame: bytes, *, mtu: int, fragments_pass: bool, is_flooded: bool)
             return FittedFrame(frames=(frame,))
         answer = None if is_flooded else fragmentation_needed(frame, header, mtu)
         return FittedFrame(answer=answer, why_dropped="too big for the path, and must not be fragmented")
+    if frame[12:14] == ETHERTYPE_IPV6:
+        if fits:
+            return FittedFrame(frames=(frame,))
+        if not is_flooded and (answer := packet_too_big(frame, mtu)):
+            return FittedFrame(answer=answer, why_dropped="too big for the path, and must not be fragmented")
     if fragments_pass or header is None:
         return FittedFrame(frames=(frame,), dont_fragment=False)
     if fits:

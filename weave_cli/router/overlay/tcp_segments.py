@@ -14,6 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.contracts.checksum import internet_checksum
 from weave_cli.router.overlay.checksum_offload import (
     GSO_TCPV4,
     NEEDS_CHECKSUM,
@@ -23,7 +24,6 @@ from weave_cli.router.overlay.checksum_offload import (
     pseudo_header_sum,
     unfinished_header,
 )
-from weave_cli.router.overlay.fragmentation import internet_checksum
 from weave_cli.router.overlay.sleeve_packets import LARGEST_IP_PACKET
 
 _CHECKSUM_OFFSET: Final = 16

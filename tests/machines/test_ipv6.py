@@ -1,0 +1,58 @@
+"""IPv6 behind the firewalls of whole machines, and kernels that have none."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import pytest
+
+from tests.lab.checks import is_refused, until
+from tests.lab.hosts import Lab, LabHost
+from tests.machines.machine import Machine
+from tests.machines.matrix import DEBIAN_12, Row
+from tests.machines.test_everyday_use import answers, heed_doctor
+
+_FIREWALLS: Final = (
+    Row(userland=DEBIAN_12, kernel="bookworm", firewall="firewalld"),
+    Row(userland=DEBIAN_12, kernel="bullseye", firewall="ufw"),
+)
+
+
+def meet(machine: Machine, peer: LabHost, option: str) -> None:
+    for host, name in ((machine, "near"), (peer, "far")):
+        host.run(f"docker run -d --init --net=weave --name {name} $(weave dns-args) busybox sleep 1d")
+    until(lambda: "established vxlan" in peer.run("weave status connections"), 300, "VXLAN carries frames")
+    answers(peer, f"docker exec far ping {option} -c1 -W5 -s 3000 -q near")
+    answers(machine, f"docker exec near ping {option} -c1 -W5 -s 3000 -q far")
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("row", _FIREWALLS, ids=str)
+def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: LabHost) -> None:
+    lab.set_families(peer, 6)
+    machine.run(
+        f"ip -4 address flush dev eth0; ip address add $HOST1_IPV6/64 dev eth0 nodad;"
+        f" ip route add default via {lab.switch.address6(254)}"
+    )
+    machine.run("weave launch --ipv6")
+    assert "IPv6: " + machine.row.firewall + " keeps other hosts" in machine.sh("weave doctor").stdout
+    heed_doctor(machine)
+    peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
+    meet(machine, peer, "-6")
+
+
+@pytest.mark.timeout(3600)
+def test_a_kernel_without_ipv6_is_in_a_mesh_that_uses_it(lab: Lab, peer: LabHost) -> None:
+    row = Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")
+    lab.set_families(peer, 4, 6)
+    lab.set_families(third := lab.host(3), 6)
+    peer.run("weave launch --ipv6", timeout=300)
+    third.run("weave launch --ipv6 $HOST2_IPV6", timeout=300)
+    with Machine(row, lab, boot_options=("ipv6.disable=1",)) as machine:
+        is_refused(machine.sh("weave launch --ipv6"), "the kernel of this host has no IPv6")
+        machine.run("weave launch $HOST2")
+        until(
+            lambda: machine.run("cat /sys/class/net/weave/mtu") == "1430", 300, "it has the MTU of the others"
+        )
+        meet(machine, peer, "-4")
+        assert "WARN" not in machine.run("docker logs weave 2>&1")
