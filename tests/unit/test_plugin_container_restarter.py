@@ -39,7 +39,8 @@ def restarting(scenario: Callable[[FakeEngine, RouterMonitor, ContainerRestarter
             FakeDocker(engine),
             monitor,
             drivers=("weavemesh", "weave"),
-            wait_until_connected=lambda container: asyncio.sleep(0.001),
+            wait_until_connected=lambda container, waiting: asyncio.sleep(0.001),
+            on_started=lambda container: asyncio.sleep(0),
             pauses_s=(0.0, 0.01, 0.01, 0.01),
         )
         task = asyncio.create_task(restarter.run())

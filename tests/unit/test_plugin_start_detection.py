@@ -51,8 +51,13 @@ def find(
     is_docker_starting: bool = False,
     stopped_before: int = 0,
     asked: set[str] | None = None,
+    waiting: int = 0,
+    db_got: str = "",
 ) -> Cidr | None:
-    """The result on a host with stopped containers web and db, and others that never had an address."""
+    """The result on a host with stopped containers web and db, and others that never had an address.
+
+    db_got: we have started db before, and it runs with this address.
+    """
 
     async def run() -> Cidr | None:
         engine = FakeEngine()
@@ -100,7 +105,12 @@ def find(
         detector.locked = frozenset(locked)
         detector.asked = set() if asked is None else asked
         try:
-            with detector.expect(containers[expected].id if expected else ""):
+            if db_got:
+                with detector.expect(containers["db"].id, waiting):
+                    await detector.find_last_address(POOL)
+                containers["db"].is_running, containers["db"].addresses = True, {"net": db_got}
+                await detector.verify(containers["db"].id)
+            with detector.expect(containers[expected].id if expected else "", waiting):
                 return await detector.find_last_address(POOL)
         finally:
             journal.close()
@@ -152,3 +162,12 @@ def test_container_that_we_start_is_known_however_many_stopped_after_it(tmp_path
 
 def test_a_container_that_is_just_stopping_is_waited_for(tmp_path: Path) -> None:
     assert find(tmp_path, "web", "restarting") == WEB
+
+
+@pytest.mark.parametrize(("db_got", "is_asked"), [("10.32.0.2", False), ("10.32.0.77", True)])
+def test_docker_is_not_asked_while_many_wait_unless_others_start_containers(
+    tmp_path: Path, db_got: str, is_asked: bool
+) -> None:
+    asked: set[str] = set()
+    assert find(tmp_path, expected="web", waiting=100, db_got=db_got, asked=asked) == WEB
+    assert bool(asked) == is_asked

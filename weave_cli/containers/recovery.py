@@ -95,14 +95,15 @@ def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[Failed
             yield _to_failed(facts)
 
 
-def list_sharing(client: Docker, owner: FailedContainer) -> Iterator[FailedContainer]:
-    """Those that use the network of that container (`--net=container:X`) and failed because it was down."""
-    modes = {f"container:{owner.id}", f"container:{owner.name}"}
+def list_sharing(client: Docker) -> dict[str, list[FailedContainer]]:
+    """Those that failed because the X of their `--net=container:X` was down, by X: an id or a name."""
+    found: dict[str, list[FailedContainer]] = {}
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
-        if (row.get("HostConfig") or {}).get("NetworkMode") in modes:
-            facts = inspect_container(client, row["Id"])
-            if facts is not None and _failed(facts, _OWNER_STOPPED):
-                yield _to_failed(facts)
+        kind, _, owner = ((row.get("HostConfig") or {}).get("NetworkMode") or "").partition(":")
+        facts = inspect_container(client, row["Id"]) if kind == "container" else None
+        if facts is not None and _failed(facts, _OWNER_STOPPED):
+            found.setdefault(owner, []).append(_to_failed(facts))
+    return found
 
 
 def failed_without_plugin(facts: Facts) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
 from weave_cli.containers.async_client import AsyncDockerClient
@@ -37,14 +37,18 @@ class ContainerRestarter:
         monitor: RouterMonitor,
         *,
         drivers: Collection[str],
-        wait_until_connected: Callable[[str], Coroutine[Any, Any, None]],
+        wait_until_connected: Callable[[str, int], Coroutine[Any, Any, None]],
+        on_started: Callable[[str], Awaitable[None]],
         pauses_s: Sequence[float] = _PAUSES_S,
     ) -> None:
-        """wait_until_connected: returns when the container that is being started is on its networks."""
+        """wait_until_connected: returns when the container that is being started is on its networks; it
+        is also told how many wait behind it.
+        """
         self._docker = docker
         self._monitor = monitor
         self._drivers = frozenset(drivers)
         self._wait_until_connected = wait_until_connected
+        self._on_started = on_started
         self._pauses_s = pauses_s
         self._connecting = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -68,24 +72,34 @@ class ContainerRestarter:
 
     async def _restart_failed(self) -> None:
         found = await self._docker.call(_list_failed, self._drivers)
+        sharing = await self._docker.call(list_sharing) if found else {}
         limit = asyncio.Semaphore(_MOST_PARALLEL)
-        await asyncio.gather(*(self._start(one, limit) for one in found))
+        await asyncio.gather(
+            *(self._start(one, len(found) - place, sharing, limit) for place, one in enumerate(found, 1))
+        )
 
-    async def _start(self, failed: FailedContainer, limit: asyncio.Semaphore) -> None:
+    async def _start(
+        self,
+        failed: FailedContainer,
+        waiting: int,
+        sharing: Mapping[str, Sequence[FailedContainer]],
+        limit: asyncio.Semaphore,
+    ) -> None:
         async with limit:
             try:
                 async with self._connecting:
                     starting = asyncio.create_task(self._docker.call(restart_failed, failed))
-                    connected = asyncio.create_task(self._wait_until_connected(failed.id))
+                    connected = asyncio.create_task(self._wait_until_connected(failed.id, waiting))
                     try:
                         await asyncio.wait((starting, connected), return_when=asyncio.FIRST_COMPLETED)
                     finally:
                         connected.cancel()
                 if await starting:
                     _log_started(failed)
-                    for sharing in await self._docker.call(lambda client: list(list_sharing(client, failed))):
-                        if await self._docker.call(restart_failed, sharing):
-                            _log_started(sharing)
+                    await self._on_started(failed.id)
+                    for other in (*sharing.get(failed.id, ()), *sharing.get(failed.name, ())):
+                        if await self._docker.call(restart_failed, other):
+                            _log_started(other)
             except DockerProblem as problem:
                 log.warning("could not start container %s: %s", failed.name, problem)
 

@@ -4,6 +4,9 @@ Docker's request for an address does not name the container. But while Docker co
 network, it does not answer questions about that one, and about all others at once. If more than one container
 may be meant, as when many start together, none is chosen: a container gets a new address rather than that of
 another one.
+
+Asking takes a request for each stopped container, too much when we start hundreds one after the other. Then
+a request is taken to be for the container that we start, until one of them turns out to have another address.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from weave_cli.addresses import Cidr, format_address
-from weave_cli.containers.assigned_addresses import list_unconnected
+from weave_cli.containers.assigned_addresses import list_assigned, list_unconnected
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.locked import find_locked
 from weave_cli.daemons.tasks import in_thread
@@ -37,6 +40,8 @@ _TRIES: Final = 8
 _PAUSE_S: Final = 0.15
 #: More are not asked about: each question costs Docker a little.
 _MOST_CANDIDATES: Final = 64
+#: While more containers wait for us to start them, Docker is not asked.
+_LONGEST_ASKING_QUEUE: Final = 32
 
 
 class StartDetector:
@@ -55,15 +60,28 @@ class StartDetector:
         self._conflicts = conflicts
         self._drivers = frozenset(drivers)
         self._expected = ""
+        self._waiting = 0
+        #: The addresses that were chosen without asking, by the container that they were meant for.
+        self._assumed: dict[str, set[str]] = {}
+        self._may_assume = True
 
     @contextmanager
-    def expect(self, container_id: str) -> Iterator[None]:
-        """We start this container ourselves."""
-        self._expected = container_id
+    def expect(self, container_id: str, waiting: int = 0) -> Iterator[None]:
+        """We start this container ourselves, and then so many others."""
+        self._expected, self._waiting = container_id, waiting
         try:
             yield
         finally:
             self._expected = ""
+
+    async def verify(self, container_id: str) -> None:
+        """Call this when a container that we started runs. Raises DockerProblem."""
+        if assumed := self._assumed.pop(container_id, None):
+            found = await self._docker.call(list_assigned, self._drivers, [container_id])
+            actual = {one.address for one in found.get(container_id, ()) if one.address}
+            if actual and not assumed <= actual:  # without any, it has ended already
+                log.info("others start containers, too: asking Docker which one wants an address")
+                self._may_assume = False
 
     async def find_last_address(self, pool: Pool) -> Cidr | None:
         """The last address in the pool of the container that is being started; None if that is uncertain."""
@@ -72,6 +90,10 @@ class StartDetector:
         candidates = self._list_candidates(pool)
         if not candidates:
             return None
+        expected = [one for one in candidates if one.container == self._expected]
+        if len(expected) == 1 and self._may_assume and self._waiting > _LONGEST_ASKING_QUEUE:
+            self._assumed.setdefault(self._expected, set()).add(format_address(expected[0].address))
+            return Cidr(expected[0].address, expected[0].prefix_len)
         try:
             async with asyncio.timeout(_LIMIT_S):
                 container = await self._find_starting(pool, {one.container for one in candidates})

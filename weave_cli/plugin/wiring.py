@@ -82,7 +82,11 @@ class Plugin:
             docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
         )
         self._restarter = ContainerRestarter(
-            docker, self._monitor, drivers=drivers, wait_until_connected=self._wait_until_connected
+            docker,
+            self._monitor,
+            drivers=drivers,
+            wait_until_connected=self._wait_until_connected,
+            on_started=self._starts.verify,
         )
         self._leaks = LeakCounter()
         interval_s = plugin_look_s() or RECONCILE_INTERVAL_S
@@ -204,9 +208,9 @@ class Plugin:
             self._mesh_wide.check_again()
             self._default.check_again()
 
-    async def _wait_until_connected(self, container_id: str) -> None:
+    async def _wait_until_connected(self, container_id: str, waiting: int) -> None:
         known = [one for one in self._journal.list_container_addresses() if one.container == container_id]
-        with self._starts.expect(container_id):
+        with self._starts.expect(container_id, waiting):
             await self._conflicts.wait_for_endpoints(max(1, len(known)))
 
     def _clear_isolated_network(self, key: str) -> None:
