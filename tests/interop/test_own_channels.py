@@ -1,4 +1,4 @@
-"""Channels that only our routers know, `weave-inquiry` and `networks`, with a Go router in the middle."""
+"""Channels that only our routers know, such as `weave-inquiry`, with a Go router in the middle."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 from tests.interop.conftest import MakePeer
+from tests.interop.names import resolve
 from tests.interop.peers import Peer, logs_of, wait_for_chain
 from tests.kernel.programs import eventually
 
@@ -38,6 +39,8 @@ def test_a_go_router_passes_on_what_only_ours_understand(make_peer: MakePeer) ->
         assert answers[two.name] is not None, logs_of(one, go, two)
     assert one.ask("PUT", "/network/shop?subnet=10.32.8.0/24&internal=true")[0] == 204
     eventually(lambda: "shop" in _networks(two), lambda: logs_of(one, go, two), 60)
+    one.add_name("far.weave.local.", "weave:extern", "2001:db8::7")
+    eventually(lambda: resolve(two, "far", "AAAA") == {"2001:db8::7"}, lambda: logs_of(one, go, two), 60)
     # A new connection begins with all that is known on every channel.
     two.kill()
     two.start(go, options=("--no-discovery",))

@@ -209,3 +209,39 @@ def test_doctor_names_the_rule_that_blocks_ipv6(lab: Lab, host: LabHost) -> None
         assert "ip6tables-nft -t filter -I INPUT -p tcp --dport 6783 -j ACCEPT" in said
     finally:
         host.run("ip6tables -P INPUT ACCEPT; ip6tables -D INPUT -p icmpv6 -j ACCEPT")
+
+
+def test_containers_meet_again_after_a_new_address_and_a_power_cut(lab: Lab, two_hosts: TwoHosts) -> None:
+    one, two = two_hosts
+    for host in two_hosts:
+        lab.set_families(host, 6)
+    one.run("weave launch --ipv6", timeout=120)
+    two.run("weave launch --ipv6 --wait $HOST1_IPV6", timeout=120)
+    start(one, "foo", FOO)
+    start(two, "bar", f"{BAR} --restart=always")
+    pings(two, "bar", "-6 foo")
+    new = lab.switch.address6(77)
+    two.run(f"ip address add {new}/64 dev eth0 nodad; ip address del $HOST2_IPV6/64 dev eth0")
+    try:
+        until(lambda: f"[{new}]" in one.run("weave status connections"), 30, "it is known by its new address")
+        pings(one, "foo", "-6 bar", timeout=30)
+    finally:
+        two.power_off()
+        two.boot()
+    for family in ("-6", "-4"):
+        pings(one, "foo", f"{family} bar", timeout=90)
+
+
+def test_a_host_that_keeps_its_mtu_loses_no_large_packets(lab: Lab, three_hosts: ThreeHosts) -> None:
+    """As earlier releases do."""
+    both, new, old = three_hosts
+    lab.set_families(both, 4, 6)
+    lab.set_families(new, 6)
+    both.run("weave launch", timeout=120)
+    new.run("weave launch --wait $HOST1_IPV6", timeout=120)
+    old.run("WEAVE_MTU=1450 weave launch --wait $HOST1", timeout=120)
+    start(both, "foo", FOO)
+    start(old, "bar", BAR)
+    connects(both, (4, "sleeve"), (6, "vxlan"), timeout=60)
+    carries_all_sizes(old, "bar", "foo")
+    assert "set WEAVE_MTU lower" in old.run("weave status connections")

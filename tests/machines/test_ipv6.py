@@ -10,7 +10,7 @@ from tests.lab.checks import is_refused, until
 from tests.lab.hosts import Lab, LabHost
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, Row
-from tests.machines.test_everyday_use import answers, heed_doctor
+from tests.machines.test_everyday_use import answers, find_wrong
 
 _FIREWALLS: Final = (
     Row(userland=DEBIAN_12, kernel="bookworm", firewall="firewalld"),
@@ -34,9 +34,12 @@ def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: La
         f"ip -4 address flush dev eth0; ip address add $HOST1_IPV6/64 dev eth0 nodad;"
         f" ip route add default via {lab.switch.address6(254)}"
     )
-    machine.run("weave launch --ipv6")
-    assert "IPv6: " + machine.row.firewall + " keeps other hosts" in machine.sh("weave doctor").stdout
-    heed_doctor(machine)
+    has_filter = machine.row.firewall == "firewalld"
+    assert ("reverse path filter" in machine.run("weave launch --ipv6 2>&1")) == has_filter
+    found = {code: mend for code, mend in find_wrong(machine).items() if code.startswith("firewall.")}
+    assert set(found) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
+    for mend in found.values():
+        machine.run(mend.partition(" (")[0])
     peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
     meet(machine, peer, "-6")
 

@@ -50,6 +50,16 @@ def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
             )
 
 
+def warn_of_ipv6_filter(reporter: Reporter) -> None:
+    """Call this when containers get IPv6 addresses."""
+    if firewalld.drops_bridged_ipv6():
+        reporter.notice(
+            "WARNING: containers do not reach each other by IPv6: firewalld's reverse path filter drops their"
+            " packets. See 'weave doctor'.",
+            NoticeCode.FIREWALL,
+        )
+
+
 def tear_down(reporter: Reporter) -> None:
     """Remove bridges, interfaces and firewall rules, and their configuration in other programs."""
     network.tear_down()

@@ -51,7 +51,7 @@ from weave_cli.names import (
     image_name,
 )
 from weave_cli.operations import preflight, services
-from weave_cli.operations.bridge import accept_bridges, warn_of_firewall
+from weave_cli.operations.bridge import accept_bridges, warn_of_firewall, warn_of_ipv6_filter
 from weave_cli.operations.ipv6_network import ensure_ipv6
 from weave_cli.operations.passwords import choose_password
 from weave_cli.operations.proxy import plan_proxy
@@ -128,6 +128,7 @@ def _follow_ipv6(client: Docker, network: str, settings: Settings, reporter: Rep
         return
     if subnet6 is not None:
         ensure_ipv6(client, network, subnet6, reporter)
+        warn_of_ipv6_filter(reporter)
 
 
 def _start(planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter) -> dict[Component, str]:

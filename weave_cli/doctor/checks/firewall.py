@@ -57,6 +57,8 @@ class FirewallState:
     """Rules and ports in that family, on a host that has a route in it."""
     uses_ipv6: bool = False
     """It has peers there, or no IPv4."""
+    drops_bridged_ipv6: bool = False
+    """Containers have IPv6 addresses, and firewalld drops their packets."""
 
     @property
     def is_ipv6(self) -> bool:
@@ -79,6 +81,14 @@ def check_firewall(facts: FirewallState) -> Iterator[Finding]:
         yield from _check_ours(facts)
     if facts.bridge_trial is not None:
         yield from _check_bridge(facts.bridge_trial)
+    if facts.drops_bridged_ipv6:
+        yield failure(
+            "firewall.bridge",
+            "IPv6: containers do not reach each other: firewalld's reverse path filter drops their packets",
+            why="with br_netfilter it sees packets that stay in a bridge, and this host has no route there",
+            mend="sed -i '/^IPv6_rpfilter=/d' /etc/firewalld/firewalld.conf;"
+            " echo IPv6_rpfilter=no >>/etc/firewalld/firewalld.conf; firewall-cmd --reload",
+        )
     if facts.port_trial is not None or facts.untried or facts.ipv6 is None:
         yield from _check_ports(facts)
     if facts.ipv6 is not None:

@@ -8,20 +8,21 @@ from contextlib import suppress
 from dataclasses import replace
 
 from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr, split_host_port
+from weave_cli.containers.attachments import list_driver_networks
 from weave_cli.contracts.firewall_trials import Port, PortTrial
 from weave_cli.contracts.kernel_ports import list_kernel_ports
 from weave_cli.contracts.reports import Report
 from weave_cli.doctor.checks.firewall import FirewallState
 from weave_cli.doctor.facts.circumstances import Circumstances
-from weave_cli.errors import HostProblem
+from weave_cli.errors import DockerProblem, HostProblem
 from weave_cli.host.bridge import read_bridge, read_exposures
 from weave_cli.host.firewall import iptables
-from weave_cli.host.firewall.firewalld import find_zone
+from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.rules import DNS_PORT, with_router_facts
 from weave_cli.host.firewall.trials import Path, find_path, try_bridge, try_ports
 from weave_cli.host.interfaces import find_interface_address
-from weave_cli.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.operations.bridge import firewall_facts
 
 
@@ -60,6 +61,7 @@ def read_firewall(around: Circumstances) -> FirewallState:
         dns_trial=_try_dns(around),
         docker_bridges=(around.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
         zone=_find_blocking_zone(port_trial),
+        drops_bridged_ipv6=_has_ipv6_networks(around) and drops_bridged_ipv6(),
     )
     uses_ipv6 = (port_trial is None and not untried) or bool(_list_peers(around, ipv6=True))
     port_trial, untried = _try_ports(around, ports, ipv6=True)
@@ -75,6 +77,13 @@ def read_firewall(around: Circumstances) -> FirewallState:
         zone=_find_blocking_zone(port_trial),
     )
     return replace(state, ipv6=ipv6, uses_ipv6=uses_ipv6)
+
+
+def _has_ipv6_networks(around: Circumstances) -> bool:
+    with suppress(DockerProblem):
+        networks = () if around.client is None else list_driver_networks(around.client)
+        return any(one.subnet6 and one.driver in (MESH_DRIVER, GLOBAL_DRIVER) for one in networks)
+    return False
 
 
 def _find_blocking_zone(trial: PortTrial | None) -> str:

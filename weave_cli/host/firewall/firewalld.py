@@ -8,6 +8,7 @@ operator has set at run time only.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
@@ -16,6 +17,7 @@ from weave_cli.contracts.host_files import on_host
 from weave_cli.contracts.networks import BRIDGE_PREFIX
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
+from weave_cli.host.sysctls import read_sysctl
 from weave_cli.host.system_bus import BusError, open_object
 from weave_cli.names import BRIDGE, TUNNEL_DEVICE
 
@@ -26,6 +28,7 @@ INTERFACES: Final = (BRIDGE, f"{BRIDGE_PREFIX}+", TUNNEL_DEVICE)
 #: Docker makes the first one for its own bridges; the second one is on every host. Both accept everything.
 _DOCKER_ZONE: Final = "docker"
 _TRUSTED_ZONE: Final = "trusted"
+_CONFIGURATION: Final = "/etc/firewalld/firewalld.conf"
 _ZONES: Final = "/etc/firewalld/zones"
 _SHIPPED_ZONES: Final = "/usr/lib/firewalld/zones"
 _NAME: Final = "org.fedoraproject.FirewallD1"
@@ -100,6 +103,16 @@ def find_zone(device: str) -> str:
             zone = firewalld.call(_ZONE_API, "getZoneOfInterface", device)
             return str(zone or firewalld.call(_NAME, "getDefaultZone"))
     return ""
+
+
+def drops_bridged_ipv6() -> bool:
+    """Does its reverse path filter see frames between containers? The host has no route to their subnets."""
+    if read_sysctl("bridge/bridge-nf-call-ip6tables") != "1" or not find_zone(BRIDGE):
+        return False
+    with suppress(OSError):
+        text = on_host(_CONFIGURATION).read_text(errors="replace")
+        return not re.search(r"(?mi)^\s*IPv6_rpfilter\s*=\s*(no|false)\s*$", text)
+    return True  # the default
 
 
 def _failure(doing: str, act: str, zone: str, problem: Exception) -> HostProblem:

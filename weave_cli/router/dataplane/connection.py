@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
@@ -78,6 +79,8 @@ class Connection:
         self.controls = ControlCodec(self.common, is_compatible=features.overlays is None)
         self.switch = OverlaySwitch((), {})
         self.is_established = self.has_our_key = False
+        #: Gives the kernel its first entry for the neighbour.
+        self.start: asyncio.Task[None] | None = None
         #: When it began, or last changed its overlay.
         self.changed_at = time.monotonic()
 

@@ -107,6 +107,7 @@ class DataPlane:
 
     def use_ipv6(self) -> None:
         """Hosts are connected by IPv6 from now on; new connections wait until the devices are ready."""
+        self.connections.vxlan.uses_ipv6 = True
         self.connections.preparation = self._tasks.begin(self.upkeep.use_ipv6(self._follow_ipv6))
 
     async def _follow_ipv6(self, network: HostNetwork) -> None:

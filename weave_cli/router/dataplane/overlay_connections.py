@@ -61,6 +61,7 @@ class OverlayConnections:
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)
         latency = Latency()
         self.vxlan = VxlanPaths(settings.name, rng=rng, act=self._act_in_kernel, latency=latency)
+        self.vxlan.uses_ipv6 = settings.uses_ipv6
         self.sleeve = SleevePaths(
             settings.name,
             udp_port=settings.mesh_port,
@@ -164,7 +165,7 @@ class OverlayConnections:
         connection.switch = OverlaySwitch(tried, obstacles)
         self._connections[conn_id] = connection
         if tried:
-            self._tasks.begin(self._start(conn_id, connection))
+            connection.start = self._tasks.begin(self._start(conn_id, connection))
         elif common:
             self._fail(conn_id, f"no working forwarders to {connection.who}: {kernel_overlay}: {obstacle}")
         else:
@@ -181,7 +182,7 @@ class OverlayConnections:
             return
         name, sub_tag, body = connection.controls.decode(tag, payload)
         if name == WIREGUARD and sub_tag == SUB_TAG_KEY:
-            self._tasks.begin(self._keys.admit(conn_id, connection, body))
+            self._tasks.begin(self._admit(conn_id, connection, body))
         else:
             self._paths(name).receive_control(conn_id, sub_tag, body)
 
@@ -295,6 +296,12 @@ class OverlayConnections:
         if connection.is_initiator and connection.switch.is_tried(WIREGUARD):
             self._keys.offer(conn_id, connection)
         self.vxlan.start(conn_id)
+
+    async def _admit(self, conn_id: int, connection: Connection, key_offer: bytes) -> None:
+        """The neighbour's key may arrive while our devices are still being prepared."""
+        if connection.start is not None and not connection.start.done():
+            await asyncio.wait((connection.start,))
+        await self._keys.admit(conn_id, connection, key_offer)
 
     def _act_in_kernel(self, conn_id: int, event: Any) -> None:
         if connection := self._connections.get(conn_id):

@@ -25,7 +25,13 @@ from weave_cli.host.ip_sockets import (
 from weave_cli.names import BRIDGE, PeerName
 from weave_cli.router.dataplane.connection import Connection
 from weave_cli.router.dataplane.paths import Paths
-from weave_cli.router.overlay.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, decode_heartbeat
+from weave_cli.router.overlay.heartbeat import (
+    ETHERNET_HEADER_LEN,
+    ETHERTYPE,
+    Heartbeat,
+    HeartbeatKind,
+    decode_heartbeat,
+)
 from weave_cli.router.overlay.heartbeat_pace import CHECK_S, SHORTEST_INTERVAL_S, HeartbeatPace, Latency
 from weave_cli.router.overlay.interface import Held
 from weave_cli.router.overlay.vni_header import VXLAN_HEADER
@@ -56,6 +62,9 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._pace = HeartbeatPace()
         self._interval_s = SHORTEST_INTERVAL_S
         self._relays: Collection[PeerName] = ()
+        self._mtu = 0
+        #: Whether some hosts are connected by IPv6, so that the MTU has gone down.
+        self.uses_ipv6 = False
 
     def open(self) -> None:
         """Listen for heartbeats, on new devices if they were made anew. Raises HostProblem."""
@@ -71,6 +80,7 @@ class VxlanPaths(Paths[VxlanConnection]):
     def connect(self, connection: Connection, mtu: int) -> None:
         """Prepare a connection, which starts later. Raises HostProblem if there is no route."""
         end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else ""
+        self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
         self.overlays[end.conn_id] = VxlanConnection(
             connection.neighbour,
@@ -85,6 +95,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._follow_pace()
 
     def set_mtu(self, mtu: int) -> None:
+        self._mtu = mtu
         for overlay in self.overlays.values():
             overlay.set_mtu(mtu)
 
@@ -153,9 +164,17 @@ class VxlanPaths(Paths[VxlanConnection]):
 
     def _on_readable(self) -> None:
         assert self._socket is not None
-        for heartbeat in filter(None, map(decode_heartbeat, self._socket.receive())):
-            self._hear(heartbeat)
+        for frame in self._socket.receive():
+            if not self._has_former_mtu(frame) and (heartbeat := decode_heartbeat(frame)):
+                self._hear(heartbeat)
         self._send_heartbeats_together()
+
+    def _has_former_mtu(self, frame: bytes) -> bool:
+        """Earlier releases do not lower theirs for IPv6, and the bridge drops such frames for containers.
+
+        Left unanswered, they make the neighbour change to `sleeve`, which fragments them.
+        """
+        return self.uses_ipv6 and 0 < len(frame) - ETHERNET_HEADER_LEN - self._mtu <= IPV6_OVERHEAD
 
     def _hear(self, heartbeat: Heartbeat) -> None:
         if (conn_id := self._by_uid.get(heartbeat.uid)) is not None:
