@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
@@ -553,6 +554,24 @@ def test_further_connections_are_announced_together_when_no_more_come() -> None:
         assert sent_topology(node, 2, now) == {}
     node.on_wake(6.7)
     assert sent_topology(node, 2, 6.7)[US].linked == set(range(1, 8))
+
+
+def test_a_large_mesh_hears_of_further_connections_seldom_and_of_lost_ones_at_once() -> None:
+    node = well_connected_node()
+    node.receive(1, Tag.GOSSIP, topology_message(1, replace(described(1, *range(2, 200)), version=99)), 5)
+    add_with_connections(node, 5, 4, 6)
+    node.on_wake(12)
+    assert 5 in sent_topology(node, 2, 12)[US].linked
+    add_with_connections(node, 6, 4, 13)
+    node.on_wake(19)
+    assert US not in sent_topology(node, 2, 19)
+    node.on_wake(121)
+    assert 6 in sent_topology(node, 2, 121)[US].linked
+    node.connection_ended(6, "gone", 123)
+    assert 6 not in sent_topology(node, 2, 123)[US].linked
+    add_with_connections(node, 6, 4, 124)
+    node.on_wake(130)
+    assert 6 in sent_topology(node, 2, 130)[US].linked, "a host that restarted is soon known to be back"
 
 
 def test_the_first_connections_of_a_peer_are_announced_at_once() -> None:

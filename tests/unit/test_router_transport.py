@@ -18,6 +18,7 @@ from weave_cli.names import PeerName
 from weave_cli.router.controlplane import transport
 from weave_cli.router.controlplane.mesh_runner import MeshRunner
 from weave_cli.router.controlplane.transport import Introduction, PeerLink, Transport
+from weave_cli.router.mesh.failure_detector import choose_idle_s
 from weave_cli.router.wire.connection import Introduced
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -260,3 +261,23 @@ async def test_a_client_may_hang_up_before_it_is_accepted(caplog: pytest.LogCapt
     finally:
         await listener.stop()
     assert not [record for record in caplog.records if record.levelno >= logging.ERROR]
+
+
+async def test_with_many_neighbours_the_first_probe_is_later_unless_one_is_watched(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    assert [choose_idle_s(count) for count in (63, 64, 128, 1000)] == [1, 2, 3, 3]
+    monkeypatch.setattr("weave_cli.router.controlplane.mesh_runner.choose_idle_s", lambda count: 3)
+    async with connected_peers() as (one, _):
+        (link,) = one.links
+
+        def read_idle_s() -> int:
+            ((_, silence_s, _),) = one.runner.silences()
+            assert link._socket is not None
+            idle_s = link._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
+            assert silence_s >= 1 - idle_s
+            return idle_s
+
+        assert read_idle_s() == 3
+        link.watch_closely()
+        assert read_idle_s() == 1

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import socket
 import struct
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 #: `tcpi_min_rtt` in struct tcp_info of linux/tcp.h: u32, microseconds, all ones if unknown.
@@ -54,6 +55,12 @@ def enable_keepalive(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _PROBE_INTERVAL_S)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _PROBE_INTERVAL_S)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _MAX_PROBES)
+
+
+def set_first_probe(connection: socket.socket, idle_s: int) -> None:
+    """After so many seconds without a packet; further ones follow each second."""
+    with suppress(OSError):  # closed meanwhile
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle_s)
 
 
 def read_silence(connection: socket.socket) -> Silence | None:

@@ -19,7 +19,7 @@ from weave_cli.router.controlplane.name_guard import NameGuard
 from weave_cli.router.controlplane.transport import PeerLink, Transport
 from weave_cli.router.dataplane.overlay_connections import OverlayConnections
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
-from weave_cli.router.mesh.failure_detector import is_silent
+from weave_cli.router.mesh.failure_detector import choose_idle_s, is_silent
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.overlay.control_messages import CONTROL_TAGS
@@ -141,6 +141,7 @@ class MeshRunner:
         for one in self._node.connections():
             link = self._links.get(one.conn_id)
             if link is not None and one.remote == features.name and one.remote_uid != features.uid:
+                link.watch_closely()
                 return EarlierConnection(
                     address=link.remote_ip,
                     nickname=self._node.nickname_of(one.remote),
@@ -200,10 +201,15 @@ class MeshRunner:
         return None if link is None else link.round_trip_us()
 
     def silences(self) -> Iterator[tuple[PeerName, float, int]]:
-        """Neighbours, seconds since their last packet, and how many of ours they have not answered."""
+        """Neighbours, seconds since their last packet, and how many of ours they have not answered.
+
+        The seconds are less those by which the first probe is put off.
+        """
+        idle_s = choose_idle_s(len(self._links))
         for link in self._links.values():
+            delay_s = link.probe_after(idle_s) - 1
             if (silence := link.silence()) is not None:
-                yield link.peer, *silence
+                yield link.peer, silence.seconds - delay_s, silence.unanswered
 
     def end_lost_connections(self, silent: frozenset[PeerName]) -> None:
         """Of neighbours that do not respond: those that cannot work again are dialled anew at once."""

@@ -23,7 +23,13 @@ from weave_cli.errors import HostProblem, LocalProtocolError
 from weave_cli.host.ip_sockets import family_of, has_ipv6, read_ip
 from weave_cli.host.listeners import find_listener
 from weave_cli.host.own_addresses import has_moved, is_own_address, lacks_family
-from weave_cli.host.tcp_info import Silence, enable_keepalive, read_round_trip_us, read_silence
+from weave_cli.host.tcp_info import (
+    Silence,
+    enable_keepalive,
+    read_round_trip_us,
+    read_silence,
+    set_first_probe,
+)
 from weave_cli.host.tcp_owner import find_tcp_owner
 from weave_cli.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection
@@ -103,6 +109,8 @@ class PeerLink(asyncio.Protocol):
         self._local_ip = ""
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
+        self._idle_s = 1
+        self._is_watched = False
         self._closed = False
 
     def send(self, *messages: tuple[int, bytes]) -> None:
@@ -123,6 +131,18 @@ class PeerLink(asyncio.Protocol):
     def silence(self) -> Silence | None:
         """How long the peer's host has not sent anything; None if that is not known."""
         return None if self._socket is None or self._closed else read_silence(self._socket)
+
+    def probe_after(self, idle_s: int) -> int:
+        """Let the kernel wait so long before it asks the peer's host; returns for how long it does wait."""
+        if idle_s != self._idle_s and self._socket is not None and not self._is_watched:
+            self._idle_s = idle_s
+            set_first_probe(self._socket, idle_s)
+        return self._idle_s
+
+    def watch_closely(self) -> None:
+        """From now on the kernel asks every second, however many neighbours there are."""
+        self.probe_after(1)
+        self._is_watched = True
 
     def is_of_local_user(self) -> bool:
         """Whether a process of this host is at the other end that is not root's."""

@@ -22,6 +22,11 @@ _NEXT_PACKET_S: Final = 0.2
 _REMEMBERED_S: Final = 60.0
 
 
+def choose_idle_s(neighbours: int) -> int:
+    """Seconds of silence before the first probe: with many neighbours, each is asked less often."""
+    return min(1 + neighbours // 64, 3)
+
+
 def is_silent(silence_s: float, unanswered: int) -> bool:
     """Whether a neighbour does not respond, by its last packet and how many of ours it has not answered."""
     return silence_s >= SILENCE_LIMIT_S and unanswered >= _MIN_UNANSWERED

@@ -51,6 +51,9 @@ OTHER_ADDRESS_FEATURE = "OtherAddress"
 _COLLECT_GAP_S = 1.0
 _ROUTES_GAP_S = 0.1
 _ROUTES_GAP_PER_PEER_S = 0.005
+#: The same for further connections between other peers, which only shorten routes, in large meshes.
+_SHORTCUTS_GAP_PER_PEER_S = 0.025
+_LARGE_MESH = 32
 
 
 class MeshNode:
@@ -79,6 +82,7 @@ class MeshNode:
         self._topology = TopologyUpdates(self._local_peer, self._peers, self._routes, self._channels, rng)
         self._collection_limit = RateLimiter(_COLLECT_GAP_S)
         self._route_reports = RateLimiter(_ROUTES_GAP_S)
+        self._shortcuts = RateLimiter(0.0)
         # spread out, for routers that start together
         self._next_gossip = now + rng.uniform(0, GOSSIP_INTERVAL_S)
         self._channels.open(
@@ -300,6 +304,7 @@ class MeshNode:
             self._topology.next_wake(),
             self._collection_limit.due,
             self._route_reports.due,
+            self._shortcuts.due,
             self._maker.next_wake(),
         )
         return min(moment for moment in moments if moment is not None)
@@ -314,11 +319,19 @@ class MeshNode:
     def set_back(self, by_s: float) -> None:
         """The clock was set back by this many seconds; timers are moved accordingly."""
         self._next_gossip -= by_s
-        for part in (self._topology, self._collection_limit, self._route_reports, self._maker):
+        for part in (
+            self._topology,
+            self._collection_limit,
+            self._route_reports,
+            self._shortcuts,
+            self._maker,
+        ):
             part.set_back(by_s)
 
     def _do_due_work(self, now: float) -> None:
         """Do rate-limited work that is due. Every public method that may request some ends with this."""
+        if self._shortcuts.take(now):
+            self._topology_changed(now)
         if self._collection_limit.take(now):
             self._collect(now)
         if (due := self._topology.next_wake()) is not None and due <= now:
@@ -338,9 +351,15 @@ class MeshNode:
             self._topology.relay_later(to_pass_on, now)
         elif to_pass_on:
             self._topology.relay(to_pass_on, now)
-        if applied.improved:
-            self._topology_changed(now)
-        self._collection_limit.request(now)
+        if not applied.has_only_shortcuts:
+            if applied.improved:
+                self._topology_changed(now)
+            self._collection_limit.request(now)
+        elif applied.improved:
+            self._routes.invalidate()
+            is_large = len(self._peers) >= _LARGE_MESH
+            self._shortcuts.gap_s = _SHORTCUTS_GAP_PER_PEER_S * len(self._peers) * is_large
+            self._shortcuts.request(now)
 
     def _topology_changed(self, now: float) -> None:
         self._routes.invalidate()

@@ -50,20 +50,25 @@ class Debouncer:
         self._first: float | None = None
         #: When the work may be done; None if it was not requested.
         self.due: float | None = None
+        self._done_at = float("-inf")
 
-    def request(self, now: float, *, quiet_s: float, longest_s: float) -> None:
-        """It is due `quiet_s` after the last request, and at the latest `longest_s` after the first."""
+    def request(self, now: float, *, quiet_s: float, longest_s: float, gap_s: float = 0.0) -> None:
+        """It is due `quiet_s` after the last request, and at the latest `longest_s` after the first; but
+        never sooner than `gap_s` after it was done.
+        """
         self._first = now if self._first is None else self._first
-        self.due = min(now + quiet_s, self._first + longest_s)
+        self.due = max(min(now + quiet_s, self._first + longest_s), self._done_at + gap_s)
 
     def is_due(self, now: float) -> bool:
         return self.due is not None and self.due <= now
 
-    def cancel(self) -> None:
-        """The work was done."""
+    def finish(self, now: float) -> None:
+        """The work was done. If that was for another reason, before it was due, no gap follows."""
+        self._done_at = now if self.is_due(now) else float("-inf")
         self._first = self.due = None
 
     def set_back(self, by_s: float) -> None:
+        self._done_at -= by_s
         if self._first is not None and self.due is not None:
             self._first -= by_s
             self.due -= by_s

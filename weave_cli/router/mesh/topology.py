@@ -40,6 +40,11 @@ _LONGEST_GAP_S: Final = 5.0
 _LONGEST_URGENT_GAP_S: Final = 1.0
 #: Further connections are announced when there was no new one for an interval, or else after this many.
 _MOST_GAPS: Final = 12
+#: A round of such announcements is a message for each pair of peers. So the time between two rounds grows
+#: with the square of the mesh, in steps of so many peers: 3 s from 32 on, 108 s from 192 on.
+_PEERS_PER_STEP: Final = 32
+_ROUND_GAP_S: Final = 3.0
+_MOST_STEPS: Final = 6
 
 
 class TopologyData:
@@ -154,7 +159,7 @@ class TopologyUpdates:
 
     def announce_later(self, now: float) -> None:
         """A connection has changed that only shortens routes. More of them are likely to follow."""
-        self._routine.request(now, quiet_s=self._gap_s, longest_s=_MOST_GAPS * self._gap_s)
+        self._request(self._routine, now)
 
     def relay(self, names: Iterable[PeerName], now: float) -> None:
         """A neighbour sent something new about these peers."""
@@ -165,7 +170,13 @@ class TopologyUpdates:
     def relay_later(self, names: Iterable[PeerName], now: float) -> None:
         """These peers have further connections. Most neighbours will soon hear it from them directly."""
         self._relayed_late.update(names)
-        self._late_relays.request(now, quiet_s=self._gap_s, longest_s=_MOST_GAPS * self._gap_s)
+        self._request(self._late_relays, now)
+
+    def _request(self, work: Debouncer, now: float) -> None:
+        steps = min(len(self._peers) // _PEERS_PER_STEP, _MOST_STEPS)
+        work.request(
+            now, quiet_s=self._gap_s, longest_s=_MOST_GAPS * self._gap_s, gap_s=_ROUND_GAP_S * steps**2
+        )
 
     def next_wake(self) -> float | None:
         others = (
@@ -181,7 +192,7 @@ class TopologyUpdates:
     def send(self, now: float) -> None:
         """Queue what is due for our neighbours."""
         if self._urgent.take(now) or self._routine.is_due(now):
-            self._routine.cancel()
+            self._routine.finish(now)
             ours = TopologyData(self._peers, frozenset({self._us, *self._introduced}))
             self._introduced.clear()
             self._channels.gossip_to_each(CHANNEL, lambda neighbour: ours)
@@ -191,7 +202,7 @@ class TopologyUpdates:
         if self._relays.take(now):
             self._send_relayed(self._relayed, self._routes.random_neighbours(self._rng, excluding=self._us))
         if self._late_relays.is_due(now):
-            self._late_relays.cancel()
+            self._late_relays.finish(now)
             self._send_relayed(self._relayed_late, [one.remote for one in self._channels.few_neighbours()])
 
     def _send_relayed(self, waiting: set[PeerName], neighbours: Collection[PeerName]) -> None:
