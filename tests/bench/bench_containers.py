@@ -2,8 +2,9 @@
 
     python -m tests.bench.bench_containers [--engine VERSION] [CONTAINERS ...]
 
-All containers have `--restart=always`. Commands are medians of five; restarts are single runs, until all
-containers run again. 500 containers take half an hour.
+All containers have `--restart=always`. Commands are medians of five; restarts are single runs, until no
+more containers come back: Docker loses some if it cannot stop them all within its own time limit.
+500 containers take half an hour.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from tests.lab.hosts import EngineSilent, Lab, LabHost
 from tests.lab.shell import CommandFailed
 
 _SIZES: Final = (10, 100)
+_STALLED_S: Final = 45.0
 _RUNS: Final = 5
 _DEADLINE_S: Final = 1800.0
 _OURS: Final = "--filter label=bench"
@@ -47,25 +49,36 @@ def measure(host: LabHost, count: int, network: str) -> Figures:
         ("power cut", host.power_off, host.boot),
     ):
         before = _list_addresses(host)
-        figures[f"{name}, s"] = _time_restart(host, count, down, up)
-        figures[f"{name}, addresses changed"] = len(before - _list_addresses(host))
+        figures[f"{name}, s"], running = _time_restart(host, count, down, up)
+        figures[f"{name}, not back"] = count - running
+        figures[f"{name}, addresses changed"] = len(_list_addresses(host) - before)
+        _replace_stopped(host, run)
         print(network, count, {key: round(value, 1) for key, value in figures.items()}, file=sys.stderr)
     host.run(f"docker ps -aq {_OURS} | xargs docker rm -f", timeout=_DEADLINE_S)
     return figures
 
 
-def _time_restart(host: LabHost, count: int, down: Callable[[], None], up: Callable[[], None]) -> float:
+def _time_restart(
+    host: LabHost, count: int, down: Callable[[], None], up: Callable[[], None]
+) -> tuple[float, int]:
+    """Seconds until the last container was back, and how many are."""
     begun = time.monotonic()
     down()
     try:
         up()
     except EngineSilent:  # the lab is less patient than hundreds of containers need
         host.run("until docker version; do sleep 1; done", timeout=_DEADLINE_S)
-    while (running := len(host.run(f"docker ps -q {_OURS} --filter status=running").split())) < count:
-        if (waited_s := time.monotonic() - begun) > _DEADLINE_S:
-            raise BenchProblem(f"{running} of {count} containers run after {waited_s:.0f} s")
-        time.sleep(0.1 + (count - running) / 100)
-    return time.monotonic() - begun
+    running, grew_at = 0, time.monotonic()
+    while running < count and time.monotonic() - grew_at < _STALLED_S:
+        time.sleep(0.1 + (count - running) / 100 if running else 0.1)
+        if (found := len(host.run(f"docker ps -q {_OURS} --filter status=running").split())) > running:
+            running, grew_at = found, time.monotonic()
+    return grew_at - begun, running
+
+
+def _replace_stopped(host: LabHost, run: str) -> None:
+    stopped = f"docker ps -aq {_OURS} --filter status=exited"
+    host.run(f"for one in $({stopped}); do docker rm -f $one; {run}; done", timeout=_DEADLINE_S)
 
 
 def _list_addresses(host: LabHost) -> set[str]:

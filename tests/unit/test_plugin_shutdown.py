@@ -79,3 +79,19 @@ def test_recently_started_docker_is_recognized(tmp_path: Path) -> None:
 
 
 AWAY = read_settings({"DOCKER_HOST": "unix:///nonexistent/docker.sock"})
+
+
+async def test_drain_goes_on_while_endpoints_are_deleted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("weave_cli.plugin.shutdown._PATIENCE_S", 1.0)
+    journal = Journal(str(tmp_path / "plugin.db"))
+    for name in "abcdefgh":
+        journal.save_endpoint(name, "n", "10.32.0.1/12")
+    task = asyncio.create_task(drain_endpoints(journal, lambda: asyncio.sleep(0, True)))
+    for name in "abcdefg":
+        await asyncio.sleep(0.3)
+        journal.mark_endpoint_gone(name)
+    assert not task.done()
+    await asyncio.wait_for(task, 20)
+    journal.close()

@@ -10,6 +10,8 @@ import pytest
 
 from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from weave_cli.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.containers.recovery import failed_without_plugin
+from weave_cli.errors import UsageProblem
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.protocol import Pool
@@ -99,7 +101,14 @@ def find(
         conflicts = ConflictDetector(journal, has_endpoint, is_link_present=lambda name: False)
         docker = Docker(engine)
         docker.is_starting = is_docker_starting
-        detector = Detector(read_settings({}), docker, journal, conflicts, drivers=("weavemesh",))
+        detector = Detector(
+            read_settings({"DOCKER_HOST": f"unix://{tmp_path}/none.sock"}),
+            docker,
+            journal,
+            conflicts,
+            drivers=("weavemesh",),
+            defers=True,
+        )
         detector.names = {one.id: name for name, one in containers.items()}
         detector.stopping = containers["restarting"]
         detector.locked = frozenset(locked)
@@ -171,3 +180,10 @@ def test_docker_is_not_asked_while_many_wait_unless_others_start_containers(
     asked: set[str] = set()
     assert find(tmp_path, expected="web", waiting=100, db_got=db_got, asked=asked) == WEB
     assert bool(asked) == is_asked
+
+
+def test_one_of_many_that_docker_starts_at_boot_is_left_for_us_to_start(tmp_path: Path) -> None:
+    with pytest.raises(UsageProblem) as refusal:
+        find(tmp_path, is_docker_starting=True, stopped_before=100)
+    state = {"Status": "exited", "Error": f"IpamDriver.RequestAddress: {refusal.value.message}"}
+    assert failed_without_plugin({"State": state, "HostConfig": {"RestartPolicy": {"Name": "always"}}})

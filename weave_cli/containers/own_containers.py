@@ -19,7 +19,14 @@ from docker.utils import version_lt
 from weave_cli import __version__
 from weave_cli.containers.client import Docker, docker_errors, list_container_rows, read_engine_facts
 from weave_cli.containers.extra_options import add_to_host_config
-from weave_cli.containers.specs import LOG_LIMITS, MAPPED_CAPABILITIES, STOP_GRACE_S, ContainerSpec, Mount
+from weave_cli.containers.specs import (
+    LOG_LIMITS,
+    MAPPED_CAPABILITIES,
+    PLUGIN_STOP_GRACE_S,
+    STOP_GRACE_S,
+    ContainerSpec,
+    Mount,
+)
 from weave_cli.error_codes import Code, ExitStatus
 from weave_cli.errors import DockerProblem
 from weave_cli.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, STATE_VOLUME
@@ -78,7 +85,7 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             name=spec.name,
             labels={**spec.extra.labels, **spec.labels},
             environment={**environment, **spec.extra.environment},
-            stop_timeout=STOP_GRACE_S,
+            stop_timeout=PLUGIN_STOP_GRACE_S if spec.component == "plugin" else STOP_GRACE_S,
             host_config=host_config,
         )
         container_id = str(answer["Id"])

@@ -45,6 +45,8 @@ _MAC_NOT_SHOWN: Final = "1.52"
 #: Settings of an endpoint that Docker keeps for a stopped container.
 _CONFIGURED: Final = ("IPAMConfig", "Links", "GwPriority")
 _STOPPED: Final = ("created", "exited", "dead")
+#: The plugin's answer to a request for an address while Docker starts hundreds of containers.
+STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
 #: Docker's error messages for a missing plugin or router. They must name weave's drivers or messages, because
 #: the container may also use networks of other plugins.
 _PLUGIN_MISSING: Final = re.compile(
@@ -61,6 +63,7 @@ _PLUGIN_MISSING: Final = re.compile(
             rf"{_CALL}{_NO_ADDRESS}weave container is not present\. Have you launched it\?",
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
+            rf"{_CALL}{STARTS_LATER}",
             # Once that was done, they can start.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
         )

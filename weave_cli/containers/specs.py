@@ -70,6 +70,8 @@ MAPPED_CAPABILITIES: Final = ("DAC_OVERRIDE",)
 #: Seconds until a stopping container is killed. Set explicitly, as the engine's default-stop-timeout may be
 #: shorter.
 STOP_GRACE_S: Final = 10
+#: The plugin's, when Docker shuts down: that waits as long, and hundreds of containers need it to disconnect.
+PLUGIN_STOP_GRACE_S: Final = 80
 
 #: By default Docker's logs grow without limit.
 LOG_LIMITS: Final = {"max-size": "10m", "max-file": "3"}

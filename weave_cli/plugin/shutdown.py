@@ -27,8 +27,10 @@ from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
 
-#: Docker kills a container ten seconds after asking it to stop, and we need time to exit.
-_LIMIT_S: Final = 8.0
+#: Docker kills us after PLUGIN_STOP_GRACE_S, and we need time to exit.
+_LIMIT_S: Final = 75.0
+#: For the next endpoint. Containers that ignore the signal are killed after ten seconds.
+_PATIENCE_S: Final = 15.0
 _POLL_S: Final = 0.1
 #: Docker releases the last address right after deleting the last endpoint.
 _LAST_RELEASE_S: Final = 0.5
@@ -53,10 +55,10 @@ async def is_docker_ending(docker: AsyncDockerClient, settings: Settings) -> boo
     )
 
 
-async def is_docker_reachable(settings: Settings) -> bool:
+async def is_docker_reachable(settings: Settings, timeout_s: float = _ANSWER_S) -> bool:
     """Does Docker's API answer? It does not during a shutdown."""
     try:
-        await in_thread(lambda: call(settings, "GET", "/version", timeout_s=_ANSWER_S), "docker")
+        await in_thread(lambda: call(settings, "GET", "/version", timeout_s=timeout_s), "docker")
     except DockerProblem:
         return False
     return True
@@ -82,7 +84,7 @@ def _read_ages(processes: str) -> Iterator[float]:
 async def drain_endpoints(
     journal: Journal, is_ending: Callable[[], Awaitable[bool]], *, limit_s: float = _LIMIT_S
 ) -> None:
-    """If Docker is shutting down, wait until all endpoints are deleted or the time is up."""
+    """If Docker is shutting down, wait until all endpoints are deleted, or no more are."""
     loop = asyncio.get_running_loop()
     ends_at = loop.time() + limit_s
     try:
@@ -90,9 +92,12 @@ async def drain_endpoints(
         if not left or not await is_ending():
             return
         log.info("Docker is shutting down: waiting for %d endpoints to be deleted", len(left))
-        while left and loop.time() < ends_at:
+        deleted_at = loop.time()
+        while left and loop.time() < min(ends_at, deleted_at + _PATIENCE_S):
             await asyncio.sleep(_POLL_S)
-            left = journal.list_endpoints(is_gone=False)
+            before, left = left, journal.list_endpoints(is_gone=False)
+            if len(left) < len(before):
+                deleted_at = loop.time()
         await asyncio.sleep(_LAST_RELEASE_S)
         if left:
             log.warning("%d endpoints were not deleted in time", len(left))

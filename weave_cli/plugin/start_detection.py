@@ -21,11 +21,13 @@ from weave_cli.addresses import Cidr, format_address
 from weave_cli.containers.assigned_addresses import list_assigned, list_unconnected
 from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.locked import find_locked
+from weave_cli.containers.recovery import STARTS_LATER
 from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import DockerProblem
+from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.protocol import Pool
+from weave_cli.plugin.shutdown import is_docker_reachable
 from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -35,6 +37,7 @@ log = logging.getLogger(__name__)
 _ANSWER_S: Final = 0.25
 #: At boot, when we start the containers, Docker has much to do.
 _ANSWER_AT_BOOT_S: Final = 2.0
+_DOCKER_START_S: Final = 600.0
 _LIMIT_S: Final = 3.0
 _TRIES: Final = 8
 _PAUSE_S: Final = 0.15
@@ -53,7 +56,11 @@ class StartDetector:
         conflicts: ConflictDetector,
         *,
         drivers: Collection[str],
+        defers: bool = False,
     ) -> None:
+        """defers: containers may fail while Docker starts, as they do when the plugin is one of them."""
+        self._defers = defers
+        self._question: asyncio.Task[bool] | None = None
         self._settings = settings
         self._docker = docker
         self._journal = journal
@@ -84,10 +91,16 @@ class StartDetector:
                 self._may_assume = False
 
     async def find_last_address(self, pool: Pool) -> Cidr | None:
-        """The last address in the pool of the container that is being started; None if that is uncertain."""
-        if self._docker.away_s() > 0:
-            return None  # Docker starts all its containers before it answers anybody
+        """The last address in the pool of the container that is being started; None if that is uncertain.
+
+        Raises UsageProblem for a container that we had better start ourselves.
+        """
         candidates = self._list_candidates(pool)
+        if self._docker.away_s() > 0:  # Docker starts all its containers before it answers anybody
+            # With few, all have failed before we are up. Of hundreds, most would lose their addresses now.
+            if self._defers and len(candidates) >= _MOST_CANDIDATES and await self._is_docker_starting():
+                raise UsageProblem(STARTS_LATER)
+            return None
         if not candidates:
             return None
         expected = [one for one in candidates if one.container == self._expected]
@@ -102,6 +115,13 @@ class StartDetector:
             return None
         entries = [one for one in candidates if one.container == container]
         return Cidr(entries[0].address, entries[0].prefix_len) if len(entries) == 1 else None
+
+    async def _is_docker_starting(self) -> bool:
+        """One question stays open for all containers: Docker answers it before it serves anybody else."""
+        if self._question is None or self._question.done():
+            self._question = asyncio.create_task(is_docker_reachable(self._settings, _DOCKER_START_S))
+            await asyncio.wait((self._question,), timeout=_ANSWER_AT_BOOT_S)
+        return not (self._question.done() and self._question.result())
 
     def _list_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """Those of stopped containers for which Docker asks for any address: the one that we start, and

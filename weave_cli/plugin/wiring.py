@@ -73,7 +73,11 @@ class Plugin:
         releases = self._releases = ReleaseQueue(router, journal)
         conflicts = self._conflicts = ConflictDetector(journal, lambda *ids: docker.call(has_endpoint, *ids))
         keeper = self._keeper = AddressKeeper(docker, journal, releases, drivers=drivers)
-        self._starts = StartDetector(settings, docker, journal, conflicts, drivers=drivers)
+        # A service has its sockets from systemd.
+        is_container = not options.managed and all(one.inode is not None for one in sockets.values())
+        self._starts = StartDetector(
+            settings, docker, journal, conflicts, drivers=drivers, defers=is_container
+        )
         self._addresses = IpamDriver(router, journal, releases, startup, conflicts, keeper, self._starts)
         self._monitor = RouterMonitor(router)
         self._registrar = PluginRegistrar(docker, router, self._monitor, journal, drivers)
