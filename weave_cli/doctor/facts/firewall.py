@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr, split_host_port
-from weave_cli.containers.attachments import list_driver_networks
 from weave_cli.contracts.firewall_trials import Port, PortTrial
 from weave_cli.contracts.kernel_ports import list_kernel_ports
 from weave_cli.contracts.reports import Report
@@ -80,8 +79,12 @@ def read_firewall(around: Circumstances) -> FirewallState:
 
 
 def _has_ipv6_networks(around: Circumstances) -> bool:
+    if around.client is None:
+        return False
+    from weave_cli.containers.attachments import list_driver_networks  # imports the Docker SDK
+
     with suppress(DockerProblem):
-        networks = () if around.client is None else list_driver_networks(around.client)
+        networks = list_driver_networks(around.client)
         return any(one.subnet6 and one.driver in (MESH_DRIVER, GLOBAL_DRIVER) for one in networks)
     return False
 
