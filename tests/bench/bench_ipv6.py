@@ -28,7 +28,7 @@ client.connect(("172.17.0.1", 53))
 begun = time.perf_counter()
 for _ in range(5000):
     client.send(query)
-    assert client.recv(512)[7] == 1, "one record"
+    assert client.recv(512)[7] == 2, "a record for the container of each host"
 print(5000 / (time.perf_counter() - begun))
 """
 
