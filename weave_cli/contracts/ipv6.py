@@ -44,7 +44,7 @@ def derive_subnet6(cidr: Cidr) -> Cidr6:
 
 
 def derive_address6(subnet: Cidr, ipv4: int) -> Cidr6:
-    """The address of whoever has this IPv4 address."""
+    """The IPv6 address that goes with this IPv4 address."""
     return Cidr6(subnet.address | _DERIVED << 32 | ipv4, subnet.prefix_len)
 
 

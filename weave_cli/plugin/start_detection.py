@@ -44,7 +44,7 @@ _PAUSE_S: Final = 0.15
 #: More are not asked about: each question costs Docker a little.
 _MOST_CANDIDATES: Final = 64
 #: While more containers wait for us to start them, Docker is not asked.
-_LONGEST_ASKING_QUEUE: Final = 32
+_BULK_START_THRESHOLD: Final = 32
 
 
 class StartDetector:
@@ -60,7 +60,7 @@ class StartDetector:
     ) -> None:
         """defers: containers may fail while Docker starts, as they do when the plugin is one of them."""
         self._defers = defers
-        self._question: asyncio.Task[bool] | None = None
+        self._api_probe: asyncio.Task[bool] | None = None
         self._settings = settings
         self._docker = docker
         self._journal = journal
@@ -104,7 +104,7 @@ class StartDetector:
         if not candidates:
             return None
         expected = [one for one in candidates if one.container == self._expected]
-        if len(expected) == 1 and self._may_assume and self._waiting > _LONGEST_ASKING_QUEUE:
+        if len(expected) == 1 and self._may_assume and self._waiting > _BULK_START_THRESHOLD:
             self._assumed.setdefault(self._expected, set()).add(format_address(expected[0].address))
             return Cidr(expected[0].address, expected[0].prefix_len)
         try:
@@ -117,11 +117,11 @@ class StartDetector:
         return Cidr(entries[0].address, entries[0].prefix_len) if len(entries) == 1 else None
 
     async def _is_docker_starting(self) -> bool:
-        """One question stays open for all containers: Docker answers it before it serves anybody else."""
-        if self._question is None or self._question.done():
-            self._question = asyncio.create_task(is_docker_reachable(self._settings, _DOCKER_START_S))
-            await asyncio.wait((self._question,), timeout=_ANSWER_AT_BOOT_S)
-        return not (self._question.done() and self._question.result())
+        """One request stays open for all containers: Docker answers it before it serves anybody else."""
+        if self._api_probe is None or self._api_probe.done():
+            self._api_probe = asyncio.create_task(is_docker_reachable(self._settings, _DOCKER_START_S))
+            await asyncio.wait((self._api_probe,), timeout=_ANSWER_AT_BOOT_S)
+        return not (self._api_probe.done() and self._api_probe.result())
 
     def _list_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """Those of stopped containers for which Docker asks for any address: the one that we start, and

@@ -294,7 +294,7 @@ class Transport:
         self._refusals = RateLimitedLog(log, logging.WARNING)
 
     async def listen(self, ipv6_problem: str = "") -> None:
-        """Accept peers; raises HostProblem naming whoever has the port. ipv6_problem: why only by IPv4."""
+        """Accept peers; raises HostProblem naming the owner of the port. ipv6_problem: why only IPv4."""
         self._ipv6_problem = ipv6_problem
         own = self._introduction.host
         everywhere = ["0.0.0.0"] if ipv6_problem or not has_ipv6() else ["0.0.0.0", "::"]
