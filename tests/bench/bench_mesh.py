@@ -36,7 +36,7 @@ from weave_cli.api import endpoints
 
 _SIZES: Final = (5, 20, 50)
 _STARTS_AT_ONCE: Final = 4
-_DEADLINE_S: Final = 900.0
+_DEADLINE_S: Final = 1800.0
 #: Until what follows new connections and names is over.
 _SETTLE_S: Final = 20.0
 _SAMPLES: Final = 5

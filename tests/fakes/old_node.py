@@ -30,7 +30,7 @@ class OldNode(MeshNode):
     def __init__(self, **facts: Any) -> None:
         super().__init__(**facts)
         self._topology = _OldUpdates(
-            self._local_peer, self._peers, self._routes, self._channels, facts["rng"]
+            self._local_peer, self._peers, self._routes, self._channels, facts["rng"], lambda: 0.0
         )
 
     def features(self) -> Mapping[str, str]:

@@ -254,9 +254,9 @@ def test_hosts_that_are_down_delay_the_others_only_briefly(targets: Targets) -> 
     assert len(due(targets, 0.2, MANY)) == 4
 
 
-@pytest.mark.parametrize(("round_trip_s", "at_once", "later"), [(0.001, 0, 1), (0.25, 4, 4)])
-def test_busy_routers_are_dialled_one_by_one_after_a_pause_but_distant_ones_are_not(
-    targets: Targets, round_trip_s: float, at_once: int, later: int
+@pytest.mark.parametrize(("round_trip_s", "at_once"), [(0.001, 1), (0.25, 4)])
+def test_busy_routers_are_dialled_one_by_one_but_distant_ones_are_not(
+    targets: Targets, round_trip_s: float, at_once: int
 ) -> None:
     first = due(targets, 0, MANY)
     for address in first:
@@ -264,8 +264,50 @@ def test_busy_routers_are_dialled_one_by_one_after_a_pause_but_distant_ones_are_
     assert due(targets, 0.5, MANY) == []
     for number, address in enumerate(first):
         targets.connected(address, PeerName(number + 2), 0.5)
-    others = set(MANY) - set(first)
-    assert [len(due(targets, now, others)) for now in (0.5, 11)] == [at_once, later]
+    assert len(due(targets, 0.5, set(MANY) - set(first))) == at_once
+
+
+def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bool = False) -> float:
+    """Seconds until each of MANY was tried. delay_s: of an introduction; None if hosts refuse at once."""
+    left, now = set(MANY), 0.0
+    while left:
+        dialled = targets.due(left, (), NOBODY.__contains__, now, missing=missing)
+        now = now + (delay_s or 0) if dialled else targets.next_try or 0.0
+        for address in dialled:
+            left.remove(address)
+            if delay_s is not None:
+                targets.answered(address, 0.0)
+            if delay_s is None or fails:
+                targets.failed(address, "timeout", now)
+            else:
+                targets.connected(address, PeerName(len(left) + 2), now)
+    return now
+
+
+def test_a_host_joins_a_large_mesh_without_pauses(targets: Targets) -> None:
+    assert dial_all(targets, 200, 0.01) < 1
+
+
+@pytest.mark.parametrize("delay_s", [0.01, None])
+def test_hosts_that_start_together_begin_slowly_and_speed_up(targets: Targets, delay_s: float | None) -> None:
+    assert 2 < dial_all(targets, 19_900, delay_s) < 20
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_hosts_that_start_together_slow_down_if_routers_are_slow(targets: Targets, fails: bool) -> None:
+    assert dial_all(targets, 19_900, 1.0, fails=fails) > 20 * len(MANY)
+
+
+def test_a_peer_that_the_user_named_is_dialled_during_a_pause(targets: Targets) -> None:
+    assert targets.due([A, *MANY], [A], NOBODY.__contains__, 0, missing=19_900) == [A]
+
+
+def test_there_is_no_pause_without_anything_to_dial(targets: Targets) -> None:
+    """As without discovery. A pause would hold back announcements and periodic gossip."""
+    targets.due(MANY, (), NOBODY.__contains__, 0, missing=19_900)
+    assert targets.pace.pause_s
+    targets.due((), (), NOBODY.__contains__, 1, missing=19_900)
+    assert not targets.pace.pause_s
 
 
 def test_peers_that_are_to_dial_us_get_more_time_while_they_do(targets: Targets) -> None:

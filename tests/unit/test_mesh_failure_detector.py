@@ -51,7 +51,7 @@ def test_a_silent_neighbour_is_remembered_when_its_connection_ends(detector: Fai
     assert detector.silent == {ONE}
     assert detector.check([(TWO, 0.0, 0)], 59.5) == pytest.approx(0.5)
     assert detector.silent == {ONE}
-    assert detector.check([], 60.0) is None
+    assert detector.check([], 61.0) is None
     assert not detector.silent
 
 
@@ -59,3 +59,13 @@ def test_a_silent_neighbour_that_connects_again_is_there(detector: FailureDetect
     detector.check([(ONE, 59.0, 59)], 0.0)
     detector.check([(ONE, 0.0, 0)], 1.0)
     assert not detector.silent
+
+
+def test_neighbours_that_were_heard_just_now_are_left_out_of_the_next_check(
+    detector: FailureDetector,
+) -> None:
+    """With many neighbours the first probe is put off, so silences begin below zero."""
+    assert detector.check([(ONE, -2.0, 0), (TWO, 1.2, 0)], 0.0) == pytest.approx(1.0)
+    assert detector.list_recent(1.0) == {ONE}
+    assert detector.check([], 1.0) == pytest.approx(3.2)
+    assert not detector.list_recent(4.2)

@@ -80,7 +80,7 @@ class Replay:
         applied = self.table.apply(decode_peers(data))
         if applied.stale_self is not None:
             self.local_peer.exceed_version(applied.stale_self)
-        self.local_peer.resolve_short_id_conflict()
+        self.local_peer.resolve_short_id_conflict(applied.improved)
         assert sorted(map(format_peer_name, applied.received)) == result["Received"]
         assert sorted(map(format_peer_name, applied.improved)) == result["Improved"]
 
@@ -110,13 +110,14 @@ def test_highest_of_several_earlier_versions_is_exceeded() -> None:
     assert table.apply(old).stale_self == 8
 
 
-def test_lowest_name_owns_a_short_id() -> None:
-    table = PeerTable(Peer(name=PeerName(5), short_id=7))
-    table.apply([Peer(name=PeerName(6), short_id=7, version=1)])
-    assert table.owner_of_short_id(7) == 5
-    table.apply([Peer(name=PeerName(4), short_id=7, version=1)])
-    assert table.owner_of_short_id(7) == 4
-    assert table.owner_of_short_id(8) is None
+@pytest.mark.parametrize(("other", "short_id", "changes"), [(6, 7, False), (4, 7, True), (4, 8, False)])
+def test_lowest_name_keeps_a_short_id(other: int, short_id: int, changes: bool) -> None:
+    us = Peer(name=PeerName(5), short_id=7)
+    table = PeerTable(us)
+    applied = table.apply([Peer(name=PeerName(other), short_id=short_id, version=1)])
+    local_peer = LocalPeer(us, table, connection_limit=0, rng=random.Random(1))
+    assert local_peer.resolve_short_id_conflict(applied.improved) == changes
+    assert (local_peer.peer.short_id != 7) == changes
 
 
 def test_short_id_changes_only_if_another_one_is_unused() -> None:
@@ -124,19 +125,21 @@ def test_short_id_changes_only_if_another_one_is_unused() -> None:
     table = PeerTable(us)
     local_peer = LocalPeer(us, table, connection_limit=0, rng=random.Random(1))
     table.apply([Peer(name=PeerName(n + 1), short_id=n, version=1) for n in range(4096)])
-    assert not local_peer.resolve_short_id_conflict()
+    assert not local_peer.resolve_short_id_conflict(table.names)
     assert local_peer.peer == us
     table.put(Peer(name=PeerName(100), version=2, short_id=None))
-    assert local_peer.resolve_short_id_conflict()
+    assert local_peer.resolve_short_id_conflict(table.names)
     assert (local_peer.peer.short_id, local_peer.peer.version) == (99, 1)
-    assert not local_peer.resolve_short_id_conflict()
+    assert not local_peer.resolve_short_id_conflict(table.names)
 
 
 def test_peer_without_short_id_never_gets_one() -> None:
     us = Peer(name=PeerName(9))
     table = PeerTable(us)
     table.apply([Peer(name=PeerName(1), short_id=0, version=1)])
-    assert not LocalPeer(us, table, connection_limit=0, rng=random.Random(1)).resolve_short_id_conflict()
+    assert not LocalPeer(us, table, connection_limit=0, rng=random.Random(1)).resolve_short_id_conflict(
+        table.names
+    )
 
 
 def test_oversized_update_is_refused() -> None:

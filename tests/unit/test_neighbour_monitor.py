@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Container
 
 from tests.fakes.until import until
 from weave_cli.names import PeerName
@@ -25,9 +26,9 @@ class Monitored:
             while_silent=self.still_silent.append,
         )
 
-    def _read(self) -> list[tuple[PeerName, float, int]]:
+    def _read(self, left_out: Container[PeerName]) -> list[tuple[PeerName, float, int]]:
         self.reads += 1
-        return self.connections
+        return [one for one in self.connections if one[0] not in left_out]
 
 
 async def test_changes_are_told_once() -> None:

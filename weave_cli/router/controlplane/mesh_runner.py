@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Final
 
 from weave_cli.addresses import is_ipv6
@@ -200,13 +200,15 @@ class MeshRunner:
         link = self._links.get(conn_id)
         return None if link is None else link.round_trip_us()
 
-    def silences(self) -> Iterator[tuple[PeerName, float, int]]:
+    def silences(self, left_out: Container[PeerName] = ()) -> Iterator[tuple[PeerName, float, int]]:
         """Neighbours, seconds since their last packet, and how many of ours they have not answered.
 
         The seconds are less those by which the first probe is put off.
         """
         idle_s = choose_idle_s(len(self._links))
         for link in self._links.values():
+            if link.peer in left_out:
+                continue
             delay_s = link.probe_after(idle_s) - 1
             if (silence := link.silence()) is not None:
                 yield link.peer, silence.seconds - delay_s, silence.unanswered
@@ -216,7 +218,7 @@ class MeshRunner:
         for link in [link for link in self._links.values() if link.peer in silent]:
             if link.has_lost_address():
                 link.close("this host has another address now")
-            elif not self._node.is_neighbour_of(link.peer):
+            elif self._node.has_closed(link.number):
                 link.close("the peer has closed the connection, according to other peers")
 
     # Events of the data path

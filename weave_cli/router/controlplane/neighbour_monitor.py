@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.mesh.failure_detector import FailureDetector
@@ -20,14 +20,15 @@ class NeighbourMonitor:
 
     def __init__(
         self,
-        silences: Callable[[], Iterable[tuple[PeerName, float, int]]],
+        silences: Callable[[Container[PeerName]], Iterable[tuple[PeerName, float, int]]],
         nickname_of: Callable[[PeerName], str],
         *,
         on_silent: Callable[[frozenset[PeerName]], None],
         on_change: Callable[[frozenset[PeerName]], None],
         while_silent: Callable[[frozenset[PeerName]], None],
     ) -> None:
-        """silences: what FailureDetector needs to know. on_silent: gets those that just stopped responding.
+        """silences: what FailureDetector needs to know, except about the given neighbours.
+        on_silent: gets those that just stopped responding.
         on_change: gets all that do not respond, whenever that changes.
         while_silent: gets them about once a second.
         """
@@ -53,7 +54,8 @@ class NeighbourMonitor:
     def _check(self) -> None:
         loop = asyncio.get_running_loop()
         before = self._detector.silent
-        delay_s = self._detector.check(self._silences(), loop.time())
+        began = loop.time()
+        delay_s = self._detector.check(self._silences(self._detector.list_recent(began)), began)
         self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
         now = self._detector.silent
         if now != before:

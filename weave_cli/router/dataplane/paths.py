@@ -21,7 +21,7 @@ class Paths(Generic[Overlay]):
         """`on_event` may release the connection."""
         self.overlays: dict[int, Overlay] = {}
         self._on_event = on_event
-        self._latency = latency
+        self._latency = latency or Latency()
         self._timers: dict[int, asyncio.TimerHandle] = {}
 
     def drive(self, conn_id: int, call: Callable[[Overlay, float], object]) -> None:

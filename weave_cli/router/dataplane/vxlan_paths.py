@@ -39,6 +39,8 @@ from weave_cli.router.overlay.vxlan import HeartbeatReady, VxlanConnection
 
 #: Heartbeats to so many neighbours go out together. With more, they are spread over time.
 _SENT_TOGETHER: Final = 10
+#: Relays get so many times the heartbeats of others. Not more: while a mesh forms, one is the relay of all.
+_MORE_TO_RELAYS: Final = 4
 
 
 class VxlanPaths(Paths[VxlanConnection]):
@@ -123,7 +125,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         refusal = None
         if isinstance(event, Held) and self.overlays[conn_id].has_worked:
             loop = asyncio.get_running_loop()
-            if self._pace.on_silence(loop.time()):
+            if self._pace.on_silence(loop.time(), self._latency.seconds):
                 loop.call_soon(self._follow_pace)
                 loop.call_later(CHECK_S + 1, self._follow_pace)
         if not isinstance(event, HeartbeatReady):
@@ -146,8 +148,8 @@ class VxlanPaths(Paths[VxlanConnection]):
 
     def _ask_for_interval(self, conn_id: int) -> None:
         def ask(overlay: VxlanConnection, now: float) -> None:
-            is_relay = overlay.neighbour.name in self._relays
-            overlay.want_interval(SHORTEST_INTERVAL_S if is_relay else self._interval_s, now)
+            divisor = _MORE_TO_RELAYS if overlay.neighbour.name in self._relays else 1
+            overlay.want_interval(max(self._interval_s // divisor, SHORTEST_INTERVAL_S), now)
 
         self.drive(conn_id, ask)
 

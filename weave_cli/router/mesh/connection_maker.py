@@ -155,6 +155,7 @@ class ConnectionMaker:
             now,
             deferred,
             paused_until=self._find_pause(now),
+            missing=self._count_missing(),
             fallbacks=fallbacks,
         )
         gap_s = max(_EVALUATION_GAP_S, self._targets.pace.pause_s / 5)
@@ -174,6 +175,15 @@ class ConnectionMaker:
             for address in others
             if address.startswith("[") and not first.startswith("[")
         }
+
+    def pause_s(self) -> float:
+        """The current pause between two dials; 0 unless a large mesh is forming."""
+        return self._targets.pace.pause_s
+
+    def _count_missing(self) -> int:
+        """Pairs of known peers without a connection, as far as we know."""
+        count = len(self._peers)
+        return (count * (count - 1) - sum(len(peer.links) for peer in self._peers)) // 2
 
     def _find_pause(self, now: float) -> float:
         """Until when only direct peers are dialled.
@@ -272,20 +282,24 @@ class Discovery:
     """Addresses of peers as others report them.
 
     An address that a peer has dialled is used as it is. The port of an inbound connection is meaningless, so
-    ours is used. A full mesh of 200 has 40,000 reports, so only changed descriptions are read again.
+    ours is used. A full mesh of 200 has 40,000 reports, so only changed descriptions are read again,
+    and only for peers that are asked for.
     """
 
     def __init__(self, peers: PeerTable, port: int) -> None:
         self._peers = peers
         self._port = port
         self._read: dict[PeerName, tuple[Peer, frozenset[tuple[str, PeerName]]]] = {}
+        self._watched: frozenset[PeerName] = frozenset()
         self._reports: Counter[tuple[str, PeerName]] = Counter()
 
     def find(self, unconnected: Collection[PeerName]) -> list[tuple[str, PeerName]]:
         """Addresses and names of these peers."""
-        if not unconnected:
+        if not unconnected or not self._watched.issuperset(unconnected):
+            self._watched = frozenset(unconnected)
             self._read.clear()
             self._reports.clear()
+        if not unconnected:
             return []
         for name in self._read.keys() - self._peers.names:
             self._withdraw(self._read.pop(name)[1])
@@ -304,6 +318,7 @@ class Discovery:
             [
                 (link.address if link.outbound else link.address.rpartition(":")[0] + port, link.remote)
                 for link in peer.links
+                if link.remote in self._watched
             ]
         )
 

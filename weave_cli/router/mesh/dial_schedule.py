@@ -130,7 +130,7 @@ class Targets:
         self._rng = rng
         self._targets: dict[str, _Target] = {}
         self._next_try: float | None = None
-        self.pace = DialPace()
+        self.pace = DialPace(rng)
         self._deferred = 0
         self._fallbacks: dict[_Target, _Target] = {}
 
@@ -148,13 +148,15 @@ class Targets:
         deferred: Collection[str] = (),
         *,
         paused_until: float = 0.0,
+        missing: int = 0,
         fallbacks: Mapping[str, str] | None = None,
     ) -> list[str]:
         """Return the addresses to dial now, and mark them as being dialled.
 
         `wanted` are the currently valid targets, `direct` all addresses of direct peers, and `deferred` those
         of peers that are expected to dial us. Before `paused_until` only direct peers are dialled.
-        `fallbacks`: addresses that are dialled only after another one, with that.
+        `fallbacks`: addresses that are dialled only after another one, with that. `missing`: the number of
+        pairs of known peers without a connection.
         """
         deferral_s = DEFERRAL_S * (1 + len(deferred) / _DEFERRAL_DOUBLES_AT)
         for address in sorted(set(wanted) - self._targets.keys()):
@@ -164,7 +166,7 @@ class Targets:
             if target.state is _State.SUSPENDED:  # its host was connected in another way
                 target.since = now
             self._settle(target, wanted, direct, is_connected)
-        self.pace.update(len(wanted), now)
+        self.pace.update(len(wanted), missing, now)
         if len(deferred) < self._deferred:
             self._defer_again(deferred, now)
         self._deferred = len(deferred)
@@ -196,6 +198,7 @@ class Targets:
         for target in dialled:
             target.state, target.tried_at, target.round_trip_s = _State.ATTEMPTING, now, None
             del tries[target]
+            self.pace.began(now)
         for fallback, first in self._fallbacks.items():
             if first in dialled and fallback.state is _State.WAITING and not fallback.given_up:
                 tries[fallback] = now + FALLBACK_DELAY_S
@@ -274,13 +277,13 @@ class Targets:
     def failed(self, address: str, reason: str, now: float) -> None:
         """An attempt failed; the interval grows."""
         if target := self._targets.get(address):
+            self._measure(target, now)
             self._back_off(target, reason, now)
 
     def connected(self, address: str, remote: PeerName, now: float) -> None:
         """The attempt became a connection to this peer."""
         if target := self._targets.get(address):
-            if target.round_trip_s is not None:
-                self.pace.add(now - target.tried_at, target.round_trip_s, now)
+            self._measure(target, now)
             target.state = _State.CONNECTED
             target.error = None
             target.given_up = False
@@ -306,6 +309,12 @@ class Targets:
         else:
             self._back_off(target, reason, now)
 
+    def _measure(self, target: _Target, now: float) -> None:
+        if target.round_trip_s is None:
+            self.pace.unanswered()
+        else:
+            self.pace.answered(now - target.tried_at, target.round_trip_s, now)
+
     def _back_off(self, target: _Target, reason: str, now: float) -> None:
         target.state = _State.WAITING
         target.error = reason
@@ -319,6 +328,7 @@ class Targets:
             target.interval_s = min(target.interval_s * INTERVAL_GROWTH, longest_s)
 
     def set_back(self, by_s: float) -> None:
+        self.pace.set_back(by_s)
         for target in self._targets.values():
             target.tried_at -= by_s
             target.since -= by_s

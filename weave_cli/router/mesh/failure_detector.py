@@ -20,6 +20,8 @@ _NEXT_PACKET_S: Final = 0.2
 #: How long a neighbour still counts as not responding when its connection has ended. Connections of others to
 #: it time out later, and until then it is in the topology.
 _REMEMBERED_S: Final = 60.0
+#: Neighbours are checked up to so much sooner than necessary, together with others.
+_EARLY_S: Final = 1.1
 
 
 def choose_idle_s(neighbours: int) -> int:
@@ -37,6 +39,12 @@ class FailureDetector:
 
     def __init__(self) -> None:
         self._silent_at: dict[PeerName, float] = {}
+        #: When each neighbour that responded could be silent at the earliest.
+        self._due: dict[PeerName, float] = {}
+
+    def list_recent(self, now: float) -> set[PeerName]:
+        """Neighbours that a check at this time may leave out."""
+        return {name for name, due in self._due.items() if due > now + _EARLY_S}
 
     @property
     def silent(self) -> frozenset[PeerName]:
@@ -48,6 +56,7 @@ class FailureDetector:
 
         Returns None if there is nobody to watch.
         """
+        self._due = {name: due for name, due in self._due.items() if due > now + _EARLY_S}
         delays_s = []
         responding = set()
         for name, silence_s, unanswered in connections:
@@ -56,7 +65,9 @@ class FailureDetector:
                 delays_s.append(_RETURN_CHECK_S)
             else:
                 responding.add(name)
-                delays_s.append(max(SILENCE_LIMIT_S - silence_s, _NEXT_PACKET_S))
+                self._due[name] = now + max(SILENCE_LIMIT_S - silence_s, _NEXT_PACKET_S)
+        if self._due:
+            delays_s.append(min(self._due.values()) - now)
         for name, silent_at in list(self._silent_at.items()):
             if name in responding or now - silent_at >= _REMEMBERED_S:
                 del self._silent_at[name]

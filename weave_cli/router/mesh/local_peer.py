@@ -34,6 +34,8 @@ class LocalConnection:
     other_address: str = ""
     #: Does it only shorten routes, between peers that have several other connections?
     is_shortcut: bool = False
+    #: Has the remote's description listed it?
+    was_announced: bool = False
     #: The connection as described to other peers.
     link: Link = field(init=False)
 
@@ -120,10 +122,10 @@ class LocalPeer:
         """Raise our version above that of an earlier run."""
         self._peers.put(replace(self.peer, version=version + 1))
 
-    def resolve_short_id_conflict(self) -> bool:
-        """Change our short id if a peer with a lower name has the same one; True if it changed."""
+    def resolve_short_id_conflict(self, names: Iterable[PeerName]) -> bool:
+        """Change our short id if one of these peers has it, too, and a lower name; True if it changed."""
         ours = self.peer.short_id
-        if ours is None or self._peers.owner_of_short_id(ours) == self.name:
+        if ours is None or not any(one < self.name and self._peers[one].short_id == ours for one in names):
             return False
         chosen = self._choose_short_id()
         if chosen is None:

@@ -79,14 +79,17 @@ class MeshNode:
         self._channels = Channels(self._local_peer, self._routes, rng)
         self._maker = ConnectionMaker(self._local_peer, self._peers, port=port, discovery=discovery, rng=rng)
         self._events: deque[MeshEvent] = deque()
-        self._topology = TopologyUpdates(self._local_peer, self._peers, self._routes, self._channels, rng)
+        self._topology = TopologyUpdates(
+            self._local_peer, self._peers, self._routes, self._channels, rng, self._maker.pause_s
+        )
         self._collection_limit = RateLimiter(_COLLECT_GAP_S)
         self._route_reports = RateLimiter(_ROUTES_GAP_S)
         self._shortcuts = RateLimiter(0.0)
         # spread out, for routers that start together
         self._next_gossip = now + rng.uniform(0, GOSSIP_INTERVAL_S)
         self._channels.open(
-            topology.CHANNEL, TopologyChannel(self._local_peer, self._peers, self._on_applied)
+            topology.CHANNEL,
+            TopologyChannel(self._local_peer, self._peers, self._on_applied, self._maker.pause_s),
         )
 
     # Gossip channels
@@ -98,7 +101,14 @@ class MeshNode:
     def is_neighbour_of(self, name: PeerName) -> bool:
         """Whether that peer says that it is connected to us; the news may have come through others."""
         peer = self._peers.get(name)
-        return peer is not None and any(link.remote == self._local_peer.name for link in peer.links)
+        return peer is not None and self._local_peer.name in peer.linked
+
+    def has_closed(self, conn_id: int) -> bool:
+        """Whether the remote's description lacks the connection, and not because it is announced later."""
+        connection = self._local_peer.connection(conn_id)
+        if connection is None or self.is_neighbour_of(connection.remote):
+            return False
+        return connection.was_announced or not connection.is_shortcut
 
     def is_known(self, name: PeerName) -> bool:
         """True for ourselves and every peer in the topology."""
@@ -192,6 +202,7 @@ class MeshNode:
         candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
         if is_undescribed:
             self._peers.put(described)
+            self._check_short_ids((described.name,), now)
         self._local_peer.add(candidate)
         if candidate.outbound:
             self._maker.connected(candidate.address, candidate.remote, now)
@@ -248,7 +259,7 @@ class MeshNode:
         if connection.outbound:
             self._maker.ended(connection.address, reason, now)
         self._topology_changed(now)
-        self._topology.announce((), now)
+        self._topology.announce_loss(now)
 
     def send_pending(self, conn_id: int, now: float) -> list[tuple[int, bytes]]:
         """Take all pending messages for a connection as (tag, payload)."""
@@ -347,6 +358,9 @@ class MeshNode:
         if applied.stale_self is not None:
             self._local_peer.exceed_version(applied.stale_self)
             self._topology.announce((), now)
+        self._check_short_ids(applied.improved, now)
+        for connection in filter(None, map(self._local_peer.connection_to, applied.improved)):
+            connection.was_announced |= self.is_neighbour_of(connection.remote)
         if to_pass_on and applied.has_only_shortcuts:
             self._topology.relay_later(to_pass_on, now)
         elif to_pass_on:
@@ -366,7 +380,9 @@ class MeshNode:
         self._route_reports.gap_s = max(_ROUTES_GAP_S, _ROUTES_GAP_PER_PEER_S * len(self._peers))
         self._route_reports.request(now)
         self._maker.refresh(now)
-        if self._local_peer.resolve_short_id_conflict():
+
+    def _check_short_ids(self, names: Iterable[PeerName], now: float) -> None:
+        if self._local_peer.resolve_short_id_conflict(names):
             self._topology.announce((), now)
 
     def _collect_first(self, now: float) -> None:

@@ -176,10 +176,6 @@ class PeerTable:
             self.changes += 1
         return lost
 
-    def owner_of_short_id(self, short_id: int) -> PeerName | None:
-        """Of the peers that use the id, the one with the lowest name."""
-        return min((peer.name for peer in self if peer.short_id == short_id), default=None)
-
     def unused_short_ids(self) -> list[int]:
         """The ids that nobody uses, ascending."""
         used = {peer.short_id for peer in self}

@@ -45,6 +45,15 @@ _MOST_GAPS: Final = 12
 _PEERS_PER_STEP: Final = 32
 _ROUND_GAP_S: Final = 3.0
 _MOST_STEPS: Final = 6
+#: When a host fails, all of its neighbours tell all of theirs. From so many neighbours on, lost connections
+#: are collected, as hosts often fail together; and rounds are further apart. Seconds per neighbour.
+_MANY_NEIGHBOURS: Final = 32
+_LOSS_QUIET_S: Final = 0.01
+_LOSS_GAP_S: Final = 0.05
+#: While we pause between dials, routers have no time for rounds that are soon outdated. Further connections
+#: are then announced when there was no new one for so many pauses, or else after this many.
+_QUIET_PAUSES: Final = 4
+_MOST_PAUSES: Final = 500
 
 
 class TopologyData:
@@ -73,7 +82,8 @@ class TopologyChannel(Gossiper):
     """Applies updates to `peers`, and reports the effect to `on_applied`.
 
     New information is not relayed at once but with the node's next update, so that a forming mesh is not
-    flooded. Broadcasts, which come from routers before 2.6, are relayed as such.
+    flooded. Broadcasts, which come from routers before 2.6, are relayed as such. `dial_pause_s` returns the
+    current pause between our dials.
     """
 
     def __init__(
@@ -81,7 +91,9 @@ class TopologyChannel(Gossiper):
         local_peer: LocalPeer,
         peers: PeerTable,
         on_applied: Callable[[Applied, frozenset[PeerName], float], None],
+        dial_pause_s: Callable[[], float],
     ) -> None:
+        self._dial_pause_s = dial_pause_s
         self._local_peer = local_peer
         self._peers = peers
         self._on_applied = on_applied
@@ -104,6 +116,8 @@ class TopologyChannel(Gossiper):
 
     def periodic_state(self, neighbour: PeerName, now: float) -> TopologyData | None:
         """All descriptions of a full mesh of 200 take more than a megabyte."""
+        if self._dial_pause_s():
+            return None
         untold = (peer.name for peer in self._peers if neighbour not in _told_by(peer, self._local_peer))
         return TopologyData(self._peers, frozenset(untold))
 
@@ -134,8 +148,15 @@ class TopologyUpdates:
     """Collects changes for the next update, and limits the rate of updates."""
 
     def __init__(
-        self, local_peer: LocalPeer, peers: PeerTable, routes: Routes, channels: Channels, rng: random.Random
+        self,
+        local_peer: LocalPeer,
+        peers: PeerTable,
+        routes: Routes,
+        channels: Channels,
+        rng: random.Random,
+        dial_pause_s: Callable[[], float],
     ) -> None:
+        self._dial_pause_s = dial_pause_s
         self._local_peer = local_peer
         self._us = local_peer.name
         self._peers = peers
@@ -144,6 +165,7 @@ class TopologyUpdates:
         self._rng = rng
         self._urgent = RateLimiter(_SHORTEST_GAP_S)
         self._routine = Debouncer()
+        self._losses = Debouncer()
         self._relays = RateLimiter(_SHORTEST_GAP_S)
         #: Peers that our changes have brought into the mesh.
         self._introduced: set[PeerName] = set()
@@ -156,6 +178,15 @@ class TopologyUpdates:
         self._introduced.update(names)
         self._urgent.gap_s = min(self._gap_s, _LONGEST_URGENT_GAP_S)
         self._urgent.request(now)
+
+    def announce_loss(self, now: float) -> None:
+        """One of our connections has ended."""
+        count = len(self._local_peer.peer.links)
+        if count < _MANY_NEIGHBOURS:
+            self.announce((), now)
+        else:
+            gap_s = _LOSS_GAP_S * count
+            self._losses.request(now, quiet_s=_LOSS_QUIET_S * count, longest_s=gap_s, gap_s=gap_s)
 
     def announce_later(self, now: float) -> None:
         """A connection has changed that only shortens routes. More of them are likely to follow."""
@@ -174,25 +205,30 @@ class TopologyUpdates:
 
     def _request(self, work: Debouncer, now: float) -> None:
         steps = min(len(self._peers) // _PEERS_PER_STEP, _MOST_STEPS)
+        pause_s = self._dial_pause_s()
         work.request(
-            now, quiet_s=self._gap_s, longest_s=_MOST_GAPS * self._gap_s, gap_s=_ROUND_GAP_S * steps**2
+            now,
+            quiet_s=max(self._gap_s, _QUIET_PAUSES * pause_s),
+            longest_s=max(_MOST_GAPS * self._gap_s, _MOST_PAUSES * pause_s),
+            gap_s=_ROUND_GAP_S * steps**2,
         )
 
     def next_wake(self) -> float | None:
         others = (
             (self._relays.due, self._late_relays.due) if self._urgent.due is None else (self._urgent.due,)
         )
-        moments = (self._routine.due, *others)
+        moments = (self._routine.due, self._losses.due, *others)
         return min((moment for moment in moments if moment is not None), default=None)
 
     def set_back(self, by_s: float) -> None:
-        for timer in (self._urgent, self._routine, self._relays, self._late_relays):
+        for timer in (self._urgent, self._routine, self._losses, self._relays, self._late_relays):
             timer.set_back(by_s)
 
     def send(self, now: float) -> None:
         """Queue what is due for our neighbours."""
-        if self._urgent.take(now) or self._routine.is_due(now):
+        if self._urgent.take(now) or self._routine.is_due(now) or self._losses.is_due(now):
             self._routine.finish(now)
+            self._losses.finish(now)
             ours = TopologyData(self._peers, frozenset({self._us, *self._introduced}))
             self._introduced.clear()
             self._channels.gossip_to_each(CHANNEL, lambda neighbour: ours)

@@ -21,6 +21,8 @@ _SUSPICIOUS: Final = 3
 _SUSPICIOUS_WITHIN_S: Final = 10.0
 #: Long enough for every broken path to be found at the shortest interval.
 CHECK_S: Final = 15.0
+#: With this latency, paths fall silent for lack of CPU time, and a check of all would silence more of them.
+_OVERLOADED_S: Final = 0.5
 
 _LONGEST_LATENCY_S: Final = 5.0
 
@@ -37,8 +39,10 @@ class HeartbeatPace:
             return SHORTEST_INTERVAL_S
         return next((seconds for least, seconds in _INTERVALS_S if neighbours >= least), SHORTEST_INTERVAL_S)
 
-    def on_silence(self, now: float) -> bool:
+    def on_silence(self, now: float, latency_s: float = 0.0) -> bool:
         """A path that worked has fallen silent; True if all are to be checked now, for CHECK_S."""
+        if latency_s >= _OVERLOADED_S:
+            return False
         self._failed_at.append(now)
         is_suspicious = (
             len(self._failed_at) == _SUSPICIOUS and now - self._failed_at[0] < _SUSPICIOUS_WITHIN_S

@@ -86,7 +86,7 @@ RETRY_INTERVAL_S: Final = 0.5
 PROOF_TIMEOUT_S: Final = 5.0
 #: Intervals vary by this share, so that hundreds of connections do not send at once.
 _JITTER: Final = 0.1
-#: How long an overdue heartbeat or acknowledgement is waited for.
+#: How long an overdue heartbeat or acknowledgement is waited for; at least a quarter of the interval.
 GRACE_S: Final = 2.5
 #: A router that wakes later than this was kept from running: what it waits for may be there, unread.
 _LATE_S: Final = 1.5
@@ -303,7 +303,7 @@ class VxlanConnection:
 
     @property
     def _silence_s(self) -> float:
-        return self._interval_s * (1 + _JITTER) + GRACE_S
+        return self._interval_s * (1 + _JITTER) + max(GRACE_S, self._interval_s / 4)
 
     def _follow_interval(self, now: float) -> None:
         """A path in trouble has the shortest one, and so has the overlay that replaces it."""
