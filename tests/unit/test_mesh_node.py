@@ -530,9 +530,9 @@ def test_channel_sends_along_the_routes(node: MeshNode) -> None:
 # Large meshes
 
 
-def well_connected_node() -> MeshNode:
+def well_connected_node(*, discovery: bool = False) -> MeshNode:
     """With neighbours 1 to 4, the first of which is connected to 5 to 9 as well."""
-    node = new_node(discovery=False)
+    node = new_node(discovery=discovery)
     for remote in range(1, 5):
         add(node, remote, remote, established=True)
     node.receive(1, Tag.GOSSIP, topology_message(1, described(1, *range(2, 11))), 0)
@@ -572,6 +572,42 @@ def test_a_large_mesh_hears_of_further_connections_seldom_and_of_lost_ones_at_on
     add_with_connections(node, 6, 4, 124)
     node.on_wake(130)
     assert 6 in sent_topology(node, 2, 130)[US].linked, "a host that restarted is soon known to be back"
+
+
+def test_with_many_neighbours_lost_connections_are_announced_together() -> None:
+    node = new_node(discovery=False)
+    for remote in range(100, 200):
+        add(node, remote, remote)
+    node.on_wake(31)
+    node.send_pending(199, 31)
+    for remote, now in ((100, 32.0), (101, 32.5), (102, 33.0)):
+        node.connection_ended(remote, "gone", now)
+        assert US not in sent_topology(node, 199, now)
+    node.on_wake(34)
+    assert sent_topology(node, 199, 34)[US].linked == set(range(103, 200))
+
+
+def test_while_dials_are_paced_further_connections_wait_and_periodic_gossip_has_no_topology() -> None:
+    node = well_connected_node(discovery=True)
+    node.receive(1, Tag.GOSSIP, topology_message(1, described(1, *range(2, 200), version=99)), 5)
+    sent: set[int] = set()
+    for remote, now in enumerate(range(10, 200, 10), 20):
+        node.on_wake(now)
+        for conn_id in range(1, remote):
+            sent.update(sent_topology(node, conn_id, now) if now > 20 else ())
+        add_with_connections(node, remote, 4, now)
+        node.send_pending(remote, now)
+    assert US not in sent
+    node.on_wake(230)
+    assert 38 in sent_topology(node, 2, 230)[US].linked
+
+
+def test_a_connection_that_the_remote_has_not_announced_yet_is_not_taken_for_closed() -> None:
+    node = well_connected_node()
+    add_with_connections(node, 5, 4, 6)
+    for version, remotes, has_closed in ((2, (1,), False), (3, (1, US), False), (4, (1,), True)):
+        node.receive(1, Tag.GOSSIP, topology_message(1, described(5, *remotes, version=version)), 7)
+        assert node.has_closed(5) is has_closed
 
 
 def test_the_first_connections_of_a_peer_are_announced_at_once() -> None:

@@ -536,7 +536,7 @@ def test_both_ends_use_the_shorter_interval(b_wants: int, interval_s: int) -> No
 def test_a_slow_path_that_breaks_is_held_and_watched_closely() -> None:
     pair = slow_pair()
     pair.loses = lambda now, sender, kind: sender == "a"
-    pair.run_until(100 + 58 + 8)
+    pair.run_until(100 + 68 + 8)
     for name in "ab":
         assert IntervalChanged(1) in pair.told[name]
         assert any(isinstance(event, Held) for event in pair.told[name])
@@ -592,6 +592,20 @@ def test_pace_falls_with_the_number_of_neighbours_until_several_paths_fail() -> 
     assert [pace.interval_s(count, 0) for count in (1, 11, 12, 199)] == [5, 5, 10, 50]
     assert [pace.on_silence(now) for now in (0, 20, 21, 22, 23)] == [False, False, False, True, False]
     assert [pace.interval_s(199, now) for now in (23, 38)] == [5, 50]
+
+
+def test_a_router_that_lacks_cpu_time_does_not_check_all_paths() -> None:
+    pace = HeartbeatPace()
+    assert not any(pace.on_silence(now, latency_s=1.0) for now in range(10))
+    assert pace.interval_s(199, 10) == 50
+
+
+def test_a_long_interval_allows_for_a_longer_delay() -> None:
+    pair = slow_pair()
+    pair.loses = lambda now, sender, kind: True
+    heard_at = min(end._good_at for end in pair.ends.values()) - START
+    pair.run_until(heard_at + 65)
+    assert all(end.is_working for end in pair.ends.values())
 
 
 def test_a_held_path_comes_back_although_the_other_end_never_held_it(pair: Pair) -> None:
