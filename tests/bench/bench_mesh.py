@@ -4,13 +4,12 @@
 
 Each router is a process in a network namespace of its own, all on one bridge. They start unconnected, so that
 the start of so many processes is not measured; then each is told of the first. If WEAVER names a Go router,
-it is measured as well. 200 routers need 14 GB of memory.
+it is measured as well. 200 routers need 16 GB of memory, and 25 minutes on two cores.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import re
 import socket
@@ -125,7 +124,7 @@ def _kill(made: Sequence[Node]) -> Figures:
     """One in twenty. Raises BenchProblem if the others lose names."""
     count = len(made) - max(1, len(made) // 20)
     left, killed = made[:count], made[count:]
-    ended = [_count_ended(node) for node in left[:_SAMPLES]]
+    ended = [_count_ended(node) for node in left]
     begun = time.perf_counter()
     for node in killed:
         node.kill_router()
@@ -134,10 +133,10 @@ def _kill(made: Sequence[Node]) -> Figures:
     with _resolvers(left) as resolvers:
         for number in range(min(_SAMPLES, count)):
             _wait_for_name(resolvers, _name(number))
-    lost = [_count_ended(node) - before for node, before in zip(left, ended, strict=False)]
+    lost = [_count_ended(node) - before for node, before in zip(left, ended, strict=True)]
     return {
         "one in twenty killed: forgotten by all, s": seconds,
-        "other connections lost by five routers": sum(lost) - len(lost) * len(killed),
+        "other connections lost": sum(lost) - len(lost) * len(killed),
     }
 
 
@@ -150,7 +149,7 @@ def _full_mesh(count: int) -> str:
 
 
 def _count_ended(node: Node) -> int:
-    return int(json.loads(node.ask(endpoints.get_report()))["Router"]["TerminationCount"])
+    return node.log.count("connection shutting down")
 
 
 def _wait_for_all(made: Sequence[Node], text: str) -> None:
