@@ -64,7 +64,17 @@ def _measure(old: Hosts, new: Hosts, runs: int, seconds: int) -> Iterator[Row]:
         yield _make_row(f"round trip, IPv6 {name}", "ms", *alternate_pings(path, baseline))
     starts = (partial(time_on, pair[0], "docker run --rm --net=weave busybox true") for pair in (new, old))
     yield compare("docker run --rm ... true", "ms", *starts)
+    yield compare(
+        "the same on Docker's bridges", "ms", *(_bridge_start(new[0], ipv6=one) for one in (True, False))
+    )
     yield compare("DNS, AAAA", "/s", partial(_query, new[0], "AAAA"), partial(_query, old[0], "A"))
+
+
+def _bridge_start(host: LabHost, *, ipv6: bool) -> Callable[[], float]:
+    """What Docker itself takes for IPv6, without weave."""
+    name, options = ("plain6", "--ipv6 --subnet fd00:6::/64") if ipv6 else ("plain", "")
+    host.run(f"docker network create {options} {name}")
+    return partial(time_on, host, f"docker run --rm --net={name} busybox true")
 
 
 def _query(host: LabHost, kind: str) -> float:
