@@ -118,6 +118,15 @@ class Host:
         """Run a command on the host."""
         return self.underlay.run_in(self.namespace, command)
 
+    def add_ipv6(self) -> str:
+        """Give the host an IPv6 address beside its IPv4 one, and return it."""
+        prefix, router = f"fd00:205:{self.number}:", self.underlay.router
+        self.underlay.run_in(router, "sysctl -qw net.ipv6.conf.all.forwarding=1")
+        self.underlay.run_in(router, f"ip addr add {prefix}:fe/64 dev h{self.number} nodad")
+        self.run(f"ip addr add {prefix}:1/64 dev eth0 nodad")
+        self.run(f"ip route add default via {prefix}:fe")
+        return f"{prefix}:1"
+
     def narrow(self, mtu: int) -> None:
         """Make this host's link to the router carry smaller packets than its neighbours think."""
         self.underlay.run_in(self.underlay.router, f"ip link set h{self.number} mtu {mtu}")

@@ -87,6 +87,16 @@ async def test_closed_connection_is_dialled_again(closer: str) -> None:
         assert one.plane.ended[0] == lost[0].number
 
 
+async def test_go_router_is_refused_by_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.fakes.loopback_mesh.topology_features", dict)
+    peers = one, two = LoopbackPeer(1), LoopbackPeer(2)
+    async with loopback_peers(*peers):
+        one.connect_to([f"[::1]:{two.port}"])
+        await until(lambda: any("its IPv4 address" in str(it.last_error) for it in one.node.targets()))
+        one.connect(two)
+        await until(lambda: one.neighbours == {two.name})
+
+
 async def test_host_with_another_address_dials_silent_neighbours_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

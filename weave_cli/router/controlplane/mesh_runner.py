@@ -22,6 +22,7 @@ from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, Pee
 from weave_cli.router.mesh.failure_detector import choose_idle_s, is_silent
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.mesh.topology import sends_to_all
 from weave_cli.router.overlay.control_messages import CONTROL_TAGS
 from weave_cli.router.overlay.trusted_subnets import choose_frame_key
 from weave_cli.router.wire.connection import Introduced
@@ -32,6 +33,8 @@ log = logging.getLogger(__name__)
 
 #: How long a peer that is refused has to read our introduction.
 _REFUSAL_DELAY_S: Final = 0.3
+#: From 2.6 on they accept such connections, but their overlays have IPv4 only.
+_GO_WITHOUT_IPV6: Final = "a router of Weave Net carries no traffic by IPv6: connect to its IPv4 address"
 
 
 class MeshRunner:
@@ -97,6 +100,9 @@ class MeshRunner:
             else:
                 # At once: it may be in another mesh, whose other hosts would soon dial us.
                 link.close(str(problem))
+            return
+        if is_ipv6(link.remote_ip) and not sends_to_all(features.extra):  # which all routers of ours do
+            link.close(_GO_WITHOUT_IPV6)
             return
         earlier = (old.silence() for old in self._links.values() if old.peer == features.name)
         is_old_silent = any(silence is not None and is_silent(*silence) for silence in earlier)
