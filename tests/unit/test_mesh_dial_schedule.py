@@ -298,6 +298,14 @@ def test_hosts_that_start_together_slow_down_if_routers_are_slow(targets: Target
     assert dial_all(targets, 19_900, 1.0, fails=fails) > 20 * len(MANY)
 
 
+def test_pauses_end_although_a_host_always_accepts_and_hangs(targets: Targets) -> None:
+    for now in range(0, 1500, 100):
+        if targets.due([A], (), NOBODY.__contains__, now, missing=19_900):
+            targets.answered(A, 0.0)
+            targets.failed(A, "timeout", now + 10)
+    assert not targets.pace.pause_s
+
+
 def test_a_peer_that_the_user_named_is_dialled_during_a_pause(targets: Targets) -> None:
     assert targets.due([A, *MANY], [A], NOBODY.__contains__, 0, missing=19_900) == [A]
 

@@ -277,6 +277,8 @@ class Targets:
     def failed(self, address: str, reason: str, now: float) -> None:
         """An attempt failed; the interval grows."""
         if target := self._targets.get(address):
+            if target.error is not None:
+                target.round_trip_s = None  # a host that accepts and hangs must not prolong pauses for ever
             self._measure(target, now)
             self._back_off(target, reason, now)
 
