@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 #: How long a peer that is refused has to read our introduction.
 _REFUSAL_DELAY_S: Final = 0.3
 #: From 2.6 on they accept such connections, but their overlays have IPv4 only.
-_GO_WITHOUT_IPV6: Final = "a router of Weave Net carries no traffic by IPv6: connect to its IPv4 address"
+_GO_WITHOUT_IPV6: Final = "the peer runs Weave Net, which has no IPv6 overlay: connect to its IPv4 address"
 
 
 class MeshRunner:

@@ -40,7 +40,7 @@ from weave_cli.router.overlay.vxlan import HeartbeatReady, VxlanConnection
 #: Heartbeats to so many neighbours go out together. With more, they are spread over time.
 _SENT_TOGETHER: Final = 10
 #: Relays get so many times the heartbeats of others. Not more: while a mesh forms, one is the relay of all.
-_MORE_TO_RELAYS: Final = 4
+_RELAY_RATE_FACTOR: Final = 4
 
 
 class VxlanPaths(Paths[VxlanConnection]):
@@ -148,7 +148,7 @@ class VxlanPaths(Paths[VxlanConnection]):
 
     def _ask_for_interval(self, conn_id: int) -> None:
         def ask(overlay: VxlanConnection, now: float) -> None:
-            divisor = _MORE_TO_RELAYS if overlay.neighbour.name in self._relays else 1
+            divisor = _RELAY_RATE_FACTOR if overlay.neighbour.name in self._relays else 1
             overlay.want_interval(max(self._interval_s // divisor, SHORTEST_INTERVAL_S), now)
 
         self.drive(conn_id, ask)

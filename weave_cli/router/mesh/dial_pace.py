@@ -26,7 +26,7 @@ _REMEMBERED_S: Final = 60.0
 _PAUSING_FROM: Final = 1500
 _FIRST_PAUSE_PER_CONNECTION_S: Final = 1 / 3000
 #: Each attempt halves the pause at most, or doubles it; one with this delay leaves it as it is.
-_AIMED_DELAY_S: Final = 0.08
+_TARGET_DELAY_S: Final = 0.08
 _LARGEST_STEP: Final = 2.0
 #: Limits of the pause, as a multiple of the first one and in seconds.
 _SCALES: Final = (1 / 128, 8.0)
@@ -63,7 +63,7 @@ class DialPace:
         delay_s = min(max(took_s - _ROUND_TRIPS * round_trip_s, 0), _ANSWERED_S)
         self._delays_s.append(delay_s)
         self._measured_at = now
-        self._adjust(math.sqrt(delay_s / _AIMED_DELAY_S))
+        self._adjust(math.sqrt(delay_s / _TARGET_DELAY_S))
 
     def unanswered(self) -> None:
         """An attempt reached no router, so it was no work; behind a firewall, most end that way."""
