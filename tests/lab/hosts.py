@@ -387,8 +387,6 @@ class Lab:
             "LANG": "C.UTF-8",
             "PATH": _path(self.engine),
             "TERM": "dumb",
-            # Its tests start it; for all others it would be a second of each launch.
-            "WEAVE_NO_PROXY": "1",
             **{f"HOST{number}": self.switch.address(number) for number in range(1, 10)},
             **{f"HOST{number}_IPV6": self.switch.address6(number) for number in range(1, 10)},
         }

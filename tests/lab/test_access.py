@@ -50,7 +50,6 @@ def test_only_root_changes_the_router(two_hosts: tuple[LabHost, LabHost]) -> Non
     one.run("weave forget 203.0.113.9")
     assert "203.0.113.9" not in (report(one)["Router"]["Targets"] or ())
     one.run("weave expose && docker run --rm --net weave busybox true")
-    one.run("weave launch-proxy", timeout=120)
     one.run("eval $(weave env) && docker run --rm busybox ip addr show ethwe")
     # The router, which parses what other hosts send, has no way to Docker or to the plugin's database.
     seen = one.run(

@@ -39,7 +39,6 @@ def test_the_compose_file_of_the_documentation(two_hosts: tuple[LabHost, LabHost
     until(lambda: resolves(one, "site_web_1", "far.weave.local"), 30, "the service asks weaveDNS")
 
     # With live-restore the engine may come and go; it makes another socket than the one that it had.
-    one.run("weave launch-proxy")
     try:
         one.run(LIVE, stdin=json.dumps({"live-restore": True}))
         until(lambda: "true" in one.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "live-restore is on")

@@ -43,7 +43,7 @@ def exchanges(host: LabHost, address: str) -> bool:
 
 def test_large_packets_travel_between_hosts(bridged: Two) -> None:
     one, two = bridged
-    launch = "WEAVE_NO_PROXY= weave launch"
+    launch = "weave launch"
     one.run(launch, timeout=120)
     two.run(f"{launch} $HOST1", timeout=120)
     meets(one, 1)

@@ -25,7 +25,7 @@ def mapping(host: LabHost) -> Iterator[LabHost]:
 
 
 def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> None:
-    mapping.run("WEAVE_PASSWORD=corr3ct-h0rse weave launch && weave launch-proxy", timeout=200)
+    mapping.run("WEAVE_PASSWORD=corr3ct-h0rse weave launch", timeout=200)
     assert "enabled" in mapping.run("weave status | grep Encryption")
     through = "docker -H unix:///var/run/weave/weave.sock run"
 
@@ -48,7 +48,7 @@ def test_an_engine_that_wants_selinux_takes_our_containers(host: LabHost) -> Non
     """This kernel has none: the engine says so, and goes on."""
     host.stop_engine()
     host.start_engine("--selinux-enabled")
-    host.run("weave launch && weave launch-proxy", timeout=200)
+    host.run("weave launch", timeout=200)
     options = "docker inspect -f '{{.HostConfig.SecurityOpt}}' weave weaveplugin weaveproxy"
     assert host.run(options).count("label=disable") == 3
     assert host.run("docker $(weave config) run --rm busybox hostname -i").startswith("10.32.")

@@ -107,7 +107,7 @@ def test_without_the_option_nothing_has_ipv6_but_what_is_added_by_hand(two_hosts
 
 def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHosts) -> None:
     one, two = two_hosts
-    one.run("WEAVE_NO_PROXY= weave launch --ipv6-subnet fd00:1::/64 --rewrite-inspect", timeout=120)
+    one.run("weave launch --ipv6-subnet fd00:1::/64 --rewrite-inspect", timeout=120)
     two.run("weave launch --ipv6-subnet fd00:1::/64 --wait $HOST1", timeout=120)
     start6(two, "bar")
     start(one, "attached", "-h attached.weave.local")

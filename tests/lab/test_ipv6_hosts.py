@@ -48,7 +48,7 @@ def test_a_host_without_ipv4_runs_the_example_with_one_that_has_both(
     lab.set_families(one, 4, 6)
     lab.set_families(two, 6)
     words = [write_password(host, "corr3ct-h0rse") if has_password else "" for host in two_hosts]
-    one.run(f"WEAVE_NO_PROXY= weave launch {words[0]}", timeout=120)
+    one.run(f"weave launch {words[0]}", timeout=120)
     start(one, "foo", FOO)
     before = mtu(one, "foo")
     two.run(f"weave launch --wait {words[1]} $HOST1_IPV6", timeout=120)

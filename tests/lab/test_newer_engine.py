@@ -60,7 +60,7 @@ def test_plugin_and_proxy_outlive_an_upgrade_of_the_engine(disposable: LabHost, 
     host = disposable
     host.stop_engine()
     host.start_engine("--live-restore")
-    host.run("env -u WEAVE_NO_PROXY weave launch", timeout=120)
+    host.run("weave launch", timeout=120)
     host.run(f"docker run --net weave {_named('one')} busybox sleep 1d")
     host.run(f"{_DOOR} run {_named('two')} busybox sleep 1d")
     host.run("docker run -d --init --name gone --net weave busybox sleep 1d")
@@ -92,7 +92,7 @@ def test_an_engine_as_docker_29_is_served(disposable: LabHost) -> None:
     assert host.run("docker info -f '{{.DriverStatus}}'") == "[[driver-type io.containerd.snapshotter.v1]]"
     host.run(f"docker import --change 'CMD [\"sh\"]' {busybox.image_tar()} busybox:latest")
 
-    host.run("env -u WEAVE_NO_PROXY weave launch", timeout=120)
+    host.run("weave launch", timeout=120)
     one = start(host, "one", f"--net weave {_NAMED.format('one')}")
     host.run(f"docker run {_named('two')} busybox sleep 1d")
     two = host.run("weave attach two")

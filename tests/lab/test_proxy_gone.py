@@ -9,7 +9,7 @@ _PROXY = "docker -H unix:///var/run/weave/weave.sock"
 
 
 def test_who_needs_the_proxy_is_named_when_it_goes(host: LabHost) -> None:
-    host.run("WEAVE_NO_PROXY= weave launch", timeout=120)
+    host.run("weave launch", timeout=120)
     host.run(f"{_PROXY} run -d --init --name web busybox sleep 1d")
     assert "containers.proxy" not in host.sh("weave -o json doctor").stdout
     assert "These containers need the proxy to start: web." in host.sh("weave stop-proxy").stderr
@@ -26,7 +26,7 @@ def test_who_needs_the_proxy_is_named_when_it_goes(host: LabHost) -> None:
 
 
 def test_names_are_the_same_through_the_proxy_and_the_plugin(host: LabHost) -> None:
-    host.run("WEAVE_NO_PROXY= weave launch", timeout=120)
+    host.run("weave launch", timeout=120)
     host.run(f"{_PROXY} run -d --init --name db -h db busybox sleep 1d")
     host.run("docker run -d --init --name db2 -h db2 --net=weave $(weave dns-args) busybox sleep 1d")
     until(lambda: host.run("weave dns-lookup db") and host.run("weave dns-lookup db2"), 10, "both have names")

@@ -204,7 +204,7 @@ def test_proxy_listens_where_it_is_told_and_goes_without_a_trace(host: LabHost) 
     assert host.sh("ls /run/other.sock").status != 0
     assert host.sh("weave stop-proxy").stderr == "Proxy is not running.\n"
 
-    host.run("env -u WEAVE_NO_PROXY weave launch", timeout=120)
+    host.run("weave launch", timeout=120)
     shown = host.run("weave status")
     assert (
         "        Service: proxy\n        Address: unix:///var/run/weave/weave.sock\n\n        Service: plugin"

@@ -12,7 +12,7 @@ from tests.lab.hosts import LabHost
 @pytest.mark.parametrize("removed", ["/run/weave/* /run/docker/plugins/*", "/run/weave /run/docker/plugins"])
 def test_sockets_are_made_again(host: LabHost, removed: str) -> None:
     """Router and plugin have the directories mounted, so Docker has to mount new ones."""
-    host.run("WEAVE_NO_PROXY= weave launch", timeout=120)
+    host.run("weave launch", timeout=120)
     start(host, "attached", "")
     sockets = "ls /run/weave/{router,weave,proxy-addresses}.sock /run/docker/plugins/{weave,weavemesh}.sock"
     host.run(sockets)

@@ -15,7 +15,7 @@ _DENIALS = "journalctl -b -o cat | grep -E 'avc: +denied .* scontext=[^ ]*:(spc_
 @pytest.mark.parametrize("row", [SELINUX], ids=str)
 def test_selinux_denies_containers_nothing_they_need(machine: Machine) -> None:
     machine.run("sysctl -w kernel.printk_ratelimit=0")  # log all of them
-    machine.run("weave launch && weave launch-proxy", timeout=_LAUNCH_S)
+    machine.run("weave launch", timeout=_LAUNCH_S)
     of_process = "cat /proc/self/attr/current"
     assert ":container_t:" in machine.run(f"docker run --rm --net=weave busybox {of_process}")
     assert ":container_t:" in machine.run(f"docker $(weave config) run --rm busybox {of_process}")

@@ -25,7 +25,6 @@ def prepare_host(lab: Lab, number: int) -> LabHost:
     for directory in _WRITTEN:
         _mount_overlay(host, Path(directory), directory)
     host.environment["PATH"] = ":".join((*host.engine.path, "/usr/local/bin"))
-    del host.environment["WEAVE_NO_PROXY"]
     return host
 
 
