@@ -71,3 +71,14 @@ class RemoteProtocolError(ProtocolError):
 
 class PasswordMismatch(RemoteProtocolError):
     """The peer does not have our password."""
+
+
+def describe_error(error: BaseException) -> str:
+    """The reason for a log line or a message; never empty.
+
+    `str()` is empty for the timeouts of asyncio and for many errors of libraries, and `error or "..."` does not
+    help, because every exception is true.
+    """
+    if text := str(error).strip():
+        return text
+    return "timed out" if isinstance(error, TimeoutError) else type(error).__name__
