@@ -320,6 +320,13 @@ def _parse_address_spec(word: str) -> AddressSpec:
     return Fixed(parse_cidr(word.removeprefix("ip:")))
 
 
+def is_in_subnets(address: str, subnets: Iterable[Cidr]) -> bool:
+    """Whether one of the networks has this IP address."""
+    ipv6 = is_ipv6(address)
+    number = parse_address6(address) if ipv6 else parse_address(address)
+    return any(number in subnet.network for subnet in subnets if isinstance(subnet, Cidr6) == ipv6)
+
+
 def is_loopback(address: str) -> bool:
     """Whether an address to listen on is reachable from this host only."""
     return re.fullmatch(r"localhost|127(\.[0-9]+){1,3}|[0:]*:0*1", address) is not None

@@ -76,8 +76,8 @@ class PasswordMismatch(RemoteProtocolError):
 def describe_error(error: BaseException) -> str:
     """The reason for a log line or a message; never empty.
 
-    `str()` is empty for the timeouts of asyncio and for many errors of libraries, and `error or "..."` does not
-    help, because every exception is true.
+    `str()` is empty for the timeouts of asyncio and for many errors of libraries, and `error or "..."` does
+    not help, because every exception is true.
     """
     if text := str(error).strip():
         return text

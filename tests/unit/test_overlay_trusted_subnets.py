@@ -1,7 +1,7 @@
 import pytest
 
-from weave_cli.addresses import parse_trusted_subnets
-from weave_cli.router.overlay.trusted_subnets import choose_frame_key, is_in_subnets
+from weave_cli.addresses import is_in_subnets, parse_trusted_subnets
+from weave_cli.router.overlay.trusted_subnets import choose_frame_key
 
 
 @pytest.mark.parametrize("we_trust", [False, True])

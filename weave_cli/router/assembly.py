@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.addresses import is_in_subnets
 from weave_cli.contracts.host_names import renew_copies
 from weave_cli.contracts.ipv6 import Ipv6Subnets
 from weave_cli.contracts.peer_targets import split_target
@@ -51,7 +52,6 @@ from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.network_setup import make_networks
 from weave_cli.router.networks.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
 from weave_cli.router.options import Options
-from weave_cli.router.overlay.trusted_subnets import is_in_subnets
 from weave_cli.router.services import (
     choose_name,
     make_allocator,

@@ -7,9 +7,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr, split_host_port
+from weave_cli.addresses import (
+    Cidr,
+    format_address,
+    is_in_subnets,
+    parse_address,
+    parse_cidr,
+    split_host_port,
+)
 from weave_cli.contracts.firewall_trials import Port, PortTrial
-from weave_cli.contracts.kernel_ports import list_kernel_ports
+from weave_cli.contracts.kernel_ports import choose_ports, list_kernel_ports
+from weave_cli.contracts.report_states import is_ourself
 from weave_cli.contracts.reports import Report
 from weave_cli.doctor.checks.firewall import FirewallState
 from weave_cli.doctor.facts.circumstances import Circumstances
@@ -95,7 +103,7 @@ def _find_blocking_zone(trial: PortTrial | None) -> str:
 
 def _list_peers(around: Circumstances, *, ipv6: bool) -> list[str]:
     """Addresses of hosts that we are, or shall be, connected to."""
-    found = (split_host_port(one["Address"])[0] for one in around.connections)
+    found = (split_host_port(one["Address"])[0] for one in around.connections if not is_ourself(one["Info"]))
     return [ip for ip in found if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
 
 
@@ -107,10 +115,27 @@ def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
 
 
 def _try_ports(around: Circumstances, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortTrial | None, str]:
-    """The trial, or why there is none."""
-    path = find_path(next(iter(_list_peers(around, ipv6=ipv6)), None), ipv6=ipv6)
+    """The trial, or why there is none.
+
+    With trusted subnets our own rules close the VXLAN port to all other hosts. It is probed only from a
+    trusted address, and the remaining ports from an untrusted peer if there is one.
+    """
+    trusted = around.clear_sources or ()
+    peers = sorted(_list_peers(around, ipv6=ipv6), key=lambda ip: is_in_subnets(ip, trusted))
+    path = find_path(next(iter(peers), None), ipv6=ipv6)
+    if path is None:
+        return None, ""
     try:
-        return None if path is None else try_ports(ports, path), ""
+        if not trusted or is_in_subnets(path.other, trusted):
+            return try_ports(ports, path), ""
+        vxlan = ("udp", choose_ports(around.port, trusted).vxlan)
+        trial = try_ports([port for port in ports if port != vxlan], path)
+        if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], ipv6=ipv6)):
+            second = try_ports([vxlan], path)
+            # The device selects the firewalld zone that the fix names.
+            device = trial.device if trial.blocked else second.device
+            trial = trial._replace(device=device, blocked=trial.blocked + second.blocked)
+        return trial, ""
     except HostProblem as problem:
         return None, problem.message
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, is_in_subnets
 from weave_cli.contracts.kernel_ports import choose_ports
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig
 from weave_cli.host.wireguard import TunnelSettings
 from weave_cli.names import DOCKER_BRIDGE, HTTP_ADDRESS, PeerName
 from weave_cli.router.overlay.device_macs import bridge_mac, overlay_mac
-from weave_cli.router.overlay.trusted_subnets import is_in_subnets
 from weave_cli.router.overlay.wireguard import is_tunnel_address, tunnel_address
 
 #: How long frames still go to a neighbour whose router is gone: most routers only restart, and the kernels on

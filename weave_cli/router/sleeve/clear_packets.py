@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.addresses import Cidr
+from weave_cli.addresses import Cidr, is_in_subnets
 from weave_cli.host.own_addresses import is_own_address
-from weave_cli.router.overlay.trusted_subnets import is_in_subnets
 
 #: How long a decision counts: the host's own addresses may change.
 _MEMORY_S: Final = 10.0
