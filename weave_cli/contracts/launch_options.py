@@ -48,6 +48,7 @@ class LaunchOptions:
     ipv6_subnet: str | None = None
     no_dns: bool = False
     dns_listen_address: str | None = None
+    dns_allow_recursion: str | None = None
     dns_domain: str | None = None
     dns_ttl: int | None = None
     metrics_addr: str | None = None
@@ -87,7 +88,7 @@ _PASSED_ON: Final[Mapping[Component, Sequence[str]]] = {
     "router": (
         "log_level", "resume", "name", "host", "no_discovery", "conn_limit", "min_protocol_version",
         "trusted_subnets", "ipalloc_range", "ipalloc_default_subnet", "ipalloc_init", "no_dns", "dns_domain",
-        "dns_ttl", "metrics_addr", "ipv6", "ipv6_subnet",
+        "dns_ttl", "metrics_addr", "ipv6", "ipv6_subnet", "dns_allow_recursion",
     ),
     "plugin": ("log_level", "mesh_network_name", "no_multicast_route"),
     "proxy": (

@@ -83,6 +83,9 @@ class Options:
     lowest_protocol_version: int = _option("--min-protocol-version", "default: 1; encrypted: 2", type=int)
     dns_domain: str = _option("--dns-domain", "domain of weaveDNS", default=DEFAULT_DOMAIN)
     dns_listen: tuple[str, int] | None = _option("--dns-listen-address", "IP:PORT", default="0.0.0.0:53")
+    dns_allow_recursion: tuple[Cidr, ...] = _option(
+        "--dns-allow-recursion", "CIDR,...: resolve any name for them", type=parse_trusted_subnets, default=()
+    )
     dns_ttl: int = _option("--dns-ttl", "seconds that clients may keep answers", type=int, default=1)
     dns_follows_bridge: bool = _option(
         "--dns-follows-bridge --dns-address-may-come",  # the second in units of earlier releases
