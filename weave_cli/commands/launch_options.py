@@ -125,7 +125,7 @@ router_options = stack(
         "--ipv6-subnet",
         metavar="CIDR",
         callback=_parse_subnet6,
-        help="The same in this subnet, on all hosts (default: a unique local /64)",
+        help="IPv6 subnet, the same on all hosts; implies --ipv6 (default: a unique local /64)",
     ),
     click.option(
         "--init-peer-count",
@@ -158,6 +158,12 @@ router_options = stack(
         metavar="IP:PORT",
         callback=_parse_listener,
         help="Where weaveDNS listens (default: port 53 on Docker's bridge)",
+    ),
+    click.option(
+        "--dns-allow-recursion",
+        metavar="CIDR,...",
+        callback=_parse_trusted,
+        help="With --dns-listen-address, resolve outside names for these clients (default: only this host)",
     ),
     click.option(
         "--host",
