@@ -79,7 +79,8 @@ def _value(option: click.Option) -> str:
         return ""
     if isinstance(option.type, click.Choice):
         return f" {'|'.join(map(str, option.type.choices))}"
-    return f" {option.metavar or (option.name or '').upper()}"
+    metavar = option.metavar or (option.name or "").upper()
+    return metavar if metavar.startswith("=") else f" {metavar}"
 
 
 def _hidden_commands(root: click.Context) -> str:

@@ -1,7 +1,9 @@
 from __future__ import annotations
 
+import click
 import pytest
 
+from tests.surface.reference import render_commands
 from weave_cli.addresses import split_address_specs
 from weave_cli.commands.launch import launch
 from weave_cli.commands.typed_words import normalize_words
@@ -42,3 +44,23 @@ def test_blanks_and_line_breaks_around_words_are_removed() -> None:
     ]
     specs, rest = split_address_specs(["10.2.1.1/24\r\n", "net:default\n", "box\n"])
     assert (len(specs), rest) == (2, ("box\n",)), "'weave run' passes the rest on to docker"
+
+
+@pytest.mark.parametrize("first", ["--wait", "--plugin", "--proxy"])
+def test_old_options_are_recognized_after_an_omitted_value(first: str) -> None:
+    def parse(*arguments: str) -> dict[str, object]:
+        return launch.make_context("launch", [first, *arguments]).params
+
+    assert parse("-nodiscovery")["no_discovery"] is True
+    assert parse("--iprange", "10.2.0.0/16")["ipalloc_range"] == "10.2.0.0/16"
+    assert parse("--bufsz", "8", "host2")["peers"] == ("host2",)
+    assert parse("--password", "-nodiscovery")["password"] == "-nodiscovery"
+
+
+@pytest.mark.parametrize("part", ["plugin", "proxy"])
+def test_help_and_reference_spell_a_switch_as_it_parses(part: str) -> None:
+    spelling = f"--{part}=false"
+    assert f"  {spelling} " in launch.get_help(click.Context(launch))
+    assert f"| `{spelling}` |" in render_commands()
+    params = launch.make_context("launch", [spelling]).params
+    assert (params[part], params["peers"]) == (False, ())

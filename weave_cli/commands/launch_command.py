@@ -11,7 +11,7 @@ import click
 from weave_cli.commands.command import ARGUMENTS, WeaveCommand, replace_file
 from weave_cli.commands.location import RemoteCommand
 from weave_cli.commands.output_options import get_output
-from weave_cli.commands.typed_words import list_options
+from weave_cli.commands.typed_words import OptionalValue, list_options
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import UsageProblem
 
@@ -125,7 +125,12 @@ def _replace_old_options(
 
     Raises UsageProblem for an option that a variable replaces.
     """
-    valued = {name for name, option in list_options(command).items() if not option.is_flag}
+    # An optional value never looks like an option, so the next argument needs no protection there.
+    valued = {
+        name
+        for name, option in list_options(command).items()
+        if not option.is_flag and not isinstance(option, OptionalValue)
+    }
     result: list[str] = []
     rest = list(arguments)
     while rest:

@@ -33,6 +33,11 @@ class OptionalValue(click.Option):
         self.takes = takes
         self.completes_itself = "shell_complete" in attributes
 
+    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
+        """A metavar such as `=false` is part of the option: after a space it would be an argument."""
+        record = super().get_help_record(ctx)
+        return None if record is None else (record[0].replace(" =", "="), record[1])
+
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         if self.completes_itself:
             return super().shell_complete(ctx, incomplete)
