@@ -60,13 +60,16 @@ def read_guest_of_docker(pid: int) -> tuple[Cidr, ...]:
     )
 
 
-def attach_guest(pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool) -> None:
+def attach_guest(
+    pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, mac: str | None = None
+) -> None:
     """Add addresses of both families to the container, and create its interface if necessary.
 
-    Raises HostProblem, or ProcessLookupError if the container has died; `restore_guest` then undoes the rest.
+    mac: of a new interface; None for a random one. Raises HostProblem, or ProcessLookupError if the container
+    has died; `restore_guest` then undoes the rest.
     """
     if read_guest(pid) is None:
-        _connect(pid)
+        _connect(pid, mac)
     added = call_in_namespace(pid, lambda: _set_up(cidrs))
     _wait_for_carrier(f"{HOST_LINK_PREFIX}{pid}")
 
@@ -109,9 +112,9 @@ def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
         remove_link(f"{HOST_LINK_PREFIX}{pid}")
 
 
-def _connect(pid: int) -> None:
+def _connect(pid: int, mac: str | None) -> None:
     host_end, guest_end = f"{HOST_LINK_PREFIX}{pid}", f"{MOVING_LINK_PREFIX}{pid}"
-    create_endpoint_veth(host_end, guest_end)
+    create_endpoint_veth(host_end, guest_end, mac=mac)
     with open_netlink() as netlink:
         guest = get_link(guest_end)
         with explained(f"move {guest_end} into the network namespace of process {pid}"):
