@@ -172,11 +172,13 @@ def test_space_agrees_with_a_plain_set(free: list[Range], taken: list[int], want
     released = []
     for address in taken:
         if address not in model:
-            space.give_back(Range(address, address + 1))
+            reuse_last = address % 2 == 0
+            space.give_back(Range(address, address + 1), reuse_last=reuse_last)
             model.add(address)
-            released.append(address)
+            if reuse_last:
+                released.append(address)
     for address in (
-        *(one for one in left if one not in released),
+        *(one for one in sorted(model) if one in wanted and one not in released),
         *(one for one in released if one in wanted),
     ):
         assert space.next_free(wanted) == address

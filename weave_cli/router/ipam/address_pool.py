@@ -190,11 +190,11 @@ class AddressPool:
             self._journal.save_ring(self.ring)
         self.allocations.add(ident, cidr, is_container)
 
-    def release(self, ident: str, cidr: Cidr) -> None:
-        """Take an address back from its owner."""
+    def release(self, ident: str, cidr: Cidr, *, reuse_last: bool = False) -> None:
+        """Take an address back from its owner. reuse_last: allocate all other free addresses first."""
         self.allocations.remove(ident, cidr)
         if self.ring.owner_of(cidr.address) == self._us:
-            self._space.give_back(Range(cidr.address, cidr.address + 1))
+            self._space.give_back(Range(cidr.address, cidr.address + 1), reuse_last=reuse_last)
             self.ring.count_use(cidr.address, +1)
             self._journal.save_ring(self.ring)
 

@@ -19,7 +19,7 @@ class FreeSpace:
     def __init__(self, free: Iterable[Range] = ()) -> None:
         self._free = join_ranges(sorted(free))
         self._released: dict[int, None] = {}
-        """Free addresses that were in use before, the one released first in front."""
+        """Free addresses that are reused last, in the order of their release."""
 
     def count_free(self, part: Range) -> int:
         return sum(cut.size for cut in self.free_in(part))
@@ -38,10 +38,7 @@ class FreeSpace:
         return at >= 0 and address in self._free[at]
 
     def next_free(self, part: Range) -> int | None:
-        """The lowest address that was not in use lately, else the one that was released first.
-
-        Its last owner may come back for it, and others may still send to it.
-        """
+        """The lowest free address; those released with `reuse_last` only if there is no other."""
         for stretch in self.free_in(part):
             for address in range(stretch.start, stretch.end):
                 if address not in self._released:
@@ -58,7 +55,8 @@ class FreeSpace:
         for address in [one for one in self._released if one in part] if part.size > 1 else [part.start]:
             self._released.pop(address, None)
 
-    def give_back(self, part: Range) -> None:
+    def give_back(self, part: Range, *, reuse_last: bool = False) -> None:
+        """reuse_last: for a single address whose last owner may come back for it."""
         at = self._at(part.start) + 1
         if self.count_free(part):
             raise ValueError(f"{part} is free already")
@@ -66,7 +64,7 @@ class FreeSpace:
         after = self._free[at] if at < len(self._free) and self._free[at].start == part.end else None
         joined = Range(before.start if before else part.start, after.end if after else part.end)
         self._free[at - bool(before) : at + bool(after)] = [joined]
-        if part.size == 1:
+        if reuse_last:
             self._released[part.start] = None
             if len(self._released) > _MOST_RELEASED:
                 del self._released[next(iter(self._released))]
