@@ -14,18 +14,19 @@ from typing import TypeVar
 T = TypeVar("T")
 
 _CLONE_NEWNET = 0x40000000
+_ETH_P_ALL = 3
 _numbers = itertools.count(1)
 
 
 def call_in(namespace: str, function: Callable[[], T]) -> T:
-    """What the function gives in a thread that has entered the namespace; sockets made there stay there."""
+    """Call the function in a network namespace, given by name or path. Sockets made there stay there."""
     answers: list[T] = []
     problems: list[BaseException] = []
 
     def run() -> None:
         try:
             libc = ctypes.CDLL(None, use_errno=True)
-            with open(f"/run/netns/{namespace}") as file:
+            with open(os.path.join("/run/netns", namespace)) as file:
                 if libc.setns(file.fileno(), _CLONE_NEWNET) != 0:
                     raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
             answers.append(function())
@@ -48,6 +49,19 @@ def udp_socket(namespace: str, address: str = "0.0.0.0", port: int = 0) -> socke
         made.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         made.settimeout(5)
         made.bind((address, port))
+        return made
+
+    return call_in(namespace, make)
+
+
+def packet_socket(namespace: str, device: str = "eth0", timeout: float = 5) -> socket.socket:
+    """A socket that sends and receives whole frames on one device."""
+
+    def make() -> socket.socket:
+        # No protocol yet: with one, the socket would collect frames of all devices until it is bound.
+        made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+        made.bind((device, _ETH_P_ALL))
+        made.settimeout(timeout)
         return made
 
     return call_in(namespace, make)

@@ -7,7 +7,7 @@ import socket
 import time
 from collections.abc import Callable
 
-from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
 from tests.kernel.plane_process import LINGER_S
 from tests.kernel.planes import Plane, join, part
 from weave_cli.router.overlay.heartbeat import ETHERTYPE
@@ -15,7 +15,6 @@ from weave_cli.router.overlay.heartbeat import ETHERTYPE
 Launch = Callable[..., Plane]
 
 FLOOD = "00:00:00:00:00:00"
-_ETH_P_ALL = 3
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT, _IP_PMTUDISC_DO, _IP_MTU = 10, 0, 2, 14
 
 
@@ -90,19 +89,12 @@ def test_a_broadcast_arrives_exactly_once_at_every_container(underlay: Underlay,
 def test_containers_never_see_a_heartbeat(underlay: Underlay, launch: Launch) -> None:
     hosts = [underlay.host() for _ in range(3)]
     planes = [launch(host) for host in hosts]
-    taps = [call_in(host.container(), _tap) for host in hosts]
+    taps = [packet_socket(host.container(), timeout=0) for host in hosts]
     for conn, (one, other) in enumerate(((0, 1), (0, 2), (1, 2)), start=1):
         establish(planes[one], planes[other], conn)
     for tap in taps:
         with tap:
             assert ETHERTYPE not in _types_seen(tap)
-
-
-def _tap() -> socket.socket:
-    tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
-    tap.bind(("eth0", _ETH_P_ALL))
-    tap.setblocking(False)
-    return tap
 
 
 def _types_seen(tap: socket.socket) -> set[int]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 
 import pytest
 
-from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket, udp_socket
 from tests.kernel.planes import Plane, join, unicast_table
 from tests.kernel.test_overlay_switch import exchange, overlay_becomes, stream
 
@@ -170,8 +170,7 @@ def test_unicasts_to_known_addresses_reach_no_third_host(underlay: Underlay, lau
     mesh = Mesh(underlay, launch, TRIANGLE, old=(2,))
     one, two, three = mesh.containers
     exchange(one, two, "10.32.2.1")
-    with call_in(three, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))) as watcher:
-        watcher.bind(("eth0", 3))
+    with packet_socket(three) as watcher:
         exchange(one, two, "10.32.2.1")
         watcher.setblocking(False)
         seen = []

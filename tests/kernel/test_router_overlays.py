@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.kernel.namespaces import udp_socket
+from tests.kernel.namespaces import packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_overlay_switch import exchange, stream
-from tests.kernel.test_sleeve import ETHERTYPE, frames_of_ours, mac_of, packet_socket
+from tests.kernel.test_sleeve import ETHERTYPE, frames_of_ours, mac_of
 from weave_cli.router.overlay import heartbeat
 
 Launch = Callable[..., Router]

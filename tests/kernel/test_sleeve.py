@@ -12,7 +12,7 @@ from itertools import pairwise
 import pytest
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
-from tests.kernel.namespaces import Underlay, call_in, udp_socket
+from tests.kernel.namespaces import Underlay, call_in, packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.sleeve_hosts import PORT, SleeveHost, SleeveMesh
 from weave_cli.names import pack_peer_name
@@ -24,7 +24,6 @@ KEY = bytes(range(32))
 KEYS = pytest.mark.parametrize("key", [None, KEY], ids=["plain", "sealed"])
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT, _IP_PMTUDISC_DO, _IP_MTU = 10, 0, 2, 14
 _IP_RECVERR = 11
-_ETH_P_ALL = 3
 #: What the Ethernet type of frames made by these tests is.
 ETHERTYPE = b"\x90\x00"
 
@@ -101,18 +100,6 @@ def send_by_tcp(sender: str, receiver: str, address: str, size: int) -> int:
                 assert got == data
         mtu: int = ours.getsockopt(socket.IPPROTO_IP, _IP_MTU)
         return mtu
-
-
-def packet_socket(namespace: str, device: str = "eth0") -> socket.socket:
-    """Sees and sends whole frames."""
-
-    def make() -> socket.socket:
-        made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
-        made.bind((device, _ETH_P_ALL))
-        made.settimeout(5)
-        return made
-
-    return call_in(namespace, make)
 
 
 def frames_of_ours(door: socket.socket, for_s: float) -> list[bytes]:

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.forged_frames import is_delivered, socket_of
-from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from tests.kernel.namespaces import Underlay, packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
@@ -149,20 +149,13 @@ _VPN = (
 )
 
 
-def frames_of(device: str, host: Host) -> socket.socket:
-    """A socket that gets all that arrives at a device of the host."""
-    ear = call_in(host.namespace, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(3)))
-    ear.bind((device, 3))
-    ear.setblocking(False)
-    return ear
-
-
 def count_vxlan(ear: socket.socket) -> int:
     count = 0
     with contextlib.suppress(BlockingIOError):
         while True:
             packet = ear.recv(65536)
-            count += packet[12:14] == b"\x08\0" and int.from_bytes(packet[36:38], "big") in (6784, 6785)
+            is_udp = packet[12:14] == b"\x08\0" and packet[23] == socket.IPPROTO_UDP
+            count += is_udp and int.from_bytes(packet[36:38], "big") in (6784, 6785)
     return count
 
 
@@ -182,7 +175,7 @@ def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay
     way_out = one.host.run("ip route show default").removeprefix("default")
     for command in (f"ip route add 10.205.0.0/16 {way_out}", *_VPN):
         one.host.run(command)
-    with frames_of("vpn-end", one.host) as ear:
+    with packet_socket(one.host.namespace, "vpn-end", timeout=0) as ear:
         # As wg-quick does for a default route; twice, as for two of them.
         for _ in range(2):
             one.host.run("ip rule add not fwmark 51820 table 51820")
@@ -193,3 +186,8 @@ def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay
         one.host.run("ip rule add priority 0 table 51820")
         assert not is_reached()
         assert count_vxlan(ear) == 0
+        # The capture does see a leak: without the router and its firewall rule, frames take the VPN.
+        one.kill()
+        one.host.run("iptables -t raw -F WEAVE-NOTRACK-OUT")
+        assert not is_reached()
+        assert count_vxlan(ear) > 0
