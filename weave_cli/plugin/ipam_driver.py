@@ -18,7 +18,7 @@ from typing import Any, Final
 from weave_cli.addresses import Cidr, Range, format_address, is_ipv6, parse_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
-from weave_cli.errors import RouterProblem, StoreProblem, UsageProblem, WeaveError
+from weave_cli.errors import RouterProblem, StoreProblem, UsageProblem, WeaveError, describe_error
 from weave_cli.names import ANONYMOUS_OWNER, EXPOSE_OWNER
 from weave_cli.plugin import protocol
 from weave_cli.plugin.address_keeper import AddressKeeper
@@ -225,7 +225,7 @@ class IpamDriver:
             async with asyncio.timeout(_LAST_ADDRESS_S):
                 return await self._acquire(request._replace(address=last.address, is_optional=True))
         except (RouterProblem, UsageProblem, TimeoutError) as problem:
-            log.info("a container does not get its last address %s again: %s", last, problem or "no answer")
+            log.info("a container does not get its last address %s again: %s", last, describe_error(problem))
             return None
 
     async def _claim(self, request: AddressRequest, address: int) -> Cidr:

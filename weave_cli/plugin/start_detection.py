@@ -23,7 +23,7 @@ from weave_cli.containers.async_client import AsyncDockerClient
 from weave_cli.containers.locked import find_locked
 from weave_cli.containers.recovery import STARTS_LATER
 from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import DockerProblem, UsageProblem
+from weave_cli.errors import DockerProblem, UsageProblem, describe_error
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.protocol import Pool
@@ -111,7 +111,7 @@ class StartDetector:
             async with asyncio.timeout(_LIMIT_S):
                 container = await self._find_starting(pool, {one.container for one in candidates})
         except (DockerProblem, TimeoutError) as problem:
-            log.info("cannot find out which container starts: %s", str(problem) or "no answer")
+            log.info("cannot find out which container starts: %s", describe_error(problem))
             return None
         entries = [one for one in candidates if one.container == container]
         return Cidr(entries[0].address, entries[0].prefix_len) if len(entries) == 1 else None
