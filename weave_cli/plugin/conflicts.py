@@ -19,7 +19,7 @@ from typing import Final
 
 from weave_cli.addresses import format_address
 from weave_cli.daemons.timeouts import wait_for_event
-from weave_cli.errors import DockerProblem, UsageProblem
+from weave_cli.errors import DockerProblem, UsageProblem, describe_error
 from weave_cli.host.veth import is_link_present
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
@@ -41,15 +41,18 @@ class ConflictDetector:
         has_endpoint: Callable[[str, str], Awaitable[bool]],
         *,
         is_link_present: Callable[[str], bool] = is_link_present,
+        is_unrecorded_in_use: Callable[[int], bool] = lambda address: False,
         grant_s: float = _GRANT_S,
     ) -> None:
         """has_endpoint: asks Docker whether a network has an endpoint; raises DockerProblem.
 
         is_link_present: does this host have a network interface of that name?
+        is_unrecorded_in_use: does an endpoint that is missing from the journal have the address?
         """
         self._journal = journal
         self._has_endpoint = has_endpoint
         self._is_link_present = is_link_present
+        self._is_unrecorded_in_use = is_unrecorded_in_use
         self._grant_s = grant_s
         self._grants: dict[int, asyncio.Event] = {}
         """Addresses without endpoint that a container has; the event is set when that ends."""
@@ -113,7 +116,7 @@ class ConflictDetector:
         while True:
             rest = [one for one in self._journal.list_endpoints_at(address) if one not in gone]
             if not rest:
-                return False
+                return self._is_unrecorded_in_use(address)
             if await self._is_alive(rest[0]):
                 return True
             gone.add(rest[0])
@@ -132,5 +135,5 @@ class ConflictDetector:
             async with asyncio.timeout(_DOCKER_LIMIT_S):
                 return await self._has_endpoint(endpoint.network, endpoint_id)
         except (DockerProblem, TimeoutError) as problem:
-            log.info("cannot ask Docker about endpoint %s: %s", endpoint_id, problem or "no answer")
+            log.info("cannot ask Docker about endpoint %s: %s", endpoint_id, describe_error(problem))
             return not endpoint.sandbox
