@@ -65,6 +65,10 @@ class NetworkEndpoint(NamedTuple):
     address: str
     aliases: tuple[str, ...]
     address6: str = ""
+    is_fixed: bool = False
+    """`address` was set with `--ip`."""
+    is_fixed6: bool = False
+    """`address6` was set with `--ip6`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -186,6 +190,8 @@ def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
             address=entry.get("IPAddress") or "",
             aliases=tuple(entry.get("Aliases") or ()),
             address6=entry.get("GlobalIPv6Address") or "",
+            is_fixed=bool((entry.get("IPAMConfig") or {}).get("IPv4Address")),
+            is_fixed6=bool((entry.get("IPAMConfig") or {}).get("IPv6Address")),
         )
         for entry in read_networks(facts).values()
     )
