@@ -174,8 +174,12 @@ def release_all(ident: str) -> Call[bool]:
 
 
 def release_anonymous(address: int) -> Call[bool]:
-    """Give an anonymous address back; False when the router did not hold it, which is no error."""
-    return release_all(format_address(address))
+    """Release an address of Docker's; False when the router did not hold it, which is no error.
+
+    The router allocates it last, because its container may start again.
+    """
+    path = _path("ip", format_address(address))
+    return Call(method="DELETE", path=path, form=(("reuse-last", "true"),), read=answers.read_released)
 
 
 def inquire(want: str) -> Call[list[dict[str, Any]]]:

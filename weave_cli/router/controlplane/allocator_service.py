@@ -113,8 +113,8 @@ class AllocatorService:
         self._allocator.free(format_address(address) if offset else ident, address - offset, self._clock())
         self._pump()
 
-    def delete(self, ident: str) -> None:
-        self._allocator.delete(ident, self._clock())
+    def delete(self, ident: str, *, reuse_last: bool = False) -> None:
+        self._allocator.delete(ident, self._clock(), reuse_last=reuse_last)
         self._pump()
 
     def owned(self) -> Mapping[str, Sequence[Cidr]]:

@@ -83,7 +83,7 @@ class AddressCalls:
         return web.Response(status=204)
 
     async def delete(self, request: web.Request) -> web.Response:
-        self._addresses.delete(request.match_info["id"])
+        self._addresses.delete(request.match_info["id"], reuse_last=read_flag(request.query, "reuse-last"))
         return web.Response(status=204)
 
     async def take_over(self, request: web.Request) -> web.Response:

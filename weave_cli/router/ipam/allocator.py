@@ -143,13 +143,16 @@ class Allocator(Gossiper):
                 return
         raise RouterProblem(f"Unable to free: Free: address {format_address(address)} not found for {ident}")
 
-    def delete(self, ident: str, now: float) -> None:
-        """Release all addresses of an owner; raises RouterProblem if it has none."""
+    def delete(self, ident: str, now: float, *, reuse_last: bool = False) -> None:
+        """Release all addresses of an owner; raises RouterProblem if it has none.
+
+        reuse_last: allocate all other free addresses first.
+        """
         cidrs = self._pool.allocations.cidrs_of(ident)
         if not cidrs:
             raise RouterProblem(f"Delete: no addresses for {ident}")
         for cidr in cidrs:
-            self._pool.release(ident, cidr)
+            self._pool.release(ident, cidr, reuse_last=reuse_last)
         self._refuse_waiting()
         self._operations.retry(now)
 
