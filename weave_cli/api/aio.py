@@ -18,6 +18,7 @@ from weave_cli.api.answers import Answer
 from weave_cli.api.endpoints import Call
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.api.ways import find_control_socket
+from weave_cli.errors import describe_error
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -106,7 +107,7 @@ class AsyncRouterClient:
             ) from problem
         except (aiohttp.ClientError, OSError, ValueError) as problem:
             raise RouterUnreachable(
-                f"the router did not answer {call.method} {call.path}: {problem or type(problem).__name__}"
+                f"the router did not answer {call.method} {call.path}: {describe_error(problem)}"
             ) from problem
         return call.read(answer)
 

@@ -26,7 +26,14 @@ from weave_cli.containers.attachments import (
 )
 from weave_cli.containers.client import read_engine_facts
 from weave_cli.daemons.timeouts import wait_for_event
-from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, StoreProblem, UsageProblem
+from weave_cli.errors import (
+    DockerProblem,
+    HostProblem,
+    RouterProblem,
+    StoreProblem,
+    UsageProblem,
+    describe_error,
+)
 from weave_cli.plugin.address_keeper import AddressKeeper
 from weave_cli.plugin.allocations import ReleaseQueue
 from weave_cli.plugin.journal import HeldAddress, Journal
@@ -79,7 +86,7 @@ class Reconciler:
             async with asyncio.timeout(_REFRESH_LIMIT_S):
                 self._record_options(await self._docker.call(list_driver_networks))
         except (DockerProblem, TimeoutError) as problem:
-            log.info("cannot read network options yet: %s", problem or "Docker does not answer")
+            log.info("cannot read network options yet: %s", describe_error(problem))
         self.wake()
 
     async def run(self) -> None:
@@ -186,7 +193,7 @@ class Reconciler:
             log.error(
                 "could not claim %s, which a container uses and the router has lost: %s",
                 cidr,
-                problem or "no answer",
+                describe_error(problem),
             )
 
     async def _remove(self, orphans: Orphans) -> None:

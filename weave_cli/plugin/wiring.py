@@ -21,7 +21,7 @@ from weave_cli.contracts.host_files import HOST_FILES
 from weave_cli.contracts.host_names import keep_copies
 from weave_cli.daemons.program import supervise
 from weave_cli.daemons.tasks import cancel
-from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem
+from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem, describe_error
 from weave_cli.host.run_directory import keep_router_linked
 from weave_cli.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.plugin.address_keeper import AddressKeeper
@@ -261,7 +261,7 @@ class Plugin:
                     answer = "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
                 self._journal.save_fact(_SHARING_KEY, answer)
             except (DockerProblem, TimeoutError) as problem:
-                log.warning("cannot find out whether Docker shares networks: %s", problem or "no answer")
+                log.warning("cannot find out whether Docker shares networks: %s", describe_error(problem))
         if answer != "yes":
             log.info("no cluster store: networks of driver %s are local to this host", GLOBAL_DRIVER)
         return answer == "yes"
