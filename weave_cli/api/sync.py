@@ -16,7 +16,7 @@ from weave_cli.api.answers import Answer, NoAllocator
 from weave_cli.api.endpoints import Call
 from weave_cli.api.ways import find_control_socket
 from weave_cli.error_codes import Code
-from weave_cli.errors import RouterProblem
+from weave_cli.errors import RouterProblem, describe_error
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -110,7 +110,7 @@ class RouterClient:
             response = connection.getresponse()
             answer = Answer(status=response.status, text=response.read().decode("utf-8", "replace"))
         except (OSError, http.client.HTTPException) as problem:
-            reason = getattr(problem, "strerror", None) or str(problem) or type(problem).__name__
+            reason = getattr(problem, "strerror", None) or describe_error(problem)
             raise RouterUnreachable(
                 f"the router does not answer at {self._address}: {reason}",
                 hint="Is it running? Start it with 'weave launch'; 'docker logs weave' shows what it says.",

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.contracts.host_files import on_host
+from weave_cli.errors import describe_error
 
 if TYPE_CHECKING:
     from jeepney.io.blocking import DBusConnection
@@ -41,7 +42,7 @@ class BusObject:
         except DBusErrorResponse as problem:
             raise BusError(f"{method}: {problem.data[0] if problem.data else problem.name}") from problem
         except OSError as problem:  # TimeoutError is one
-            raise BusError(f"{method}: {problem or f'no answer within {_TIMEOUT_S:.0f} s'}") from problem
+            raise BusError(f"{method}: {describe_error(problem)}") from problem
         return returned[0] if returned else None
 
 
@@ -58,7 +59,7 @@ def open_object(service: str, path: str) -> Iterator[BusObject | None]:
     try:
         connection = open_dbus_connection(f"unix:path={socket}")
     except OSError as problem:
-        raise BusError(f"cannot connect to D-Bus at {socket}: {problem}") from problem
+        raise BusError(f"cannot connect to D-Bus at {socket}: {describe_error(problem)}") from problem
     with connection:
         bus = BusObject(connection, _BUS, "/org/freedesktop/DBus")
         yield BusObject(connection, service, path) if bus.call(_BUS, "NameHasOwner", service) else None

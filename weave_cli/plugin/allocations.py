@@ -19,7 +19,7 @@ from weave_cli.addresses import Cidr, format_address
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
 from weave_cli.daemons.timeouts import wait_for_event
-from weave_cli.errors import RouterProblem, StoreProblem
+from weave_cli.errors import RouterProblem, StoreProblem, describe_error
 from weave_cli.plugin.journal import Journal
 
 log = logging.getLogger(__name__)
@@ -160,7 +160,9 @@ class ReleaseQueue:
         if self._find_serial(address) != before:
             return  # allocated again in the meantime
         if problem is not None:
-            log.warning("could not release %s, retrying later: %s", format_address(address), problem)
+            log.warning(
+                "could not release %s, retrying later: %s", format_address(address), describe_error(problem)
+            )
             self.enqueue(address)
             return
         try:

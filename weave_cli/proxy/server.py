@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from weave_cli.daemons.tasks import cancel
-from weave_cli.errors import DockerProblem, UsageProblem
+from weave_cli.errors import DockerProblem, UsageProblem, describe_error
 from weave_cli.proxy.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.exchange import Rewriter
 from weave_cli.proxy.listening import Listener
@@ -156,7 +156,7 @@ def _reason_of(problem: BaseException) -> str:
         return "no handshake in time"
     if isinstance(problem, ssl.SSLError):
         return f"TLS: {problem.reason or problem}"
-    return (problem.strerror if isinstance(problem, OSError) else None) or str(problem)
+    return (problem.strerror if isinstance(problem, OSError) else None) or describe_error(problem)
 
 
 def make_context(options: TlsOptions) -> ssl.SSLContext:
