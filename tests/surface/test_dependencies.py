@@ -24,3 +24,9 @@ _REQUIRED = {one.name: one.specifier for one in map(Requirement, _PROJECT["depen
 )
 def test_releases_with_known_holes_are_excluded(name: str, last_bad_release: str) -> None:
     assert not _REQUIRED[name].contains(last_bad_release)
+
+
+def test_untested_releases_of_the_docker_sdk_are_excluded() -> None:
+    """containers/sdk.py sets private fields of the SDK. Test a new minor release before admitting it."""
+    releases = ["7.0.0", "7.1.0", "7.2.0", "7.3.0", "8.0.0"]
+    assert list(_REQUIRED["docker"].filter(releases)) == ["7.1.0", "7.2.0"]
