@@ -7,6 +7,7 @@ which `docker context use` has chosen. Reads docker's own configuration files; k
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -94,7 +95,7 @@ def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
             code=Code.BAD_SETTING,
         )
     configuration = _configuration_directory(given, environment)
-    config = read_client_config(configuration)
+    config, _ = read_client_config(configuration)
     headers = find_headers(config, environment)
     host = given.get("host")
     if host is None and "context" not in given:
@@ -106,6 +107,15 @@ def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
     tls = _find_tls(given, environment, configuration)
     host = _canonical(host or environment.get("DOCKER_HOST") or (_TLS_HOST if tls else None))
     return Endpoint(host=host, tls=None if host is None else tls, headers=headers)
+
+
+def find_config_warning(environment: Mapping[str, str]) -> str | None:
+    """Why docker's config.json is ignored in whole or in part; None if it is valid or absent."""
+    try:
+        given = _parse(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
+    except UsageProblem:
+        return None  # commands that use Docker report that as an error
+    return read_client_config(_configuration_directory(given, environment))[1]
 
 
 def _parse(words: Sequence[str]) -> dict[str, str]:
@@ -138,12 +148,26 @@ def _canonical(host: str | None) -> str | None:
     if host is None or host.startswith("/"):
         return host
     whole = host if "://" in host else f"tcp://{host}"
+    whole = _remove_credentials(whole)
     scheme, _, rest = whole.partition("://")
     place, slash, path = rest.partition("/")
     name, colon, port = place.rpartition(":")
     if scheme != "tcp" or (colon and port and "]" not in port):  # [::1] has colons, and no port
         return whole
     return f"tcp://{(place if port else name) or 'localhost'}:{_PORT}{slash}{path}"
+
+
+def _remove_credentials(url: str) -> str:
+    """No transport uses them, and a URL parser would quote parts of a password in its errors.
+
+    ssh keeps its user, and a placeholder for the password so that it is refused.
+    """
+    scheme, _, rest = url.partition("://")
+    if scheme == "unix" or not (match := re.match(r"([^:/\[]*):(?!\d+/).*@|[^/]*@", rest, re.DOTALL)):
+        return url
+    if scheme != "ssh":
+        return f"{scheme}://{rest[match.end() :]}"
+    return url if match[1] is None else f"ssh://{match[1]}:xxxxx@{rest[match.end() :]}"
 
 
 def _configuration_directory(given: Mapping[str, str], environment: Mapping[str, str]) -> Path | None:
@@ -166,7 +190,7 @@ def _read_context(name: str, configuration: Path | None) -> Endpoint:
     if configuration is None:
         raise problem
     try:
-        meta = json.loads((configuration / "contexts/meta" / directory / "meta.json").read_text())
+        meta = json.loads((configuration / "contexts/meta" / directory / "meta.json").read_bytes())
         found = meta["Endpoints"]["docker"]
         host = _canonical(found.get("Host") or None)
         verifies = not found.get("SkipTLSVerify")

@@ -8,6 +8,7 @@ code: see error_codes.py.
 from __future__ import annotations
 
 from weave_cli.error_codes import Code, ExitStatus
+from weave_cli.escaping import redact_passwords
 
 
 class WeaveError(Exception):
@@ -18,9 +19,10 @@ class WeaveError(Exception):
 
     def __init__(self, message: str, *, hint: str | None = None, code: Code | None = None) -> None:
         """code: when there is a better one than that of the class."""
-        super().__init__(message)
-        self.message = message
-        self.hint = hint
+        # Messages repeat what the user gave, and end up in logs and bug reports.
+        self.message = redact_passwords(message)
+        self.hint = hint and redact_passwords(hint)
+        super().__init__(self.message)
         if code is not None:
             self.code = code
 

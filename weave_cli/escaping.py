@@ -15,6 +15,13 @@ from typing import Final
 _KEPT: Final = re.compile(r"(\n|\t|\x1b\[[0-9;]*m)")
 #: What every shell takes as it is, and no completion script splits.
 _PLAIN_WORD: Final = re.compile(r"[\w@%+=:./-]+")
+#: `://USER:PASSWORD@`, where the password may contain `/` and `@`; not `://HOST:PORT/a@b`.
+_URL_PASSWORD: Final = re.compile(r"(://[^\s:/\[]{0,256}):(?!\d+/)\S{0,4096}@")
+
+
+def redact_passwords(text: str) -> str:
+    """Replace the password of every URL in the text."""
+    return _URL_PASSWORD.sub(r"\1:xxxxx@", text)
 
 
 def escape_line(text: str) -> str:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.docker_endpoint import Endpoint, find_endpoint, split_client_arguments
+from weave_cli.docker_endpoint import Endpoint, find_config_warning, find_endpoint, split_client_arguments
 from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
 from weave_cli.names import (
@@ -115,7 +115,8 @@ class Settings:
     def proxy_name(self) -> str:
         """What stands for 0.0.0.0 in the proxy's addresses: PROXY_HOST, or where the user reaches Docker."""
         scheme, _, rest = self.client_host.partition("://")
-        return self.proxy_host or (rest.rpartition(":")[0] if scheme == "tcp" else "") or "127.0.0.1"
+        host = rest.rpartition("@")[2].rpartition(":")[0]
+        return self.proxy_host or (host if scheme == "tcp" else "") or "127.0.0.1"
 
     @property
     def state_volume(self) -> str:
@@ -179,6 +180,11 @@ def _find_endpoint(words: Mapping[str, str]) -> Endpoint:
     return find_endpoint(words)
 
 
+def docker_config_warning() -> str | None:
+    """What is wrong with the docker command's configuration file, if anything."""
+    return find_config_warning(os.environ)
+
+
 def is_older(version: str, lowest: str) -> bool:
     """Compare major and minor numbers; a version that does not begin with them is not older."""
     found = re.match(r"(\d+)\.(\d+)", version, re.ASCII)
@@ -228,6 +234,11 @@ def count_handed_sockets() -> int:
 def is_restarted() -> bool:
     """Whether Docker starts this container of ours again, however it ends."""
     return RESTARTED in os.environ
+
+
+def read_variable(name: str) -> str | None:
+    """A variable that the user passes on by name, as in `docker run -e NAME`."""
+    return os.environ.get(name)
 
 
 def wants_trace() -> bool:

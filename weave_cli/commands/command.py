@@ -10,9 +10,10 @@ import click
 from weave_cli.commands.location import Needs, RemoteCommand, runs_remotely
 from weave_cli.commands.output_options import get_output, output_option
 from weave_cli.commands.typed_words import normalize_words
+from weave_cli.error_codes import NoticeCode
 from weave_cli.output.answer import DONE_KIND
-from weave_cli.output.console import show
-from weave_cli.settings import read_settings
+from weave_cli.output.console import show, tell_wrapped
+from weave_cli.settings import docker_config_warning, read_settings
 
 #: Keys of click's `Context.meta`: the arguments of `weave`, and whether `--local` was given.
 ARGUMENTS: Final = "weave.arguments"
@@ -66,14 +67,19 @@ class WeaveCommand(click.Command):
     """Decides whether it can run here; see location.py."""
 
     def invoke(self, ctx: click.Context) -> Any:
+        warning = docker_config_warning()
         if self.needs is not Needs.NOTHING and not ctx.meta.get(LOCAL):
             settings = read_settings()
             if runs_remotely(self.needs, settings):
                 from weave_cli.commands.remote import forward
 
+                if warning:  # on stderr, because a JSON document comes from the remote command
+                    tell_wrapped(warning)
                 return forward(settings, self.needs, self.make_remote_command(ctx))
-        status = super().invoke(ctx)
         output = get_output(ctx)
+        if warning:
+            output.tell(warning, NoticeCode.IGNORED)
+        status = super().invoke(ctx)
         if not output.has_answer:
             output.answer(DONE_KIND, {"command": self.name})
         return status

@@ -31,15 +31,15 @@ def call(
 ) -> tuple[int, Any]:
     """Return status and decoded JSON, None without a body. Raises DockerProblem if Docker does not answer.
 
-    Without DOCKER_API_VERSION the engine uses its newest API version.
+    The body of an error is an object with a message. Without DOCKER_API_VERSION the engine uses its newest
+    API version.
     """
     connection = _take_spare(settings) or open_connection(settings)
     try:
         assert connection.sock is not None
         connection.sock.settimeout(timeout_s)
         answer = send(connection, settings, method, path, body)
-        data = answer.read()
-        found = json.loads(data) if data.strip() else None
+        found = _read_body(answer, method)
     except (OSError, http.client.HTTPException, ValueError) as problem:
         connection.close()
         raise unreachable(settings, problem) from problem
@@ -51,6 +51,26 @@ def call(
     else:
         connection.close()
     return answer.status, found
+
+
+def _read_body(response: http.client.HTTPResponse, method: str) -> Any:
+    """Raises ValueError for a response that is not Docker's, such as the error page of a reverse proxy."""
+    data = response.read()
+    try:
+        body = json.loads(data)
+    except ValueError:
+        body = None
+    status = response.status
+    if status >= http.HTTPStatus.MULTIPLE_CHOICES and status != http.HTTPStatus.NOT_MODIFIED:
+        is_valid = isinstance(body, dict) and "message" in body
+    else:
+        has_document = method == "GET" or status == http.HTTPStatus.CREATED
+        is_valid = isinstance(body, dict | list) or not has_document
+    if is_valid:
+        return body
+    text = data.decode(errors="replace").strip().partition("\n")[0][:200]
+    detail = f": {text}" if text and not text.startswith("<") else ""
+    raise ValueError(f"unexpected response {status} {response.reason}{detail}")
 
 
 def _take_spare(settings: Settings) -> http.client.HTTPConnection | None:

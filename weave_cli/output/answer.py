@@ -31,6 +31,7 @@ from typing import Any, Final
 
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import WeaveError
+from weave_cli.escaping import redact_passwords
 from weave_cli.output import console
 
 API_VERSION: Final = "weave/v1"
@@ -66,7 +67,7 @@ class Output:
     def tell(self, line: str, code: NoticeCode = NoticeCode.NOTE) -> None:
         """Print a notice on stderr; code is for programs."""
         if self.is_json:
-            self._notices.append((line, code))
+            self._notices.append((redact_passwords(line), code))
         else:
             console.tell_wrapped(line)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from weave_cli.errors import HostProblem, WeaveError
-from weave_cli.escaping import escape_terminal
+from weave_cli.escaping import escape_terminal, redact_passwords
 from weave_cli.settings import wants_colour
 
 DEFECT_HINT: Final = "This is a defect of weave. WEAVE_DEBUG=1 shows where it happened."
@@ -36,7 +36,7 @@ def write_file(path: str, content: bytes) -> None:
 
 def tell(text: str) -> None:
     """Print a line on stderr."""
-    sys.stderr.write(f"{escape_terminal(text)}\n")
+    sys.stderr.write(f"{escape_terminal(redact_passwords(text))}\n")
 
 
 def tell_wrapped(text: str) -> None:
@@ -44,7 +44,7 @@ def tell_wrapped(text: str) -> None:
     if sys.stderr.isatty():
         from weave_cli.output.wrapping import wrap_message
 
-        text = wrap_message(escape_terminal(text))
+        text = wrap_message(escape_terminal(redact_passwords(text)))
     tell(text)
 
 

@@ -92,8 +92,7 @@ class Engine:
         """None if it does not exist; raises DockerProblem for a status of `fails_from` or more."""
         status, answer = await in_thread(lambda: call(self._settings, method, path), "docker")
         if status >= fails_from:
-            reason = answer.get("message") if isinstance(answer, dict) else answer
             raise DockerProblem(
-                f"Docker cannot tell of {path}: {reason}", hint="See the log of Docker's daemon."
+                f"Docker cannot tell of {path}: {answer['message']}", hint="See the log of Docker's daemon."
             )
         return answer if status == _OK else None
