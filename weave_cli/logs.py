@@ -7,7 +7,8 @@ import sys
 import time
 from typing import Final
 
-from weave_cli.escaping import escape_line, escape_terminal
+from weave_cli.errors import WeaveError
+from weave_cli.escaping import escape_line, escape_terminal, redact_passwords
 from weave_cli.names import LOG_LEVELS
 
 LEVELS: Final = {name: logging.getLevelNamesMapping()[name.upper()] for name in LOG_LEVELS}
@@ -21,6 +22,7 @@ class _Formatter(logging.Formatter):
         logging.INFO: "INFO",
         logging.WARNING: "WARN",
         logging.ERROR: "ERRO",
+        logging.CRITICAL: "FATA",
     }
 
     def format(self, record: logging.LogRecord) -> str:
@@ -30,7 +32,7 @@ class _Formatter(logging.Formatter):
         text += escape_line(record.getMessage())
         if record.exc_info:
             text += "\n" + escape_terminal(self.formatException(record.exc_info))
-        return text
+        return redact_passwords(text)
 
 
 class _NoTrace(logging.Filter):
@@ -56,3 +58,12 @@ def start_logging(level: str) -> None:
     for name in ("aiohttp.access", "asyncio", "urllib3", "docker", "pyroute2"):
         logging.getLogger(name).setLevel(max(LEVELS[level], logging.WARNING))
     handler.addFilter(_NoTrace())
+
+
+def log_fatal(error: WeaveError) -> None:
+    """Log why a daemon exits: the reason, then the advice. `weave launch` reads these lines back."""
+    if not logging.getLogger().handlers:  # it failed before its options were known
+        start_logging("info")
+    for line in f"{error.message}\n{error.hint or ''}".split("\n"):
+        if line:
+            logging.getLogger(__name__).critical("%s", line)

@@ -364,7 +364,9 @@ def test_plugin_of_an_earlier_release_may_change_the_new_router(
             "I|E no such range|E choose another|weave.service: Failed|I|E no such",
             ("no such range", "choose another"),
         ),
-        ("I|E one thing|I|E another", None),
+        ("I|E no advice", ("no advice", "")),
+        ("I|E reason|E one|E two", ("reason", "one\ntwo")),
+        ("I|I", None),
         ("E one|E two|Traceback (most recent call last):|  File", None),
         ("", None),
     ],
@@ -372,7 +374,7 @@ def test_plugin_of_an_earlier_release_may_change_the_new_router(
 def test_reason_of_a_router_that_refuses_to_start_is_found(log: str, refusal: tuple[str, str] | None) -> None:
     moment = "2026/12/20 21:21:49.380032"
     lines = [
-        line.replace("E ", f"ERRO: {moment} ", 1)
+        line.replace("E ", f"FATA: {moment} ", 1)
         if line.startswith("E ")
         else line.replace("I", f"INFO: {moment} x")
         for line in log.split("|")

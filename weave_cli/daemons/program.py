@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, Protocol, TypeVar
 
 from weave_cli.errors import WeaveError
-from weave_cli.logs import start_logging
+from weave_cli.logs import log_fatal, start_logging
 from weave_cli.settings import Settings, read_settings
 
 log = logging.getLogger(__name__)
@@ -46,7 +46,7 @@ def run_daemon(
         start_logging(options.log_level)
         asyncio.run(run(options, settings))
     except WeaveError as problem:
-        log.error("%s", "\n".join(filter(None, (problem.message, problem.hint))))
+        log_fatal(problem)
         return problem.exit_status
     return 0
 

@@ -31,6 +31,7 @@ from weave_cli.contracts.host_files import on_host, real_host_path
 from weave_cli.contracts.launch_options import Component, Daemon, container_name
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import DockerProblem, HostProblem, WeaveError
+from weave_cli.escaping import quote_word
 from weave_cli.host import systemd
 from weave_cli.host.bridge import read_bridge
 from weave_cli.host.interfaces import find_dns_address
@@ -52,8 +53,8 @@ from weave_cli.settings import Settings
 _POLL_S: Final = 0.1
 _LOOK_EVERY: Final = 5  # polls; asking the supervisor costs more than asking the daemon
 _LOG_LINES: Final = 10
-#: A daemon's log line about an error; see weave_cli/logs.py.
-_ERROR_LINE: Final = re.compile(r"ERRO: \S+ \S+ (.*)")
+#: A line of `log_fatal` in weave_cli/logs.py.
+_FATAL_LINE: Final = re.compile(r"FATA: \S+ \S+ (.*)")
 #: Files that differ between cloned machines.
 _IDENTITY_FILES: Final = (
     "/etc/machine-id",
@@ -101,7 +102,7 @@ class Supervisor(ABC):
         if (found := self.find_running(component)) is not None:
             hint = f"You can stop it with 'weave stop-{component}'."
             if peers:
-                hint = f"To add peers, run 'weave connect {' '.join(peers)}'.\n{hint}"
+                hint = f"To add peers, run 'weave connect {' '.join(map(quote_word, peers))}'.\n{hint}"
             raise own_containers.AlreadyRunning(f"{found.name} is already running", hint=hint)
 
     def serve(self, daemon: Daemon) -> str:
@@ -319,7 +320,7 @@ def _explain_failure(
 ) -> WeaveError:
     """late: when it should have been ready; None if it died. lines: the end of its log."""
     if late is None and (refusal := find_refusal(lines)):
-        return kind(f"{name} cannot start: {refusal[0]}", hint=refusal[1], code=Code.START_FAILED)
+        return kind(f"{name} cannot start: {refusal[0]}", hint=refusal[1] or hint, code=Code.START_FAILED)
     what = "died while starting" if late is None else f"was not ready {late}"
     log = "\n".join(f"  {line}" for line in lines) or "  (nothing)"
     return kind(f"{name} {what}; last log lines:\n{log}", hint=hint, code=Code.START_FAILED)
@@ -328,11 +329,12 @@ def _explain_failure(
 def find_refusal(lines: Sequence[str]) -> tuple[str, str] | None:
     """Reason and advice of a daemon that refused to start, from the end of its log; None after a crash.
 
-    They are two errors in a row. systemd may have started the daemon again since, and logs there, too.
+    The advice may be empty. The daemon may have been started again since, so the first or the last report
+    may be incomplete: the longest one is used.
     """
     if any(line.startswith("Traceback") for line in lines):
         return None
-    found = [_ERROR_LINE.fullmatch(line) for line in lines]
-    runs = [[*run] for is_error, run in groupby(found, key=bool) if is_error]
-    pairs = [(run[0][1], run[1][1]) for run in runs if len(run) == 2 and run[0] and run[1]]
-    return pairs[-1] if pairs else None
+    matches = map(_FATAL_LINE.fullmatch, lines)
+    reports = [[match[1] for match in run if match] for _, run in groupby(matches, key=bool)]
+    report = max(reversed(reports), key=len, default=None)
+    return (report[0], "\n".join(report[1:])) if report else None

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from weave_cli import __version__
 from weave_cli.errors import WeaveError
-from weave_cli.logs import start_logging
+from weave_cli.logs import log_fatal, start_logging
 from weave_cli.router.assembly import Router
 from weave_cli.router.options import Options, parse_options
 
@@ -25,12 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         log.info("weave router %s: %s", __version__, " ".join(sys.argv[1:]))
         asyncio.run(_run(options))
     except WeaveError as problem:
-        # `weave launch` shows our last log lines if we die, so the reason and the advice come last.
-        if not logging.getLogger().handlers:
-            start_logging("info")
-        log.error("%s", problem.message)
-        if problem.hint:
-            log.error("%s", problem.hint)
+        log_fatal(problem)
         return problem.exit_status
     return 0
 
