@@ -99,6 +99,9 @@ def _hundred_hosts() -> Report:
         for host in range(1, 101)
         for number in range(1, 21)
     ]
+    entries = report["DNS"]["Entries"] or []
+    for entry, last in zip(entries[:2], ("5", "50"), strict=True):
+        entries.append({**entry, "Address": f"fd63:2b30:78d8:6163:6d0b:2f7e:0:{last}"})
     return report
 
 
@@ -117,6 +120,7 @@ def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
         ("APP42-17", "1 result on 1 host host42"),
         ("10.32.9.200", "host9's share"),
         ("nosuch", "Nothing matches"),
+        ("[FD63:2b30:78d8:6163:6d0b:2f7e::05]:80", "1 result on 1 host host1"),
         ("10.32.55.1/12", "1 result on 1 host host55"),
     ):
         page.press("Escape", *query)
@@ -130,6 +134,9 @@ def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
     assert page.evaluate(background) != light
     assert page.evaluate("document.documentElement.scrollWidth") <= 380
     page.save_screenshot(directory / "narrow-dark.png")
+    page.press("Escape", *"fd63:")
+    page.shows("2 results on 1 host")
+    assert page.evaluate("document.documentElement.scrollWidth") <= 380
 
 
 def test_page_with_a_hundred_hosts(tmp_path: Path, mocker: MockerFixture) -> None:

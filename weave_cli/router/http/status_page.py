@@ -7,17 +7,20 @@ import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-from weave_cli.addresses import Address, parse_address, parse_cidr
+from weave_cli.addresses import Address, Cidr, is_address6, parse_address, parse_any_address, parse_any_cidr
 from weave_cli.contracts.host_states import Host, list_hosts, list_local_problems, summarize
+from weave_cli.contracts.ipv6 import find_ipv4
 from weave_cli.contracts.mesh_lines import choose_lines
 from weave_cli.contracts.report_states import living_names
 from weave_cli.contracts.reports import Report
 from weave_cli.durations import describe_duration, format_milliseconds
-from weave_cli.names import MESH_NETWORK
+from weave_cli.errors import UsageProblem
+from weave_cli.names import IPV6_OPTION, MESH_NETWORK
 
 
 @cache
@@ -42,8 +45,10 @@ def load_page() -> tuple[bytes, Mapping[str, str]]:
     }
 
 
-def make_overview(report: Report, networks: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """networks: as `GET /network` lists them."""
+def make_overview(
+    report: Report, networks: Sequence[Mapping[str, Any]], subnet6: Cidr | None = None
+) -> dict[str, Any]:
+    """networks: as `GET /network` lists them. subnet6: the IPv6 subnet of the automatic network."""
     router = report["Router"]
     others, problems = list_hosts(report), list(list_local_problems(report))
     own = Host(key=router["Name"], label=router["NickName"], is_in_mesh=True)
@@ -56,7 +61,10 @@ def make_overview(report: Report, networks: Sequence[Mapping[str, Any]]) -> dict
         if one in labels and other in labels:
             unlinked[one].append(labels[other])
             unlinked[other].append(labels[one])
-    containers, ranges = _list_containers(report, networks), _list_ranges(report)
+    containers, ranges = (
+        _list_containers(report, _list_subnets(report, networks, subnet6)),
+        _list_ranges(report),
+    )
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
     about = [f"As {own.label} sees it", f"weave {report['Version']}"]
     about.append("with a password" if router["Encryption"] else "not encrypted")
@@ -99,20 +107,42 @@ def _describe(host: Host) -> dict[str, Any]:
     }
 
 
+def _list_subnets(
+    report: Report, networks: Sequence[Mapping[str, Any]], subnet6: Cidr | None
+) -> list[tuple[str, Cidr]]:
+    """The subnets of both families, each with the name of its network."""
+    subnets = []
+    for network in networks:
+        for text in (
+            () if network["removed"] else (network["subnet"], network["options"].get(IPV6_OPTION, ""))
+        ):
+            with suppress(UsageProblem):  # no IPv6, or an invalid option from a peer
+                subnets.append((network["name"], parse_any_cidr(text)))
+    if "IPAM" in report:  # last, as other networks may be inside it
+        subnets.append((MESH_NETWORK, parse_any_cidr(report["IPAM"]["Range"])))
+    return [*subnets, (MESH_NETWORK, subnet6)] if subnet6 else subnets
+
+
+def _find_network(address: int, subnets: Sequence[tuple[str, Cidr]]) -> str:
+    """The name of the network that has this address; empty if it is unknown."""
+    for name, subnet in subnets:
+        if address in subnet.network:
+            return name
+    # `weave attach` derives an IPv6 subnet from any IPv4 subnet.
+    ipv4 = find_ipv4(address) if is_address6(address) else None
+    return "" if ipv4 is None else _find_network(ipv4, subnets)
+
+
 def _list_containers(
-    report: Report, networks: Sequence[Mapping[str, Any]]
+    report: Report, subnets: Sequence[tuple[str, Cidr]]
 ) -> defaultdict[str, list[dict[str, Any]]]:
     """By host, one entry for each address. Their names are all that routers know of containers elsewhere."""
-    subnets = [(one["name"], parse_cidr(one["subnet"]).network) for one in networks if not one["removed"]]
-    if "IPAM" in report:  # last, as other networks may be inside it
-        subnets.append((MESH_NETWORK, parse_cidr(report["IPAM"]["Range"]).network))
     names = defaultdict(list)
     for entry in living_names(report["DNS"]) if "DNS" in report else ():
         names[entry["Origin"], entry["ContainerID"], entry["Address"]].append(entry["Hostname"].rstrip("."))
     found = defaultdict(list)
     for (host, container, address), its in names.items():
-        number = parse_address(address)
-        network = next((name for name, subnet in subnets if number in subnet), "")
+        network = _find_network(parse_any_address(address), subnets)
         found[host].append({"id": container[:12], "names": its, "address": address, "network": network})
     return found
 
