@@ -129,9 +129,15 @@ def _ask_by_datagram(question: bytes, ident: int, place: tuple[str, int], timeou
         while (left := until - time.monotonic()) > 0:
             opened.settimeout(left)
             answer = opened.recv(_MOST_BYTES)
-            if answer[:2] == _LENGTH.pack(ident):
+            if answer[:2] == _LENGTH.pack(ident) and _has_no_other_question(answer, question):
                 return answer
     raise TimeoutError
+
+
+def _has_no_other_question(answer: bytes, question: bytes) -> bool:
+    """An error may have no question at all."""
+    repeated = answer[_HEAD.size : len(question)]
+    return not repeated or repeated.lower() == question[_HEAD.size :].lower()
 
 
 def _ask_by_stream(question: bytes, place: tuple[str, int], timeout_s: float) -> bytes:

@@ -19,8 +19,9 @@ from contextlib import suppress
 from itertools import chain
 from typing import Final
 
+from weave_cli.errors import describe_error
 from weave_cli.router.nameserver.answers import complete_answer, server_failure
-from weave_cli.router.nameserver.queries import simplify_query
+from weave_cli.router.nameserver.queries import is_response_to, simplify_query
 from weave_cli.router.nameserver.upstream_order import UpstreamOrder, is_final
 
 log = logging.getLogger(__name__)
@@ -42,7 +43,6 @@ _REPEAT_AFTER_S: Final = 1.2
 _TEST_QUERY: Final = bytes.fromhex("0000 0100 0001 0000 0000 0000 00 0002 0001")
 
 _ID_LENGTH: Final = 2
-_HEADER_LENGTH: Final = 12
 _LONGEST_DATAGRAM: Final = 65535
 
 
@@ -170,7 +170,7 @@ class Upstream:
         except (OSError, EOFError) as problem:
             if server not in self._told:
                 self._told.add(server)
-                reason = str(problem) or "no answer"
+                reason = describe_error(problem)
                 log.warning("name server %s does not answer (%s); others are asked first", server, reason)
             return
         if server in self._told:
@@ -190,7 +190,7 @@ async def _exchange_udp(address: tuple[str | int, ...], query: bytes) -> bytes:
                 async with asyncio.timeout(_REPEAT_AFTER_S):
                     while True:
                         answer = await loop.sock_recv(udp, _LONGEST_DATAGRAM)
-                        if _is_answer(answer, query):
+                        if is_response_to(answer, query):
                             return answer
 
 
@@ -205,7 +205,7 @@ async def _exchange_tcp(address: tuple[str | int, ...], query: bytes) -> bytes:
             answer = await reader.readexactly(length)
         finally:
             writer.transport.abort()
-    if not _is_answer(answer, query):
+    if not is_response_to(answer, query):
         raise EOFError("answer to another query")
     return answer
 
@@ -215,11 +215,6 @@ def _result(task: asyncio.Task[bytes]) -> bytes | None:
     if task.cancelled() or isinstance(task.exception(), OSError | EOFError):
         return None
     return task.result()
-
-
-def _is_answer(answer: bytes, query: bytes) -> bool:
-    """Does the header say that it answers this query?"""
-    return len(answer) >= _HEADER_LENGTH and answer[:_ID_LENGTH] == query[:_ID_LENGTH] and answer[2] >= 0x80
 
 
 def _address_of(server: str, port: int) -> tuple[str | int, ...]:

@@ -37,6 +37,9 @@ ZONE_TYPES: Final = frozenset((2, 6, TYPE_DS, 46, 47, 48, 50, 51, 59, 60))
 #: Answers of servers that do not know EDNS: FORMERR and NOTIMP.
 _NOT_UNDERSTOOD: Final = (1, 4)
 
+#: Response codes that make a statement about the name: NOERROR and NXDOMAIN.
+_ABOUT_THE_NAME: Final = (0, 3)
+
 #: SIG and TSIG: nothing may be added behind them, nor before them.
 _SIGNATURES: Final = (24, 250)
 
@@ -157,6 +160,25 @@ def has_opt(message: bytes) -> bool:
     except (IndexError, struct.error, MalformedQuery):
         return True
     return False
+
+
+def is_response_to(response: bytes, query: bytes) -> bool:
+    """Whether the ID and the first question match: name, type and class (RFC 5452, section 9.1)."""
+    if len(response) < HEADER_LENGTH or response[:2] != query[:2]:
+        return False
+    flags, questions, answers = struct.unpack_from("!3H", response, 2)
+    if not flags & QR:
+        return False
+    if not questions:
+        # Servers may omit the question from an error or a truncated response. Neither has data to cache.
+        return not answers and (bool(flags & TC) or flags & 0x0F not in _ABOUT_THE_NAME)
+    asked = parse_query(query)
+    name_end = HEADER_LENGTH + len(asked.wire_name)
+    type_and_class = slice(name_end, name_end + _TYPE_CLASS.size)
+    return (
+        response[HEADER_LENGTH:name_end].lower() == asked.wire_name.lower()
+        and response[type_and_class] == query[type_and_class]
+    )
 
 
 def simplify_query(query: bytes, answer: bytes) -> bytes | None:
