@@ -104,7 +104,13 @@ def test_the_multicast_route_is_made_unless_there_is_one_or_none_is_wanted(conta
     assert "224.0.0.0/4 dev lo" in container.run("ip route")
     container.run("ip route del 224.0.0.0/4")
     container.attach(ONE)
-    assert "224.0.0.0/4 dev ethwe" in container.run("ip route")
+    assert "224.0.0.0/4 dev ethwe scope link" in container.run("ip route")
+
+
+def test_the_interface_ignores_router_advertisements(container: Container) -> None:
+    """Also on a kernel without the filter of the bridge port."""
+    container.attach(ONE)
+    assert container.run("sysctl -n net.ipv6.conf.ethwe.accept_ra").strip() == "0"
 
 
 def test_a_moved_address_is_announced(container: Container) -> None:

@@ -19,11 +19,11 @@ from weave_cli.errors import HostProblem
 from weave_cli.host.bridge import get_bridge
 from weave_cli.host.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink import Link, changing, dump_links, find_link, get_link, list_links, parse_link
-from weave_cli.host.netlink_socket import NEWLINK, open_events, read_attributes, read_number, split_messages
+from weave_cli.host.netlink_socket import NEWLINK, open_events, split_messages
+from weave_cli.host.port_guard import ISOLATED, guard_port, has_flag
 from weave_cli.names import BRIDGE
 
 _RTNLGRP_LINK: Final = 1
-_IFLA_BRPORT_ISOLATED: Final = 33
 _ALWAYS: Final = 2  # MDB_RTR_TYPE_PERM
 #: What TAP and VXLAN devices take, with room for the headers of a tunnel.
 _LARGEST_MTU: Final = 65_000
@@ -32,7 +32,7 @@ _ETHERNET_MTU: Final = 1500
 
 
 def isolate_port(device: Link, **options: int) -> None:
-    """`bridge link set dev DEVICE isolated on`, with other options. Raises HostProblem.
+    """`bridge link set dev DEVICE isolated on`, with other options, and guard it. Raises HostProblem.
 
     Frames that come in at one isolated port never leave through another. Both overlays are ports of each
     bridge: otherwise, what one brings from a peer, the other would send on to all others, in circles.
@@ -45,8 +45,10 @@ def isolate_port(device: Link, **options: int) -> None:
         # only travel towards the querier. Neighbour discovery would fail behind the other ports to hosts.
         with suppress(NetlinkError):  # a kernel without snooping
             netlink.brport("set", index=device.index, multicast_router=_ALWAYS)
+    port = get_link(device.name)
+    guard_port(port)
     # An older kernel ignores what it does not know.
-    if not read_number(read_attributes(get_link(device.name).port_options).get(_IFLA_BRPORT_ISOLATED)):
+    if not has_flag(port, ISOLATED):
         raise HostProblem(
             f"cannot connect {device.name} with other hosts: {NO_ISOLATED_PORTS}",
             hint=ISOLATED_PORTS_ADVICE,

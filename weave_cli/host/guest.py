@@ -154,7 +154,8 @@ def _ensure_multicast_route() -> None:
     with changing(f"add the multicast route through {GUEST_LINK}", {errno.EEXIST: None}) as netlink:
         routes = dump(lambda: netlink.route("dump", family=socket.AF_INET))
         if all(f"{route.get_attr('RTA_DST')}/{route['dst_len']}" != _MULTICAST for route in routes):
-            netlink.route("add", dst=_MULTICAST, oif=get_link(GUEST_LINK).index, scope="link")
+            # `ip route` hides the protocol `boot`: scripts expect the line that Weave Net's route has.
+            netlink.route("add", dst=_MULTICAST, oif=get_link(GUEST_LINK).index, scope="link", proto="boot")
 
 
 def _remove(cidrs: Collection[Cidr]) -> None:

@@ -28,7 +28,6 @@ def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) ->
     wanted = {f"ipv6/conf/{port}/disable_ipv6": "1" for port in network.uplinks}
     if network.is_automatic:
         wanted |= _for_addresses(bridge)
-        wanted[f"ipv6/conf/{bridge}/accept_ra"] = "0"
         # No link-local address: services of this host on [::] would be open to containers of all hosts.
         wanted[f"ipv6/conf/{bridge}/addr_gen_mode"] = "1"
         # WireGuard has checked the sender by its key, so the kernel need not look for a route back.
@@ -73,6 +72,8 @@ def _for_addresses(interface: str) -> dict[str, str]:
         f"ipv4/neigh/{interface}/ucast_solicit": "1",
         # Keep the other addresses of a subnet when its first one is removed.
         f"ipv4/conf/{interface}/promote_secondaries": "1",
+        # Any container can send router advertisements.
+        f"ipv6/conf/{interface}/accept_ra": "0",
     }
 
 

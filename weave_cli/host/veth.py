@@ -1,6 +1,6 @@
 """Veth pairs between the weave bridge and a container; the caller moves the guest end into the container.
 
-A container's start waits for its pair, so that takes one request without pyroute2. `join_bridges` needs a
+A container's start waits for its pair, so that takes a few requests without pyroute2. `join_bridges` needs a
 thread without a running event loop.
 """
 
@@ -34,6 +34,7 @@ from weave_cli.host.netlink import (
     set_link,
 )
 from weave_cli.host.netlink_socket import CREATE, EXCLUSIVE, NESTED, NEWLINK, encode_attributes, request
+from weave_cli.host.port_guard import guard_port
 from weave_cli.names import BRIDGE, GUEST_LINK
 
 _VETH_INFO_PEER: Final = 1  # from linux/veth.h
@@ -56,7 +57,7 @@ def create_endpoint_veth(
     mac: str | None = None,
     most_mtu: int | None = None,
 ) -> VethInfo:
-    """Create a pair: the host end is up and on the bridge, the guest end is down in this namespace.
+    """Create a pair: the host end is a guarded port of the bridge, the guest end is down in this namespace.
 
     Replaces existing pairs of these names. mac: of the guest end, None for a random one. most_mtu: limits the
     MTU if the bridge's is larger. Raises HostProblem, and then leaves nothing behind.
@@ -74,6 +75,7 @@ def create_endpoint_veth(
                 remove_link(guest_name)
                 request(NEWLINK, pair, CREATE | EXCLUSIVE)
         try:
+            guard_port(get_link(host_name))
             if _read_bridge(bridge) == found:
                 break
         except HostProblem:
