@@ -73,6 +73,7 @@ MESH_PORTS = [
     "-p udp -m udp --dport 6783 -j DROP",
     "-p udp -m udp --dport 6784 -j DROP",
 ]
+LINK_LOCAL_FRAMES = "-i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS"
 #: Docker's bridges have no way to ours, and nobody but the hosts speaks with the mesh.
 OTHERS = (
     "-i docker0 -o weave -j DROP",
@@ -103,6 +104,7 @@ def test_from_nothing_to_all() -> None:
     assert rules_of(after, "WEAVE-INPUT")[1:] == [
         "-i docker+ -j WEAVE-FROM-CONTAINERS",
         "-i weave+ -j WEAVE-FROM-CONTAINERS",
+        LINK_LOCAL_FRAMES,
     ]
     for name in ("docker0", "docker_gwbridge", "weave"):
         assert f"-i {name} -j WEAVE-MESH-PORTS" in rules_of(after, "WEAVE-FROM-CONTAINERS")
@@ -140,8 +142,9 @@ def test_containers_of_other_docker_networks_may_ask_weavedns_only() -> None:
 
 def test_packets_from_other_hosts_pass_few_rules() -> None:
     facts = FirewallFacts(docker_bridges=("docker0", "br-0123456789ab", "br-ba9876543210", "shop0"))
-    assert chain("WEAVE-INPUT", facts).rules[1:] == tuple(
-        f"-i {names} -j WEAVE-FROM-CONTAINERS" for names in ("docker+", "weave+", "br-+", "shop0")
+    assert chain("WEAVE-INPUT", facts).rules[1:] == (
+        *(f"-i {names} -j WEAVE-FROM-CONTAINERS" for names in ("docker+", "weave+", "br-+", "shop0")),
+        LINK_LOCAL_FRAMES,
     )
 
 

@@ -50,6 +50,8 @@ RULES: Final = """
 -A WEAVE-FORWARD -i weave-wg -j DROP  if tunnel
 # An exposed host is a way into ours, but not for containers of isolated networks, by the gateway bridge.
 -A WEAVE-FORWARD -i {outer_bridge} -o weave -j DROP
+# Docker's rule between containers on the gateway bridge is missing in IPv6, unless it manages ip6tables.
+-A WEAVE-FORWARD -i docker_gwbridge -o docker_gwbridge -j DROP  if ipv6
 # As from this host, a container could tell others to put what it likes into any network of theirs.
 -A WEAVE-FORWARD -i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS
 -A WEAVE-FORWARD -d {exposed} -o weave -j ACCEPT
@@ -65,6 +67,8 @@ RULES: Final = """
 -A WEAVE-INPUT -d {api_loopback}/32 -p tcp -m tcp --dport {api_port} -m addrtype ! --src-type LOCAL \
 -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "weave: no outside control" -j DROP
 -A WEAVE-INPUT -i {bridge_pattern} -j WEAVE-FROM-CONTAINERS
+# Frames for link-local MAC addresses enter by the port of Docker's bridge, unless it is guarded.
+-A WEAVE-INPUT -i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS
 # The VXLAN device takes frames from anybody: with a password, only trusted hosts reach it outside the tunnel.
 # This host's own address is usually a trusted one, and any of its users can send from there.
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan} -m addrtype --src-type LOCAL -j DROP  if trusted
@@ -86,6 +90,12 @@ RULES: Final = """
 :WEAVE-MESH-PORTS
 -A WEAVE-MESH-PORTS -p tcp -m tcp --dport {mesh_port} -j DROP
 -A WEAVE-MESH-PORTS -p udp -m udp --dport {udp_port} -j DROP
+
+# Trust goes by the source address. In IPv6, unlike IPv4, any user can send from any address (IP_FREEBIND).
+:WEAVE-OUTPUT  if ipv6 and password
+-I OUTPUT -j WEAVE-OUTPUT
+-A WEAVE-OUTPUT -p udp -m udp --dport {udp_port} -m owner --socket-exists ! --uid-owner 0 \
+-m addrtype ! --src-type LOCAL -j DROP
 
 # Hosts beside this one can send packets to the address of its bridge, too.
 :WEAVE-DNS-GUARD  if dns
@@ -224,6 +234,8 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "masqueraded": [exposure.subnet for exposure in exposures if exposure.masquerades],
         "trusted": trusted,
         "ipv4": not ipv6,
+        "ipv6": ipv6,
+        "password": has_password,
         "multicast": ["ff00::/8" if ipv6 else "224.0.0.0/4"],
         "translates": not ipv6 or exposures,
         "tunnel": has_password and not ipv6,  # inside it there is only IPv4
@@ -269,7 +281,9 @@ def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, .
 
 def removable_chains() -> tuple[Chain, ...]:
     """All chains that may be ours; their rules do not matter."""
-    return wanted_chains(FirewallFacts(dns_address="any", dns_listens="any", clear_sources=()))
+    facts = FirewallFacts(dns_address="any", dns_listens="any", clear_sources=())
+    both = (*wanted_chains(facts), *wanted_chains(facts, ipv6=True))
+    return tuple({chain.name: chain for chain in both}.values())
 
 
 def with_router_facts(

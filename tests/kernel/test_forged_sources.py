@@ -1,0 +1,80 @@
+"""With a password, users cannot pass for a trusted host by forging an IPv6 source address."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable
+
+import pytest
+
+from tests.fakes.sleeve_frames import PeerFrame, encode_frames
+from tests.kernel.namespaces import Underlay, call_in
+from tests.kernel.programs import eventually
+from tests.kernel.routers import Router
+from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
+from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user, send_as_user
+from weave_cli.addresses import parse_any_cidr
+from weave_cli.host.firewall.iptables import LEGACY, NFT, ensure_rules_without_router, for_ipv6, make_rules
+from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.network import tear_down
+from weave_cli.names import PeerName, pack_peer_name
+
+_ETHERTYPE = 0x88B5
+
+
+def test_users_cannot_forge_a_trusted_source(router: Callable[[], Router]) -> None:
+    one, friend, member = router(), router(), router()
+    own6, friend6, _ = (here.host.add_ipv6() for here in (one, friend, member))
+    own4, friend4 = one.host.address, friend.host.address
+    one.start(password_option(one, PASSWORD), f"--trusted-subnets={own6}/64,{friend6}/64,{friend4}/32")
+    friend.start(password_option(friend, PASSWORD), f"--trusted-subnets={own6}/64", own6)
+    member.start(password_option(member, PASSWORD))
+    eventually(lambda: " unencrypted " in connections(one), lambda: logs_of(one, friend))
+    victim = Namespace.named(one.host.container())
+    local, trusted, untrusted = (Namespace.named(here.host.namespace) for here in (one, friend, member))
+    us, peer = (PeerName(0x7A0000000000 + here.host.number) for here in (one, friend))
+
+    def by_vxlan(host: Namespace, destination: str, source: str | None) -> bool:
+        return probe_vxlan_as_user(host, victim, destination, source=source)
+
+    def by_sleeve(host: Namespace, destination: str, source: str | None) -> bool:
+        frame = bytes.fromhex(f"ffffffffffff0a0000000099{_ETHERTYPE:x}") + os.urandom(64)
+        packet = pack_peer_name(peer) + encode_frames([PeerFrame(peer, us, frame)])
+        with victim.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETHERTYPE)) as listener:
+            listener.settimeout(0.5)
+            send_as_user(host, packet, destination, 6783, source=source)
+            try:
+                return listener.recv(2048) == frame
+            except TimeoutError:
+                return False
+
+    attempts = {
+        "own address": (local, own6, None),
+        "forged": (local, own6, friend6),
+        "forged to loopback": (local, "::1", friend6),
+        "forged to all nodes": (local, "ff02::1%eth0", friend6),
+        "forged and mapped": (local, f"::ffff:{own4}", f"::ffff:{friend4}"),
+        "forged in IPv4": (local, own4, friend4),
+        "forged on another member": (untrusted, own6, friend6),
+    }
+    leaks = []
+    for probe in (by_vxlan, by_sleeve):
+        eventually(lambda: probe(trusted, own6, None), lambda: logs_of(one, friend))  # noqa: B023
+        leaks += [f"{name} {probe.__name__}" for name, attempt in attempts.items() if probe(*attempt)]
+    assert leaks == []
+
+    one.kill()
+    rules = one.host.run("ip6tables -S")
+    call_in(one.host.namespace, lambda: ensure_rules_without_router(FirewallFacts()))
+    assert one.host.run("ip6tables -S") == rules
+    call_in(one.host.namespace, tear_down)
+    assert "WEAVE" not in one.host.run("ip6tables -S")
+
+
+@pytest.mark.parametrize("backend", [NFT, LEGACY])
+def test_ipv6_rules_are_read_back_as_written(underlay: Underlay, backend: str) -> None:
+    host = underlay.host()
+    facts = FirewallFacts(clear_sources=(parse_any_cidr("fd00:205::/32"),))
+    changes = [call_in(host.namespace, lambda: make_rules(for_ipv6(backend), facts)) for _ in range(2)]
+    assert changes == [True, False]
