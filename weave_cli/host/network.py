@@ -32,6 +32,7 @@ from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.identity import choose_peer_name
 from weave_cli.host.ip_sockets import has_ipv6
 from weave_cli.host.netlink import Link, find_link, get_link, list_links, remove_link
+from weave_cli.host.port_guard import release_docker_ports
 from weave_cli.host.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.host.tap import ensure_tap_port
 from weave_cli.host.underlay import read_underlay_mtu
@@ -279,6 +280,7 @@ def tear_down() -> list[str]:
     tunnels = [TUNNEL_DEVICE] if remove_tunnel() else []
     ours = [link for link in list_links() if _is_ours(link)]
     removed = [link.name for link in ours if remove_link(link.name)]
+    release_docker_ports()
     remove_rules()  # only now: they guard the devices
     with suppress(OSError):  # a kernel without IPsec has no policies
         remove_guard()

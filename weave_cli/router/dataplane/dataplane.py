@@ -17,6 +17,7 @@ from weave_cli.names import PeerName
 from weave_cli.router.dataplane.host_upkeep import HostUpkeep, follow_guests
 from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.dataplane.overlay_connections import OverlayConnections
+from weave_cli.router.dataplane.port_upkeep import keep_ports_guarded
 from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config
 from weave_cli.router.overlay.sleeve import sleeve_features
 from weave_cli.router.overlay.vxlan_requirements import PORT_FEATURE
@@ -102,6 +103,7 @@ class DataPlane:
         self._keepers = (
             self._tasks.begin(self.upkeep.keep_up(self.connections.resume)),
             self._tasks.begin(follow_guests(lambda: self.mtu)),
+            self._tasks.begin(keep_ports_guarded()),
             self._tasks.begin(self.isolated_networks.keep_up()),
         )
 
