@@ -22,10 +22,14 @@ from tests.lab.isolation_probes import (
     probe_host_entry,
     probe_router_advertisement,
     probe_vxlan_from_container,
+    send_as_user,
 )
 from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.host.bridge import ensure_bridge
+from weave_cli.host.firewall.iptables import ensure_rules
+from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_ports, tear_down
+from weave_cli.host.veth import join_bridges
 
 _MAC = "7a:00:00:00:00:01"
 
@@ -83,6 +87,18 @@ def test_the_host_is_closed_on_a_kernel_without_the_filter(underlay: Underlay, m
     call_in(host.namespace, lambda: ensure_bridge(_MAC, 1450))
     container = host.container()
     wait_for_port(host, "vethwl1", state="forwarding")
+    assert probe_host_entry(Namespace.named(container), Namespace.named(host.namespace)) == set()
+
+
+def test_the_port_in_a_joined_bridge_is_guarded(underlay: Underlay) -> None:
+    """A bridge that runs spanning tree, as libvirt's does, passes those frames to the port's stack, too."""
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge(_MAC, 1450))
+    host.run("ip link add virbr0 up type bridge stp_state 1")
+    call_in(host.namespace, lambda: join_bridges("vethwebl1", "vethwebg1", "virbr0"))
+    container = host.container()
+    for port in ("vethwl1", "vethwebl1"):
+        wait_for_port(host, port, state="forwarding")
     assert probe_host_entry(Namespace.named(container), Namespace.named(host.namespace)) == set()
 
 
@@ -172,6 +188,29 @@ def test_containers_are_apart_on_the_gateway_bridge(router: Callable[[], Router]
     call_in(host.namespace, tear_down)
     for port in ("veth1", "veth2", "veth3"):
         assert read_port(host, port).items() >= {("isolated", False), ("group_fwd_mask", "0")}
+
+
+def test_the_host_does_not_route_ipv6_between_containers_on_the_gateway_bridge(underlay: Underlay) -> None:
+    host = underlay.host()
+    add_bridge(host, "docker_gwbridge")
+    host.run("sysctl -w net.ipv6.conf.all.forwarding=1")
+    host.run("ip address add fd00:18::1/64 dev docker_gwbridge nodad")
+    one, two = (plug(host, "docker_gwbridge", f"veth{number}") for number in (2, 3))
+    for number, container in enumerate((one, two), 2):
+        underlay.run_in(container, f"ip address add fd00:18::{number}/64 dev eth-veth{number} nodad")
+        host.run(f"bridge link set dev veth{number} isolated on")
+    underlay.run_in(one, "sysctl -w net.ipv6.conf.eth-veth2.accept_redirects=0")
+    underlay.run_in(one, "ip route add fd00:18::3 via fd00:18::1")
+    with Namespace.named(two).socket(socket.AF_INET6, socket.SOCK_DGRAM) as receiver:
+        receiver.bind(("::", 9))
+        receiver.settimeout(10)
+        send_as_user(Namespace.named(one), b"open", "fd00:18::3", 9)
+        assert receiver.recv(16) == b"open"
+        call_in(host.namespace, lambda: ensure_rules(FirewallFacts(), ipv6=True))
+        send_as_user(Namespace.named(one), b"closed", "fd00:18::3", 9)
+        receiver.settimeout(0.5)
+        with pytest.raises(TimeoutError):
+            receiver.recv(16)
 
 
 def test_hairpin_mode_on_ports_to_other_hosts_is_logged_and_turned_off(router: Callable[[], Router]) -> None:

@@ -50,11 +50,11 @@ def guard_port(port: Link) -> None:
         except OSError as error:
             if error.errno != errno.ENODEV:
                 _warn_once(error.strerror)
-    guard_docker_port(port)
+    guard_foreign_port(port)
 
 
-def guard_docker_port(port: Link) -> None:
-    """Only keep link-local frames out of the port's IP stack. Raises HostProblem."""
+def guard_foreign_port(port: Link) -> None:
+    """For a port of another bridge: only keep link-local frames out of its IP stack. Raises HostProblem."""
     if not is_guarded(port):
         _set_options(port, {_GROUP_FWD_MASK: _FORWARD_ALL})
 

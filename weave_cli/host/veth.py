@@ -34,7 +34,7 @@ from weave_cli.host.netlink import (
     set_link,
 )
 from weave_cli.host.netlink_socket import CREATE, EXCLUSIVE, NESTED, NEWLINK, encode_attributes, request
-from weave_cli.host.port_guard import guard_port
+from weave_cli.host.port_guard import guard_foreign_port, guard_port
 from weave_cli.names import BRIDGE, GUEST_LINK
 
 _VETH_INFO_PEER: Final = 1  # from linux/veth.h
@@ -113,7 +113,9 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
         host, guest = get_link(host_name), get_link(guest_name)
         mtu = max(guest.mtu, there.mtu)
         set_link(host, f"set up {host_name}", mtu=mtu)
-        set_link(guest, f"put {guest_name} into {other}", mtu=mtu, master=there.index, state="up")
+        set_link(guest, f"put {guest_name} into {other}", mtu=mtu, master=there.index)
+        guard_foreign_port(guest)
+        set_link(guest, f"bring up {guest_name}", state="up")
     except BaseException:
         remove_link(host_name)
         raise

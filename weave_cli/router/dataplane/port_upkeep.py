@@ -20,12 +20,12 @@ from weave_cli.host.port_guard import (
     DOCKER_BRIDGES,
     HAIRPIN,
     ISOLATED,
-    guard_docker_port,
+    guard_foreign_port,
     guard_port,
     has_flag,
     set_flag,
 )
-from weave_cli.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.names import DOCKER_GATEWAY_BRIDGE, OTHER_JOINT_PREFIX
 
 log = logging.getLogger(__name__)
 
@@ -81,8 +81,10 @@ class _Ports:
                     # Scripts look for the first part, which is Weave Net's message.
                     log.error('Hairpin mode enabled on "%s": turning it off', port.name)
                     set_flag(port, HAIRPIN, False)
-            elif bridge in DOCKER_BRIDGES and port.kind == "veth":
-                guard_docker_port(port)
+            elif port.kind == "veth" and (
+                bridge in DOCKER_BRIDGES or port.name.startswith(OTHER_JOINT_PREFIX)
+            ):
+                guard_foreign_port(port)
         self._isolate({port.namespace for port in changed if port.namespace is not None})
 
     def _isolate(self, namespaces: Collection[int]) -> None:
