@@ -46,6 +46,12 @@ def quote_word(text: str) -> str:
     return shlex.quote(text) if text else ""
 
 
+def quote_argument(text: str) -> str:
+    """The last argument of a command to paste, which must not be taken for an option."""
+    quoted = shlex.quote(escape_line(text))
+    return f"-- {quoted}" if text.startswith("-") else quoted
+
+
 def is_plain_word(text: str) -> bool:
     """Does it mean the same in every shell without quotes?"""
     return _PLAIN_WORD.fullmatch(text) is not None and text[0] not in "-="

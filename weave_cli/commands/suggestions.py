@@ -147,12 +147,13 @@ def other_hosts(settings: Settings) -> Iterator[Suggestion]:
 
 def lost_owners(settings: Settings) -> Iterator[Suggestion]:
     """Peers that own addresses, but are unreachable."""
-    from weave_cli.contracts.report_states import list_owners
+    from weave_cli.contracts.report_states import identify_owner, list_owners
 
     report = _report(settings)
-    for owner in list_owners(report["IPAM"], report["Router"]["Name"]) if "IPAM" in report else ():
+    owners = list_owners(report["IPAM"], report["Router"]["Name"]) if "IPAM" in report else []
+    for owner in owners:
         if not owner.is_reachable:
-            yield _name_for_shell(owner.nickname, owner.name), f"{owner.name} is unreachable"
+            yield identify_owner(owner, owners), f"{owner.name} is unreachable"
 
 
 def known_names(settings: Settings) -> Iterator[Suggestion]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS
+from weave_cli.escaping import quote_word
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
 
@@ -132,7 +133,7 @@ def _diagnose_by_what_arrived(host: str, way: str, evidence: Evidence) -> Loss:
         return Loss(
             leg="peer-router",
             reason=f"the router of {host} does not tell what arrived there",
-            mend=f"weave doctor (on {host}); docker logs weave (there)",
+            mend=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
         )
     if not sum(seen.values()):
         reason = f"nothing of ours arrived at {host} by {way}"
@@ -141,7 +142,7 @@ def _diagnose_by_what_arrived(host: str, way: str, evidence: Evidence) -> Loss:
         )
     if not evidence.arp:
         reason = f"our frames arrived at {host}; what it answers does not come back by {way}"
-        return Loss(leg="router-router", reason=reason, mend=f"weave doctor (on {host})")
+        return Loss(leg="router-router", reason=reason, mend=f"weave doctor (on {quote_word(host)})")
     if not any(count for kind, count in seen.items() if kind != "arp"):
         reason = f"frames pass, but IP packets do not arrive at {host}: a firewall rule there drops them"
     else:
@@ -149,7 +150,9 @@ def _diagnose_by_what_arrived(host: str, way: str, evidence: Evidence) -> Loss:
             f"some packets arrive at {host}, others, or its answers, do not: a firewall rule there drops them"
         )
     return Loss(
-        leg="peer-bridge", reason=reason, mend=f"weave doctor (on {host}); iptables -S FORWARD (there)"
+        leg="peer-bridge",
+        reason=reason,
+        mend=f"weave doctor (on {quote_word(host)}); iptables -S FORWARD (there)",
     )
 
 

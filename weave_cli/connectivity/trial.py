@@ -28,6 +28,7 @@ from weave_cli.contracts.report_states import find_detour, find_remote
 from weave_cli.contracts.reports import Report
 from weave_cli.error_codes import NoticeCode
 from weave_cli.errors import RouterProblem, UsageProblem
+from weave_cli.escaping import escape_line, quote_word
 from weave_cli.host.bridge import read_bridge
 from weave_cli.names import ROUTER_CONTAINER
 from weave_cli.operations.lock import owner_lock
@@ -156,7 +157,7 @@ def _probe(
 
 def _read_offers(answer: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
     """The addresses at which a peer answers, or why it does not."""
-    host = str(answer["nickname"] or answer["name"])
+    host = escape_line(str(answer["nickname"] or answer["name"]))
     content = answer["content"]
     if content is None:
         reason = f"the router of {host} does not answer questions: is it another router than ours, or gone?"
@@ -173,7 +174,11 @@ def _read_offers(answer: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
             reason = (
                 f"the router of {host} cannot answer trials: {content.get('problem', 'it does not say why')}"
             )
-    loss = Loss(leg="peer-router", reason=reason, mend=f"weave doctor (on {host}); docker logs weave (there)")
+    loss = Loss(
+        leg="peer-router",
+        reason=reason,
+        mend=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
+    )
     return [TargetResult(host=host, address="", probes=(), loss=loss)]
 
 
@@ -184,7 +189,7 @@ def _read_seen(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
         match answer["content"]:
             case {"seen": dict(seen)}:
                 counts = seen.get(own, {})
-                found[str(answer["nickname"] or answer["name"])] = {
+                found[escape_line(str(answer["nickname"] or answer["name"]))] = {
                     str(kind): count for kind, count in counts.items() if isinstance(count, int)
                 }
     return found

@@ -23,6 +23,7 @@ from weave_cli.containers.facts import Facts
 from weave_cli.containers.lookup import inspect_container
 from weave_cli.containers.networks import list_rows
 from weave_cli.contracts.endpoint_options import MAC_OPTION
+from weave_cli.escaping import quote_argument, quote_word
 from weave_cli.names import (
     ABSENCE_FILE,
     GLOBAL_DRIVER,
@@ -155,8 +156,8 @@ class DisconnectedContainer(NamedTuple):
         fixed = self.endpoint.get("IPAMConfig") or {}
         keys = (("--ip", "IPv4Address"), ("--ip6", "IPv6Address"))
         options = [f"{option}={fixed[key]} " for option, key in keys if fixed.get(key)]
-        options += (f"--alias={alias} " for alias in self.endpoint.get("Aliases") or ())
-        return f"docker network connect {''.join(options)}{network} {self.name}"
+        options += (f"--alias={quote_word(alias)} " for alias in self.endpoint.get("Aliases") or ())
+        return f"docker network connect {''.join(options)}{quote_argument(network)} {self.name}"
 
 
 def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:

@@ -15,6 +15,7 @@ from typing import BinaryIO, Final
 
 from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
+from weave_cli.escaping import quote_argument
 
 #: Bytes; longer ones are some other file.
 _MAX_SIZE: Final = 64 * 1024
@@ -33,7 +34,7 @@ def read_password_file(path: str) -> bytes:
             if stat.S_IMODE(mode) & 0o077:
                 raise UsageProblem(
                     f"password file {path} is open to others (mode {stat.S_IMODE(mode):04o})",
-                    hint=f"Make it its owner's alone: chmod 600 {path}",
+                    hint=f"Make it its owner's alone: chmod 600 {quote_argument(str(path))}",
                     code=Code.BAD_PASSWORD,
                 )
             return read_password(file, f"password file {path}")

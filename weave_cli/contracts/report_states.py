@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from weave_cli.contracts.reports import Dns, DnsEntry, Ipam, LocalConnection, NameConflict, Router
+from weave_cli.escaping import is_plain_word
 
 #: States of connections, in the order in which they are listed.
 CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
@@ -71,6 +72,16 @@ def find_detour(attributes: Mapping[str, str | int | bool]) -> tuple[str, str] |
     """The kernel's overlay that a connection does not use, and why; None if there is nothing to say."""
     found = ((name, str(attributes[name])) for name in KERNEL_OVERLAYS if attributes.get(name))
     return next(found, None)
+
+
+def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
+    """The argument for `weave rmpeer`: the nickname, or the peer name if that is unsafe or ambiguous.
+
+    Peers choose their nicknames, which may be shell code, an option, or the name of another peer.
+    """
+    is_shared = any(other.nickname == owner.nickname and other.name != owner.name for other in owners)
+    is_safe = is_plain_word(owner.nickname) and ":" not in owner.nickname
+    return owner.nickname if is_safe and not is_shared else owner.name
 
 
 def is_ourself(info: str) -> bool:

@@ -5,6 +5,7 @@ that let it through. Pure.
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -186,7 +187,7 @@ def _check_ports(facts: FirewallState) -> Iterator[Finding]:
             "firewall.ports",
             f"a rule in {chain} stops {protocol.upper()} port {port}: {rule}",
             why="other hosts cannot connect, or frames go a slow way round",
-            mend=f"{facts.backend} -D {rule.removeprefix('-A ')}",
+            mend=f"{facts.backend} -D {_quote_rule(rule.removeprefix('-A '))}",
         )
     named = [one[2:] for one in stopping]
     others = [one for one in blocked if one.port not in named]
@@ -196,6 +197,11 @@ def _check_ports(facts: FirewallState) -> Iterator[Finding]:
         yield note("firewall.ports", f"could not try whether other hosts reach this one: {facts.untried}")
     elif not stopping and not others:
         yield ok("firewall.ports", "the firewall lets other hosts reach the ports of the mesh")
+
+
+def _quote_rule(rule: str) -> str:
+    """iptables prints comments in double quotes, within which a shell expands `$` and backticks."""
+    return re.sub(r'"((?:\\.|[^"\\])*)"', lambda match: shlex.quote(re.sub(r"\\(.)", r"\1", match[1])), rule)
 
 
 def _check_dns(trial: PortTrial, docker_bridges: Sequence[str]) -> Iterator[Finding]:

@@ -11,6 +11,7 @@ from weave_cli.api.sync import RouterClient
 from weave_cli.contracts.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.doctor.facts.circumstances import Circumstances, NeedsDocker, read_underlay
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.escaping import quote_word
 from weave_cli.host.interfaces import find_interface_address
 from weave_cli.host.listeners import find_listener, find_owner
 from weave_cli.host.routes import list_routes
@@ -18,6 +19,7 @@ from weave_cli.names import DEFAULT_RANGE, find_network_id
 from weave_cli.operations.preflight import list_needed_ports
 from weave_cli.settings import LOWEST_KERNEL, is_older
 
+_THIS_HOST: Final = "this host"
 _MODULES: Final = {"bridge": "bridge", "veth": "veth", "vxlan": "vxlan", "tap": "tun", "rules": "xt_addrtype"}
 
 
@@ -111,7 +113,7 @@ def check_ranges(around: Circumstances) -> Iterable[Finding]:
 
 
 def _find_overlaps(around: Circumstances, wanted: Cidr) -> Iterator[Finding]:
-    routes = [("this host", *one) for one in list_routes()]
+    routes = [(_THIS_HOST, *one) for one in list_routes()]
     routes += ((peer.nickname, *one) for peer in around.peers for one in peer.overlaps)
     for host, route, device in routes:
         if route.network.overlaps(wanted.network):
@@ -130,7 +132,7 @@ def _find_overlaps(around: Circumstances, wanted: Cidr) -> Iterator[Finding]:
         for host, route, device in routes:
             if route.network.overlaps(subnet.network) and not subnet.network.overlaps(wanted.network):
                 network = find_network_id(device)
-                removal = f"docker network rm {network} (on {host}); or " if network else ""
+                removal = f"docker network rm {network} (on {_quote_host(host)}); or " if network else ""
                 yield warning(
                     "ranges.routes",
                     f"network {name} ({subnet}) overlaps with the route {route} of {host} ({device})",
@@ -138,6 +140,11 @@ def _find_overlaps(around: Circumstances, wanted: Cidr) -> Iterator[Finding]:
                     mend=f"{removal}remove its containers, then: weave network rm {name};"
                     f" weave network create {name}",
                 )
+
+
+def _quote_host(host: str) -> str:
+    """A nickname in a note between commands is pasted along with them."""
+    return host if host == _THIS_HOST else quote_word(host)
 
 
 def _explain_route(wanted: Cidr, host: str, route: Cidr, device: str, *, is_launched: bool) -> Finding:
@@ -148,5 +155,5 @@ def _explain_route(wanted: Cidr, host: str, route: Cidr, device: str, *, is_laun
     if not is_launched:
         launch = "weave launch --ipalloc-range=<another range>, on all hosts"
         return failure("ranges.routes", seen, why=why, mend=f"{removal}; or {launch}" if network else launch)
-    mend = f"{removal} (on {host}); or weave reset, another --ipalloc-range, everywhere"
+    mend = f"{removal} (on {_quote_host(host)}); or weave reset, another --ipalloc-range, everywhere"
     return warning("ranges.routes", seen, why=why, mend=mend)

@@ -10,6 +10,7 @@ from weave_cli.containers.client import list_container_rows
 from weave_cli.contracts.networks import AUTOMATIC
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.escaping import quote_word
 from weave_cli.host.netlink import Link, list_links
 from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
 
@@ -36,14 +37,14 @@ def find_leftovers(
                 "leftovers.pair",
                 f"network device {link.name} belongs to a process that has ended",
                 why="left by an interrupted command; harmless unless many accumulate",
-                mend=f"ip link del {link.name}",
+                mend=f"ip link del {quote_word(link.name)}",
             )
         elif link.name.startswith(_GO_DEVICES):
             yield failure(
                 "leftovers.foreign",
                 f"network device {link.name} belongs to another weave router",
                 why="the routers cannot run at the same time",
-                mend=f"weave reset (with that installation), or ip link del {link.name}",
+                mend=f"weave reset (with that installation), or ip link del {quote_word(link.name)}",
             )
         elif link.name == BRIDGE and not is_launched and link.index not in in_use:
             yield warning(

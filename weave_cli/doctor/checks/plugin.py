@@ -11,6 +11,7 @@ from weave_cli.containers.recovery import list_disconnected
 from weave_cli.containers.specs import find_mesh_network_name
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.escaping import quote_argument, quote_word
 from weave_cli.names import GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.operations.plugin_sockets import DIRECTORY, find_socket_state
 
@@ -57,7 +58,7 @@ def check_plugin(around: Circumstances) -> Iterator[Finding]:
             "plugin.lost-container",
             f"container {container} was created with the id of a network {network} that was removed",
             why="Docker cannot start it any more",
-            mend=f"create it again with --network={network}",
+            mend=f"create it again with --network={quote_word(network)}",
         )
     stale = ((net.name, one.name) for net in found for one in net.attached if one.id.startswith("ep-"))
     for network, endpoint in stale:
@@ -65,7 +66,7 @@ def check_plugin(around: Circumstances) -> Iterator[Finding]:
             "plugin.endpoint",
             f"network {network} has an endpoint without a container: {endpoint}",
             why="its name and address stay in use, and the network cannot be removed",
-            mend=f"docker network disconnect -f {network} {endpoint}",
+            mend=f"docker network disconnect -f {quote_word(network)} {quote_argument(endpoint)}",
         )
 
 
@@ -77,7 +78,7 @@ def _check_socket(path: Path, state: str, *, runs: bool) -> Finding:
             "plugin.foreign-socket",
             f"nobody answers on {path}, a plugin that is not ours",
             why="commands such as docker volume ls wait 15 s for it",
-            mend=f"Start that plugin, or: rm {path}",
+            mend=f"Start that plugin, or: rm {quote_word(str(path))}",
         )
     if state == "silent":
         return failure(

@@ -11,6 +11,7 @@ from typing import Any, Final
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.api.sync import RouterClient
 from weave_cli.errors import RouterProblem, UsageProblem
+from weave_cli.escaping import escape_line
 from weave_cli.settings import Settings
 
 _DEVICE: Final = re.compile(r"[\w.@:-]{1,15}", re.ASCII)
@@ -39,7 +40,7 @@ def read_peers(settings: Settings) -> Iterator[PeerFacts]:
         content: dict[str, Any] = answer["content"] or {}
         yield PeerFacts(
             name=answer["name"],
-            nickname=answer["nickname"] or answer["name"],
+            nickname=escape_line(answer["nickname"] or answer["name"]),
             skew_s=_find_skew(content),
             overlaps=tuple(_parse_overlaps(content.get("overlappingRoutes"))),
             tells=answer["content"] is not None,
