@@ -82,6 +82,7 @@ class End:
     is_added: bool = False
     free_at: float = 0.0
     other: End = field(init=False)
+    features: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
@@ -96,6 +97,8 @@ class Station:
     channel: Channel
     channel_name: str
     is_up: bool = True
+    #: A second address at which it is reached, and from which it dials others' second addresses.
+    public_ip: str = ""
     wake_at: float = float("inf")
     ends: dict[int, End] = field(default_factory=dict)
     forgotten: list[PeerName] = field(default_factory=list)
@@ -128,6 +131,8 @@ class FakeNetwork:
         #: Makes the node of a station; given its number, then what a MeshNode is made with.
         self.make_node: Callable[..., MeshNode] = lambda number, **facts: MeshNode(**facts)
         self.stations: dict[int, Station] = {}
+        #: Addresses with port at which new connections are refused.
+        self.blocked: set[str] = set()
         self.messages = 0
         self.data = 0
         self._group: dict[int, int] = {}
@@ -292,8 +297,12 @@ class FakeNetwork:
         def action() -> None:
             if station.node is not node or not station.is_up:
                 return
-            called = [s for s in self.stations.values() if f"{s.ip}:{PORT}" == address and s.is_up]
-            if not called or not self._can_reach(station, called[0]):
+            called = [
+                s
+                for s in self.stations.values()
+                if address in (f"{s.ip}:{PORT}", f"{s.public_ip}:{PORT}") and s.is_up
+            ]
+            if not called or address in self.blocked or not self._can_reach(station, called[0]):
                 station.node.dial_failed(address, "connection refused", self.now)
                 self.drain(station)
                 return
@@ -302,7 +311,8 @@ class FakeNetwork:
         return action
 
     def _join(self, caller: Station, called: Station, address: str) -> None:
-        ephemeral = f"{caller.ip}:{self.rng.randrange(20000, 60000)}"
+        source = caller.ip if address == f"{called.ip}:{PORT}" else caller.public_ip
+        ephemeral = f"{source}:{self.rng.randrange(20000, 60000)}"
         delay_s = self.delay_s * self.rng.uniform(1, self.spread)
         ends = [
             End(next(self._ids), one, one.node, there, one is caller, self.rng.getrandbits(64), delay_s)
@@ -311,6 +321,7 @@ class FakeNetwork:
         ends[0].other, ends[1].other = ends[1], ends[0]
         for end in ends:
             end.station.ends[end.conn_id] = end
+            end.features = end.node.connection_features(address if end.outbound else None, self.now)
             # Both have sent their features; how long these travel is different for each side.
             end.free_at = self.now + self.rng.uniform(1, 2) * delay_s
             self._later(end.free_at - self.now, self._introduce(end))
@@ -325,7 +336,7 @@ class FakeNetwork:
                 other.uid,
                 nickname=f"host{other.number}",
                 short_id=other.node.local_peer.short_id,
-                extra=other.node.features(),
+                extra={**other.node.features(), **end.other.features},
             )
             try:
                 end.node.check_introduction(features, end.address, end.outbound)
@@ -343,6 +354,7 @@ class FakeNetwork:
                 outbound=end.outbound,
                 connection_uid=end.secret ^ end.other.secret,
                 now=self.now,
+                sent=end.features,
             )
             self.drain(end.station)
             if end.other.is_added:

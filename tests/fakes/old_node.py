@@ -36,6 +36,9 @@ class OldNode(MeshNode):
     def features(self) -> Mapping[str, str]:
         return {}
 
+    def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
+        return {}
+
     def _on_applied(self, applied: Applied, to_pass_on: frozenset[PeerName], now: float) -> None:
         if applied.stale_self is not None:
             self._local_peer.exceed_version(applied.stale_self)

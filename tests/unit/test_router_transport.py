@@ -36,6 +36,9 @@ class Owner(MeshRunner):
         self.introduced: list[Features] = []
         self.closed: list[str] = []
 
+    def link_features(self, link: PeerLink) -> dict[str, str]:
+        return {}
+
     def link_introduced(self, link: PeerLink, introduced: Introduced) -> None:
         self.introduced.append(introduced.features)
 

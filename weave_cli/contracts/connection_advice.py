@@ -6,11 +6,16 @@ import re
 from typing import Final
 
 from weave_cli.addresses import split_host_port
+from weave_cli.contracts.clock_skew import explain_skew
 from weave_cli.contracts.report_states import KERNEL_OVERLAYS, find_detour
-from weave_cli.contracts.reports import LocalConnection
-from weave_cli.escaping import quote_word
+from weave_cli.contracts.reports import LocalConnection, Router
+from weave_cli.escaping import quote_argument
 
 _COMMAND: Final = "weave doctor there names the command"
+_INCOMPATIBLE: Final = re.compile(
+    "clock skew|Incompatible IP allocation range|seeded by different|IP range I own|which I think I own"
+    "|where addresses are in use"
+)
 
 #: Part of an error message -> its meaning and the fix; the first match counts.
 _ERRORS: Final = (
@@ -29,7 +34,6 @@ _ERRORS: Final = (
         "other hosts own addresses that containers of this host use",
         "weave rejoin",
     ),
-    ("clock skew", "the clocks of the hosts are too far apart", "chronyc makestep, or date -s ... (there)"),
     (
         "decrypt|password|unencrypted",
         "the hosts do not have the same password",
@@ -64,12 +68,14 @@ _ERRORS: Final = (
 )  # fmt: skip
 
 
-def explain_error(error: str, address: str, port: int) -> tuple[str, str] | None:
-    """The meaning of a connection's error, and the fix; None for an unknown one. port: of our mesh."""
-    host = split_host_port(address)[0]
+def explain_error(error: str, address: str, router: Router) -> tuple[str, str] | None:
+    """The meaning of a connection's error, and the fix; None for an unknown one."""
+    if skew := explain_skew(error, router):
+        return skew
+    port = router["Port"]
     words = {
-        "address": quote_word(address),
-        "host": host,
+        "address": quote_argument(address),
+        "host": quote_argument(split_host_port(address)[0]),
         "port": port,
         "data_port": port + 1,
         "command": _COMMAND,
@@ -78,6 +84,11 @@ def explain_error(error: str, address: str, port: int) -> tuple[str, str] | None
         if re.search(pattern, error, re.IGNORECASE):
             return meaning.format(**words), fix.format(**words)
     return None
+
+
+def is_incompatibility(error: str) -> bool:
+    """Does the error of a connection mean that the peer runs, and that every further attempt will fail?"""
+    return _INCOMPATIBLE.search(error) is not None
 
 
 def find_error(target: LocalConnection) -> str:

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Final
 
 from weave_cli.addresses import split_host_port
+from weave_cli.contracts.clock_skew import explain_skew
 from weave_cli.contracts.connection_advice import (
     advise_on_mtu,
     advise_on_ports,
@@ -19,18 +20,20 @@ from weave_cli.contracts.connection_advice import (
     explain_error,
     find_error,
     find_slowdown,
+    is_incompatibility,
 )
 from weave_cli.contracts.report_states import (
     RingState,
     describe_conflict,
     find_live_connections,
     find_ring_state,
+    identify_owner,
     is_ourself,
     list_owners,
 )
 from weave_cli.contracts.reports import ROUND_TRIP, LocalConnection, Report, Router
 from weave_cli.contracts.storage import describe_storage
-from weave_cli.escaping import quote_word
+from weave_cli.escaping import quote_argument
 
 #: Seconds after which a host is called gone. Before that it may be restarting, or away for maintenance, and
 #: taking over its addresses would give them out twice.
@@ -64,7 +67,6 @@ _REFUSALS: Final = (
     ("decrypt|our password", "it has another password"),
     ("names? collision|same peer name|is a copy of", "two hosts have the same peer name"),
     ("IP range I own|which I think I own|where addresses are in use", "both hosts claim the same addresses"),
-    ("clock skew", "the clocks are too far apart"),
     ("Incompatible IP allocation range", "it has another --ipalloc-range"),
     ("seeded by different", "it belongs to another mesh"),
 )
@@ -98,6 +100,8 @@ class Host:
     is_in_mesh: bool = False
     is_dialled: bool = False
     """This host tries to connect to it."""
+    may_run: bool = False
+    """A refusal explains its absence, so its addresses must not be taken over."""
 
     @property
     def has_problem(self) -> bool:
@@ -112,6 +116,8 @@ class _Evidence:
     connection: LocalConnection | None = None
     target: LocalConnection | None = None
     relay: str = ""
+    argument: str = ""
+    """What `weave rmpeer` is given for it."""
     refusal: str = ""
     silent_s: int | None = None
     absent_s: int | None = None
@@ -122,7 +128,10 @@ def list_hosts(report: Report) -> list[Host]:
     router = report["Router"]
     found = _list_peers(report)
     _add_addresses(router, found)
-    hosts = (_assess(one, router["Port"]) for one in found)
+    hosts = [_assess(one, router) for one in found]
+    refusing = next((host for host in hosts if host.state is HostState.REFUSED and host.owned), None)
+    if refusing and len(router["Peers"]) <= 1:
+        hosts = [_assess_behind(host, refusing) for host in hosts]
     return sorted(hosts, key=lambda host: (list(HostState).index(host.state), natural(host.label), host.key))
 
 
@@ -190,6 +199,7 @@ def _list_peers(report: Report) -> list[_Evidence]:
                 host=host,
                 connection=live.get(name),
                 relay=members.get(hops[name], "") if hops.get(name, name) != name else "",
+                argument=identify_owner(owner, owners.values()) if owner else name,
                 refusal=absent[name]["Refusal"] if name in absent else "",
                 silent_s=silent[name]["Seconds"] if name in silent else None,
                 absent_s=absent[name]["Seconds"] if name in absent else None,
@@ -220,7 +230,8 @@ def _add_addresses(router: Router, found: list[_Evidence]) -> None:
     for target in router["Connections"]:
         if target["State"] not in ("established", "pending") and not is_ourself(target["Info"]):
             ip = _ip_of(target["Address"])
-            is_refused = ip in refusals and bool(_shorten(target["Info"], _REFUSALS))
+            error = target["Info"]
+            is_refused = ip in refusals and bool(_shorten(error, _REFUSALS) or is_incompatibility(error))
             one = find(ip, target["Address"], is_refused=is_refused)
             if one.target is None or not _NO_FAMILY.search(target["Info"]):
                 one.target = target
@@ -231,10 +242,10 @@ def _add_addresses(router: Router, found: list[_Evidence]) -> None:
             one.absent_s = refused["Seconds"]
 
 
-def _assess(one: _Evidence, port: int) -> Host:
-    host = replace(one.host, is_dialled=one.target is not None)
+def _assess(one: _Evidence, router: Router) -> Host:
+    host, port = replace(one.host, is_dialled=one.target is not None), router["Port"]
     if not host.is_in_mesh or one.silent_s is not None:
-        return _assess_absent(host, one, port)
+        return _assess_absent(host, one, router)
     if one.connection is not None and (one.connection["State"] == "established" or not one.relay):
         return _assess_connected(host, one.connection, port)
     attempt = one.connection or one.target
@@ -250,7 +261,7 @@ def _assess(one: _Evidence, port: int) -> Host:
         host,
         state=HostState.SLOW if one.relay else HostState.NOT_RESPONDING,
         reason="no direct connection",
-        fix=fix if attempt else f"weave connect {quote_word(host.address)}",
+        fix=fix if attempt else f"weave connect {quote_argument(host.address)}",
     )
 
 
@@ -275,16 +286,17 @@ def _assess_connected(host: Host, connection: LocalConnection, port: int) -> Hos
     return host
 
 
-def _assess_absent(host: Host, one: _Evidence, port: int) -> Host:
+def _assess_absent(host: Host, one: _Evidence, router: Router) -> Host:
     error = one.refusal or (find_error(one.target) if one.target else "")
     known_s = [each for each in (one.silent_s, one.absent_s) if each is not None]
     seconds = max(known_s, default=one.target.get("Seconds") if one.target else None)
     state, reason = HostState.NOT_RESPONDING, _shorten(error, _FAILURES)
-    advice = explain_error(error, one.target["Address"] if one.target else host.address, port)
+    advice = explain_error(error, one.target["Address"] if one.target else host.address, router)
     fix = advice[1] if advice else "check its power and network, then run 'weave doctor' there"
-    if refusal := _shorten(error, _REFUSALS) or one.refusal:
+    skew = explain_skew(error, router)
+    if refusal := (skew[0] if skew else _shorten(error, _REFUSALS) or one.refusal):
         # Never gone: it runs, and its containers use its addresses.
-        return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, seconds=seconds)
+        return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, seconds=seconds, may_run=True)
     if one.silent_s is not None and reason != _NO_ROUTER:
         reason, fix = NO_RESPONSE, "check its power, and the network between the two hosts"
     elif one.absent_s is not None and one.absent_s < _RESTART_S and reason in ("", _NO_ROUTER):
@@ -296,9 +308,21 @@ def _assess_absent(host: Host, one: _Evidence, port: int) -> Host:
     if (seconds or 0) >= GONE_AFTER_S:
         state = HostState.GONE
         if host.owned:
-            takeover = f"weave rmpeer {quote_word(host.label)}"
-            fix = f"start it; or, if it never comes back, on one host only: {takeover}"
+            fix = f"start it; or, if it never comes back, on one host only: weave rmpeer {one.argument}"
     return replace(host, state=state, reason=reason or error or NO_RESPONSE, fix=fix, seconds=seconds)
+
+
+def _assess_behind(host: Host, refusing: Host) -> Host:
+    """This host is shut out of its mesh, so it knows nothing of the hosts that it used to discover."""
+    if host.is_dialled or host.state is HostState.REFUSED or host.reason == NO_RESPONSE:
+        return host
+    return replace(
+        host,
+        state=HostState.NOT_RESPONDING,
+        reason=f"unknown while {refusing.label} is refused",
+        fix="fix the refused connection first",
+        may_run=True,
+    )
 
 
 def _shorten(error: str, table: tuple[tuple[str, str], ...]) -> str:

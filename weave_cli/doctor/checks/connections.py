@@ -54,7 +54,7 @@ def check_connections(router: Router, *, mtu: int | None, underlay_mtu: int) -> 
             who = _find_nickname(one) or one["Address"]
             yield note("connections.state", f"the connection to {who} is being made")
         else:
-            yield _explain(one, router["Port"])
+            yield _explain(one, router)
     yield from _check_old_password(router)
     if mtu is not None:
         has_tunnel = any((one["Attrs"] or {}).get("name") == "wireguard" for one in connections)
@@ -120,10 +120,10 @@ def _check_established(one: LocalConnection, router: Router) -> Iterator[Finding
         )
 
 
-def _explain(one: LocalConnection, port: int) -> Finding:
+def _explain(one: LocalConnection, router: Router) -> Finding:
     address, state, info = one["Address"], one["State"], find_error(one)
     seen = f"{address}: {state}" + (f": {info}" if info else "")
-    if known := explain_error(info, address, port):
+    if known := explain_error(info, address, router):
         verdict = warning if "this host has no IPv" in info else failure
         return verdict("connections.state", seen, why=known[0], mend=known[1])
     if state in ("connecting", "waiting"):

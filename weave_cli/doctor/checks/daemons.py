@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 from weave_cli.containers.facts import OurContainer
 from weave_cli.containers.managed_spec import ManagedPlugin
-from weave_cli.contracts.report_states import RingState, find_ring_state
+from weave_cli.contracts.host_states import list_hosts
+from weave_cli.contracts.report_states import RingState, find_ring_state, identify_owner, list_owners
 from weave_cli.contracts.reports import Ipam
 from weave_cli.contracts.storage import Storage, describe_storage
 from weave_cli.doctor.facts.circumstances import Circumstances
@@ -31,7 +32,8 @@ def check_daemons(around: Circumstances) -> Iterator[Finding]:
     if managed := around.managed:
         yield from check_managed(managed, serves=managed.is_enabled and is_swarm_plugin_listening())
     if around.ipam:
-        yield from check_allocator(around.ipam)
+        hosts = list_hosts(around.report) if around.report else []
+        yield from check_allocator(around.ipam, may_run={host.key for host in hosts if host.may_run})
     if around.report:
         yield check_storage(around.report.get("Storage"))
 
@@ -104,7 +106,8 @@ def check_managed(found: ManagedPlugin, *, serves: bool) -> Iterator[Finding]:
         yield ok(code, f"the plugin for networks of a swarm ({name}) serves")
 
 
-def check_allocator(ipam: Ipam) -> Iterator[Finding]:
+def check_allocator(ipam: Ipam, *, may_run: Container[str] = ()) -> Iterator[Finding]:
+    """may_run: names of unreachable peers that a refusal keeps away; the checks of connections explain it."""
     state, code = find_ring_state(ipam), "daemons.addresses"
     if "Refusal" in ipam:
         # Others may be unreachable for that very reason: no word of 'weave rmpeer'.
@@ -129,13 +132,16 @@ def check_allocator(ipam: Ipam) -> Iterator[Finding]:
         # The range is divided only when somebody asks for an address.
         words = {RingState.IDLE: "not needed yet", RingState.WAITING: "waiting for a free address"}
         yield ok(code, f"address allocation: {words.get(state, state)}")
-    gone = (entry["Nickname"] or entry["Peer"] for entry in ipam["Entries"] or () if not entry["IsKnownPeer"])
-    for nickname in dict.fromkeys(gone):
+    owners = list_owners(ipam, "")
+    for owner in (owner for owner in owners if not owner.is_reachable):
+        takeover = f"weave rmpeer {identify_owner(owner, owners)}"
         yield warning(
             "daemons.unreachable-owner",
-            f"{nickname} owns addresses but is unreachable",
+            f"{owner.nickname or owner.name} owns addresses but is unreachable",
             why="other hosts cannot use them",
-            mend=f"Start it again; or if it is gone for good, on one host only: weave rmpeer {nickname}",
+            mend="Fix the refused connection; its containers may still use these addresses."
+            if owner.name in may_run
+            else f"Start it again; or if it is gone for good, on one host only: {takeover}",
         )
 
 

@@ -6,19 +6,25 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from weave_cli.contracts.clock_skew import CLOCK_SKEW_LIMIT_S, SET_CLOCK, describe_skew
 from weave_cli.contracts.reports import Report
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.facts.peers import PeerFacts
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
 
-#: With a larger difference, peers refuse each other's DNS entries and connections.
-_REFUSED_S: Final = 900.0
 #: Smaller differences do no harm, and the measurement includes the round trip.
 _NOTICED_S: Final = 5.0
 
 
 def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> Iterator[Finding]:
     silent = {one["Name"] for one in report["Router"].get("SilentPeers", ())} if report else set()
+    peers = list(peers)
+    skews = [one.skew_s for one in peers if one.skew_s is not None]
+    others_agree = len(skews) > 1 and max(skews) - min(skews) <= _NOTICED_S
+    is_ours_wrong = others_agree and min(map(abs, skews)) > _NOTICED_S
+    if is_ours_wrong:
+        seen = f"this host's clock is {describe_skew(-skews[0])} those of {len(skews)} other hosts"
+        yield _report_skew(seen, skews[0], "here")
     for one in peers:
         if one.skew_s is None:
             reason = (
@@ -27,17 +33,17 @@ def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> It
                 else "its router did not answer (it may be busy, or Weave Net's)"
             )
             yield note("clocks.skew", f"the clock of {one.nickname} was not checked: {reason}")
-            continue
-        direction = "ahead" if one.skew_s > 0 else "behind"
-        seen = f"the clock of {one.nickname} is {abs(one.skew_s):.0f} s {direction}"
-        why = f"from {_REFUSED_S:.0f} s on, hosts refuse each other; before, names live too long or too short"
-        mend = "chronyc makestep, or timedatectl set-ntp true (on the host whose clock is wrong)"
-        if abs(one.skew_s) > _REFUSED_S:
-            yield failure("clocks.skew", seen, why=why, mend=mend)
-        elif abs(one.skew_s) > _NOTICED_S:
-            yield warning("clocks.skew", seen, why=why, mend=mend)
-        else:
+        elif abs(one.skew_s) <= _NOTICED_S:
             yield ok("clocks.skew", f"the clock of {one.nickname} agrees with ours")
+        elif not is_ours_wrong:
+            seen = f"the clock of {one.nickname} is {describe_skew(one.skew_s)} ours"
+            yield _report_skew(seen, one.skew_s, "on the host whose clock is wrong")
+
+
+def _report_skew(seen: str, skew_s: float, where: str) -> Finding:
+    verdict = failure if abs(skew_s) > CLOCK_SKEW_LIMIT_S else warning
+    why = f"from {CLOCK_SKEW_LIMIT_S} s on, hosts refuse each other; before, names live too long or too short"
+    return verdict("clocks.skew", seen, why=why, mend=f"{SET_CLOCK} ({where})")
 
 
 def check_names(around: Circumstances) -> Iterator[Finding]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Final
 
 from weave_cli.addresses import is_ipv6
@@ -76,6 +76,9 @@ class MeshRunner:
     def link_answered(self, link: PeerLink) -> None:
         self._node.dial_answered(link.address, (link.round_trip_us() or 0) / 1e6)
 
+    def link_features(self, link: PeerLink) -> Mapping[str, str]:
+        return self._node.connection_features(link.address if link.outbound else None, self._clock())
+
     def link_introduced(self, link: PeerLink, introduced: Introduced) -> None:
         now = self._clock()
         features = introduced.features
@@ -117,6 +120,7 @@ class MeshRunner:
             connection_uid=introduced.connection_uid,
             now=now,
             is_old_silent=is_old_silent,
+            sent=link.own_features,
         )
         if is_ipv6(link.remote_ip):
             self._on_ipv6()

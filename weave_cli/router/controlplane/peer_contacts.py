@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -17,6 +17,7 @@ from weave_cli.escaping import escape_line
 from weave_cli.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 from weave_cli.router.mesh.rate_limit import RateLimiter
+from weave_cli.router.mesh.rejections import Rejection
 from weave_cli.router.store.database import Store
 
 _KEY: Final = "peer_contacts"
@@ -79,6 +80,8 @@ class PeerContacts:
     is_known: Callable[[PeerName], bool]
     owners: Callable[[], Iterable[PeerName]]
     monotonic: Callable[[], float] = time.monotonic
+    rejections: Callable[[float], Mapping[PeerName, Rejection]] = lambda now: {}
+    """Peers that were rejected after their introduction, here or by other hosts."""
     _contacts: dict[PeerName, _Contact] = field(default_factory=dict)
     _away: set[PeerName] = field(default_factory=set)
     _refusals: dict[str, _Refusal] = field(default_factory=dict)
@@ -169,15 +172,25 @@ class PeerContacts:
     def find_refusal(self, name: PeerName) -> str:
         """Why a connection with the peer's host was refused in the last minutes; empty if none was."""
         contact = self._contacts.get(name)
-        refusal = self._find_recent_refusal(contact.address if contact else "")
+        refusal = self._find_recent_refusal(contact.address if contact else "") or self.rejections(
+            self.clock()
+        ).get(name)
         return refusal.reason if refusal else ""
 
     def list_refused(self) -> list[RefusedHost]:
-        now = self.monotonic()
+        now = self.clock()
+        refused = {
+            one.ip: (one.reason, now - one.first_at) for one in self.rejections(now).values() if one.ip
+        }
+        for name, contact in self._contacts.items():
+            if self.is_known(name):  # the host may have been reset, and have joined under another name
+                refused.pop(contact.address, None)
+        for ip in self._refusals:
+            if refusal := self._find_recent_refusal(ip):
+                refused[ip] = (refusal.reason, self.monotonic() - refusal.first_at)
         return [
-            {"Address": ip, "Refusal": escape_line(one.reason), "Seconds": int(now - one.first_at)}
-            for ip in self._refusals
-            if (one := self._find_recent_refusal(ip))
+            {"Address": ip, "Refusal": escape_line(reason), "Seconds": int(seconds)}
+            for ip, (reason, seconds) in refused.items()
         ]
 
     def list_silent(self) -> list[SilentPeer]:
@@ -195,17 +208,21 @@ class PeerContacts:
 
     def unreachable(self) -> list[UnreachablePeer]:
         now = self.clock()
+        rejections = self.rejections(now)
         found = []
         for name in sorted(set(self.owners())):
             if self.is_known(name):
                 continue
             contact = self._contacts.get(name, _Contact())
+            since = now if contact.since is None else contact.since
+            if name in rejections:  # each of its attempts counts as a return
+                since = min(since, rejections[name].first_at)
             found.append(
                 UnreachablePeer(
                     name=name,
                     nickname=contact.nickname,
                     address=contact.address,
-                    seconds=0 if contact.since is None else max(0, int(now - contact.since)),
+                    seconds=max(0, int(now - since)),
                     refusal=self.find_refusal(name),
                 )
             )

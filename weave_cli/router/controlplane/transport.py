@@ -12,8 +12,8 @@ import os
 import socket
 import struct
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from weave_cli.addresses import is_ipv6, join_host_port, split_host_port
@@ -91,6 +91,8 @@ class PeerLink(asyncio.Protocol):
         self.outbound = target is not None
         self.remote_ip = ""
         self.introduced = False
+        #: What the mesh node added to our introduction.
+        self.own_features: Mapping[str, str] = {}
         #: False once the peer has shown that it does not have ours.
         self.has_password = True
         #: True if the peer does not have our new one.
@@ -193,9 +195,10 @@ class PeerLink(asyncio.Protocol):
             if self._closed:
                 return
         say = self._introduction
+        features, self.own_features = say.features(host), self._owner.link_features(self)
         self._wire = WireConnection(
             initiator=self.outbound,
-            features=say.features(host),
+            features=replace(features, extra={**features.extra, **self.own_features}),
             now=self._clock(),
             secret=None if say.make_secret is None else say.make_secret(),
             lowest_version=say.lowest_version,

@@ -9,7 +9,7 @@ import functools
 import random
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from weave_cli.contracts.report_states import OURSELF
@@ -50,6 +50,8 @@ class ConnectionMaker:
         self._known = 0
         self._grew_at = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
+        #: For each named address, the UID of the router that was last seen there.
+        self._named_uids: dict[str, int] = {}
         self._silent: frozenset[PeerName] = frozenset()
         self._evaluations = RateLimiter(_EVALUATION_GAP_S)
 
@@ -116,9 +118,9 @@ class ConnectionMaker:
     def connected(self, address: str, remote: PeerName, now: float) -> None:
         self._targets.connected(address, remote, now)
 
-    def ended(self, address: str, reason: str, now: float) -> None:
+    def ended(self, address: str, reason: str, now: float, *, was_established: bool) -> None:
         """A connection that we dialled has ended."""
-        self._targets.ended(address, reason, now)
+        self._targets.ended(address, reason, now, was_established=was_established)
         self.refresh(now)
 
     def refresh(self, now: float) -> None:
@@ -140,8 +142,14 @@ class ConnectionMaker:
         self._detect_own_addresses(direct)
         wanted = self._wanted()
         us = self._local_peer.name
+        named = self._find_named_peers(direct)
+        self._retry_restarted(named, now)
+        # A peer's named address gets a head start over its discovered ones.
+        named_peers = {peer.name for peer in named.values()}
         deferred = {
-            one for one, remote in wanted.items() if remote > us and remote not in self._silent
+            one
+            for one, remote in wanted.items()
+            if (remote > us or remote in named_peers) and remote not in self._silent
         } - direct
         # Try the first address of a name before the others.
         fallbacks = self._list_fallbacks()
@@ -157,6 +165,7 @@ class ConnectionMaker:
             paused_until=self._find_pause(now),
             missing=self._count_missing(),
             fallbacks=fallbacks,
+            preferred={address for address, peer in named.items() if self._is_detour(peer.name, direct)},
         )
         gap_s = max(_EVALUATION_GAP_S, self._targets.pace.pause_s / 5)
         self._evaluations.gap_s = min(gap_s, _LONGEST_EVALUATION_GAP_S)
@@ -166,6 +175,29 @@ class ConnectionMaker:
         for address in due:
             self._targets.failed(address, problem, now)
         return []
+
+    def _find_named_peers(self, direct: Iterable[str]) -> dict[str, Peer]:
+        """The peers of the mesh that were last seen at these addresses."""
+        remotes = ((address, self._targets.remote_of(address)) for address in direct)
+        return {
+            address: self._peers[name]
+            for address, name in remotes
+            if name is not None and name in self._peers
+        }
+
+    def _retry_restarted(self, named: Mapping[str, Peer], now: float) -> None:
+        """Once for each restart, so that a peer that keeps being rejected is not dialled in a loop."""
+        for address, peer in named.items():
+            if self._named_uids.get(address, peer.uid) != peer.uid:
+                self._targets.try_soon(address, now)
+            self._named_uids[address] = peer.uid
+
+    def _is_detour(self, remote: PeerName, direct: Iterable[str]) -> bool:
+        """Is the peer connected at an address that neither side named, and would it accept a named one?"""
+        connection = self._local_peer.connection_to(remote)
+        if connection is None or connection.is_named is not False:
+            return False
+        return _host_of(connection.address) not in map(_host_of, direct)
 
     def _list_fallbacks(self) -> dict[str, str]:
         """The IPv6 addresses of names that have IPv4, too, each with the first of those."""

@@ -4,7 +4,7 @@ Go routers lack four of the rules:
 
 - Only a few addresses are dialled at a time (dial_pace.py).
 - A target whose peer is already connected through another address is not dialled: that would only create a
-  duplicate connection.
+  duplicate connection. But a named address is, while the peer is connected through a discovered one.
 - A name's IPv6 address is dialled a moment after each attempt at its IPv4 address (RFC 8305, but IPv4 first:
   so a mesh keeps its family, and its MTU, when names get AAAA records).
 - Of two peers that discover each other, only the one with the higher name dials immediately; otherwise each
@@ -113,6 +113,10 @@ class _Target:
     #: Known once the host has accepted the current attempt.
     round_trip_s: float | None = None
     remote: PeerName | None = None
+    #: Its last connection never carried frames, so it must not replace one that does.
+    is_unusable: bool = False
+    #: It is dialled although its peer is connected, to replace that connection.
+    is_replacement: bool = False
 
     @property
     def is_pursued(self) -> bool:
@@ -150,13 +154,15 @@ class Targets:
         paused_until: float = 0.0,
         missing: int = 0,
         fallbacks: Mapping[str, str] | None = None,
+        preferred: Collection[str] = (),
     ) -> list[str]:
         """Return the addresses to dial now, and mark them as being dialled.
 
         `wanted` are the currently valid targets, `direct` all addresses of direct peers, and `deferred` those
         of peers that are expected to dial us. Before `paused_until` only direct peers are dialled.
         `fallbacks`: addresses that are dialled only after another one, with that. `missing`: the number of
-        pairs of known peers without a connection.
+        pairs of known peers without a connection. `preferred`: addresses that are dialled even if their peer
+        is connected.
         """
         deferral_s = DEFERRAL_S * (1 + len(deferred) / _DEFERRAL_DOUBLES_AT)
         for address in sorted(set(wanted) - self._targets.keys()):
@@ -165,7 +171,7 @@ class Targets:
         for target in [target for target in self._targets.values() if target.is_idle]:
             if target.state is _State.SUSPENDED:  # its host was connected in another way
                 target.since = now
-            self._settle(target, wanted, direct, is_connected)
+            self._settle(target, wanted, direct, is_connected, preferred)
         self.pace.update(len(wanted), missing, now)
         if len(deferred) < self._deferred:
             self._defer_again(deferred, now)
@@ -233,10 +239,12 @@ class Targets:
         wanted: Collection[str],
         direct: Collection[str],
         is_connected: Callable[[PeerName], bool],
+        preferred: Collection[str],
     ) -> None:
         if target.address in wanted:
             is_redundant = target.remote is not None and is_connected(target.remote)
-            target.state = _State.SUSPENDED if is_redundant else _State.WAITING
+            target.is_replacement = is_redundant and target.address in preferred and not target.is_unusable
+            target.state = _State.SUSPENDED if is_redundant and not target.is_replacement else _State.WAITING
         elif target.address in direct:
             target.state = _State.SUSPENDED
         else:
@@ -249,7 +257,13 @@ class Targets:
             if target is not None and target.is_idle:
                 target.next_try = now
                 target.interval_s = FIRST_INTERVAL_S
-                target.given_up = False
+                target.given_up = target.is_unusable = False
+
+    def try_soon(self, address: str, now: float) -> None:
+        """The peer last seen at this address has restarted: skip the rest of the retry interval."""
+        target = self._targets.get(address)
+        if target is not None and target.is_idle and not target.given_up:
+            target.next_try = now
 
     def give_up(self, address: str, remote: PeerName | None, reason: str) -> None:
         """The address leads to ourselves or to another peer with our name: do not dial it again unless asked.
@@ -297,13 +311,15 @@ class Targets:
             target.remote = remote
             self._back_off(target, reason, now)
 
-    def ended(self, address: str, reason: str, now: float) -> None:
+    def ended(self, address: str, reason: str, now: float, *, was_established: bool = True) -> None:
         """A connection has ended. It is dialled again at once if it was stable."""
         target = self._targets.get(address)
         if target is None:
             return
         target.since = now
-        if now - target.tried_at > STABLE_AFTER_S and not target.given_up:
+        was_stable = now - target.tried_at > STABLE_AFTER_S
+        target.is_unusable = was_stable and not was_established
+        if was_stable and not target.given_up:
             target.state = _State.WAITING
             target.error = reason
             target.next_try = target.lost_at = now
@@ -353,6 +369,7 @@ class Targets:
             )
             for target in self._targets.values()
             if target.state in (_State.WAITING, _State.ATTEMPTING)
+            and not target.is_replacement
             # One host is listed once, unless a router answered at its second address.
             and not (target in self._fallbacks and (target.error or "dial ").startswith("dial "))
         )

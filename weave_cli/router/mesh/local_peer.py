@@ -32,6 +32,11 @@ class LocalConnection:
     name_since: int | None = None
     #: Where the remote says that it listens in the other address family; empty if it does not tell.
     other_address: str = ""
+    #: Was it dialled at an address that a user named? None if the remote does not tell.
+    is_named: bool | None = None
+    #: The remote's clock minus ours at the introduction; 0 if it does not tell.
+    clock_skew_s: int = 0
+    introduced_at: float = 0.0
     #: Does it only shorten routes, between peers that have several other connections?
     is_shortcut: bool = False
     #: Has the remote's description listed it?
@@ -90,16 +95,18 @@ class LocalPeer:
     def decide(self, candidate: LocalConnection, remote: Peer, *, is_old_silent: bool = False) -> Decision:
         """Decide which of two connections to a peer stays (docs/protocol/mesh.md#duplicate-connections).
 
-        Both ends compare the same UIDs, and the lowest one stays. But a restarted remote does not know the
-        old connection, so that one is closed; and so is one that gets no response any more.
+        Both ends decide alike: a named address wins over a discovered one, then the lowest UID. But a
+        restarted remote does not know the old connection, so that one is closed; and so is one that gets no
+        response any more.
         """
         old = self._by_remote.get(candidate.remote)
         if old is None:
             return Decision(refusal=self.limit_problem())
         problem = f"Multiple connections to {remote} added to {self.peer}"
-        if is_old_silent or candidate.remote_uid != old.remote_uid or candidate.uid < old.uid:
+        new_rank, old_rank = ((not each.is_named, each.uid) for each in (candidate, old))
+        if is_old_silent or candidate.remote_uid != old.remote_uid or new_rank < old_rank:
             return Decision(loser=old)
-        if candidate.uid == old.uid:
+        if new_rank == old_rank:
             return Decision(loser=old, refusal=problem)
         return Decision(refusal=problem)
 

@@ -9,13 +9,17 @@ from __future__ import annotations
 
 import logging
 import random
+import re
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 
+from weave_cli.addresses import split_host_port
+from weave_cli.contracts.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
+from weave_cli.contracts.connection_advice import is_incompatibility
 from weave_cli.contracts.report_states import OURSELF
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import UNKNOWN_PEER, PeerName, format_peer_name
-from weave_cli.router.mesh import topology
+from weave_cli.router.mesh import rejections, topology
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.dial_schedule import DirectTarget, TargetStatus
@@ -47,6 +51,10 @@ _log = logging.getLogger(__name__)
 
 #: Feature with `ip:port` of a router in the address family that the connection does not have.
 OTHER_ADDRESS_FEATURE = "OtherAddress"
+#: `true` if the sender dialled an address that its user named, else `false`.
+_NAMED_FEATURE = "Named"
+#: The sender's time in Unix seconds.
+_CLOCK_FEATURE = "Clock"
 
 _COLLECT_GAP_S = 1.0
 _ROUTES_GAP_S = 0.1
@@ -91,6 +99,8 @@ class MeshNode:
             topology.CHANNEL,
             TopologyChannel(self._local_peer, self._peers, self._on_applied, self._maker.pause_s),
         )
+        self.rejections = rejections.Rejections(self.is_known)
+        self._channels.open(rejections.CHANNEL, self.rejections)
 
     # Gossip channels
 
@@ -125,6 +135,11 @@ class MeshNode:
         """Features to announce (docs/protocol/mesh.md#features)."""
         return topology_features(len(self._local_peer.peer.links))
 
+    def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
+        """Further features for one connection; dialled: its address if it is outbound."""
+        is_named = dialled is not None and self._maker.is_direct(dialled)
+        return {_NAMED_FEATURE: "true" if is_named else "false", _CLOCK_FEATURE: str(int(now))}
+
     def check_introduction(self, features: Features, address: str, outbound: bool) -> None:
         """Raise RemoteProtocolError for a peer that must be refused (docs/protocol/mesh.md#features)."""
         ours = self._local_peer.peer
@@ -153,12 +168,16 @@ class MeshNode:
         connection_uid: int,
         now: float,
         is_old_silent: bool = False,
+        sent: Mapping[str, str] | None = None,
     ) -> None:
         """Add a connection after its introduction; may produce CloseConnection for it or for a duplicate.
 
         `address` is the one that we dialled, or `ip:port` of an inbound connection's remote end. Must precede
-        `receive`. `is_old_silent`: an earlier connection to the peer gets no response.
+        `receive`. `is_old_silent`: an earlier connection to the peer gets no response. `sent`: the result
+        of `connection_features` for this connection.
         """
+        named = [(sent or {}).get(_NAMED_FEATURE), features.extra.get(_NAMED_FEATURE)]
+        clock = features.extra.get(_CLOCK_FEATURE, "")
         candidate = LocalConnection(
             conn_id=conn_id,
             remote=features.name,
@@ -170,6 +189,9 @@ class MeshNode:
             sends_to_all=sends_to_all(features.extra),
             name_since=read_since(features.extra),
             other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
+            is_named=None if None in named else "true" in named,
+            clock_skew_s=int(clock) - int(now) if re.fullmatch("[0-9]{1,12}", clock) else 0,
+            introduced_at=now,
         )
         try:
             self.check_introduction(features, address, outbound)
@@ -246,6 +268,10 @@ class MeshNode:
         """The connection has ended or has to be closed; unknown ones are ignored."""
         connection = self._local_peer.connection(conn_id)
         if connection is not None:
+            # Only the side that receives DNS entries checks the clocks, and it closes without a reason.
+            is_brief = now - connection.introduced_at < rejections.PROBATION_S
+            if is_brief and abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
+                reason = format_skew_error(connection.clock_skew_s)
             self._remove(connection, reason, now)
             self._collect(now)
         self._do_due_work(now)
@@ -257,8 +283,10 @@ class MeshNode:
     def _remove(self, connection: LocalConnection, reason: str, now: float) -> None:
         self._local_peer.remove(connection)
         if connection.outbound:
-            self._maker.ended(connection.address, reason, now)
+            self._maker.ended(connection.address, reason, now, was_established=connection.established)
         self._topology_changed(now)
+        if is_incompatibility(reason):
+            self.rejections.add(connection.remote, split_host_port(connection.address)[0], reason, now)
         self._topology.announce_loss(now)
 
     def send_pending(self, conn_id: int, now: float) -> list[tuple[int, bytes]]:
@@ -336,6 +364,7 @@ class MeshNode:
             self._route_reports,
             self._shortcuts,
             self._maker,
+            self.rejections,
         ):
             part.set_back(by_s)
 
@@ -379,6 +408,7 @@ class MeshNode:
         self._routes.invalidate()
         self._route_reports.gap_s = max(_ROUTES_GAP_S, _ROUTES_GAP_PER_PEER_S * len(self._peers))
         self._route_reports.request(now)
+        self.rejections.topology_changed(now)
         self._maker.refresh(now)
 
     def _check_short_ids(self, names: Iterable[PeerName], now: float) -> None:
@@ -395,7 +425,9 @@ class MeshNode:
         if not lost:
             return
         self._topology_changed(now)
-        self._events.append(PeersForgotten(frozenset(peer.name for peer in lost)))
+        names = frozenset(peer.name for peer in lost)
+        self.rejections.peers_forgotten(names, now)
+        self._events.append(PeersForgotten(names))
 
     # Status
 
