@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -24,6 +24,8 @@ from weave_cli.errors import WeaveError
 _TABLE: Final = Path(__file__).with_name("old-words.txt")
 _PAGE: Final = Path(__file__).parents[2] / "docs" / "compat-reference.md"
 _SAME, _RENAMED, _INEFFECTIVE, _REFUSED = "Same effect", "Other name", "No effect", "Refused"
+#: Lists options that are accepted silently, like those in the first section.
+_DIFFERENT: Final = "Different effect"
 
 Written = pytest.CaptureFixture[str]
 
@@ -72,7 +74,8 @@ def _list_rows(section: str) -> Iterator[list[str]]:
 
 
 def _list_page() -> Iterator[Listed]:
-    for commands, *options in _list_rows(_SAME):
+    different = ([commands, options] for commands, options, _ in _list_rows(_DIFFERENT))
+    for commands, *options in (*_list_rows(_SAME), *different):
         for command in re.findall("`(.+?)`", commands):
             yield from (Listed(_SAME, command, word) for word in re.findall("`(.+?)`", "".join(options)))
             yield Listed(_SAME, command, "")
@@ -125,3 +128,13 @@ def test_page_lists_every_variable_once() -> None:
     assert sorted(known) == sorted(
         name for names, *_ in _list_rows("Variables") for name in re.findall("`(.+?)`", names)
     )
+
+
+def test_options_that_differ_are_not_listed_with_the_same_effect() -> None:
+    def find_options(cells: Iterable[str]) -> set[str]:
+        return {option for cell in cells for option in re.findall(r"[` ](--?[A-Za-z][\w-]*)", cell)}
+
+    differences = _PAGE.read_text().partition("# Deliberate differences")[2].splitlines()
+    differing = find_options(line.split(" | ")[0] for line in differences if line.startswith("|"))
+    same = find_options(row[-1] for row in _list_rows(_SAME))
+    assert (differing & same) - find_options(row[1] for row in _list_rows(_DIFFERENT)) == set()
