@@ -1,0 +1,27 @@
+"""Earlier releases, read from the history of this repository."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+_ROOT: Final = Path(__file__).parents[1]
+
+#: Commits, oldest first. Add one after each release.
+RELEASES: Final = ("1ecd1d5", "aa0c403", "6a8932c")
+
+
+def read_git(*arguments: str) -> bytes:
+    """The output of a git command. Skips the test in a source archive or a shallow clone."""
+    if not (_ROOT / ".git").exists() or _run_git("rev-parse", "--is-shallow-repository").strip() == b"true":
+        pytest.skip("needs a clone with the whole history")
+    return _run_git(*arguments)
+
+
+def _run_git(*arguments: str) -> bytes:
+    # Tests run as root, also in a clone that belongs to a user.
+    command = ["git", "-c", f"safe.directory={_ROOT}", "-C", str(_ROOT), *arguments]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
