@@ -68,6 +68,7 @@ class NoticeCode(_Word):
     NOT_HANDED_OVER = "not-handed-over", "other hosts did not get the addresses of this one"
     NOT_RUNNING = "not-running", "what was to be stopped did not run"
     NOTHING_TO_DO = "nothing-to-do", "what was named is not what the command works on"
+    OUTDATED = "outdated", "a daemon runs another build of weave than the command"
     OTHER_OPTIONS = "other-options", "what was to be launched runs already, with other options, which stay"
     PASSWORD_UNCLEAN = (
         "password-unclean",

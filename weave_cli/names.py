@@ -56,6 +56,8 @@ PLUGIN_STATE: Final = "plugin"
 IMAGE_REPOSITORY: Final = "weave-cli"
 LABEL: Final = "works.weave"
 COMPONENT_LABEL: Final = "works.weave.component"
+#: Of an image, and so of its containers: the digest of the installation that it was built from.
+CONTENT_LABEL: Final = "works.weave.content"
 RUN_LABEL: Final = "works.weave.run"
 #: On Docker networks that are the same on all hosts: their name.
 SHARED_LABEL: Final = "works.weave.network"

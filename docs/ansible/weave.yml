@@ -37,6 +37,10 @@
       changed_when: false
       failed_when: false
 
+    - name: Build the image while the old router still runs
+      ansible.builtin.command: weave setup
+      when: current.rc != 0
+
     - name: Launch, one host at a time
       ansible.builtin.shell:
         cmd: >-

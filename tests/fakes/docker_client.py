@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, cast
 
 import requests
-from docker.errors import APIError, NotFound
+from docker.errors import APIError, ImageNotFound, NotFound
 
 from weave_cli import __version__
 from weave_cli.containers.client import Docker
-from weave_cli.names import LABEL
+from weave_cli.images.recipe import content_id
+from weave_cli.names import CONTENT_LABEL, LABEL
 
 
 def refusal(explanation: str, status: int = 500) -> APIError:
@@ -75,12 +76,21 @@ class FakePlugin:
 
 
 @dataclass
+class FakeImage:
+    id: str
+    name: str = ""
+    labels: dict[str, str] = field(default_factory=lambda: {CONTENT_LABEL: content_id()})
+
+
+@dataclass
 class FakeEngine:
     """The engine's state, and what was asked of it in order (`calls`)."""
 
     containers: dict[str, FakeContainer] = field(default_factory=dict)
     networks: dict[str, FakeNetwork] = field(default_factory=dict)
     volumes: set[str] = field(default_factory=set)
+    images: list[FakeImage] = field(default_factory=lambda: [FakeImage("sha256:0")])
+    """All containers are of the image `sha256:0`."""
     plugins: dict[str, FakePlugin] = field(default_factory=dict)
     is_in_swarm: bool = False
     security_options: tuple[str, ...] = ()
@@ -112,7 +122,8 @@ class FakeEngine:
 
     def add_ours(self, name: str, **facts: Any) -> FakeContainer:
         """A container that an earlier launch made."""
-        return self.add_container(name, labels={LABEL: __version__}, **{"status": "running", **facts})
+        labels = {LABEL: __version__, CONTENT_LABEL: content_id()}
+        return self.add_container(name, labels=labels, **{"status": "running", **facts})
 
     def add_network(self, name: str, driver: str, attached: Mapping[str, str] | None = None) -> FakeNetwork:
         made = FakeNetwork(id=f"network-{name}", name=name, driver=driver, attached=dict(attached or {}))
@@ -123,6 +134,21 @@ class FakeEngine:
 @dataclass
 class _Client:
     api: _Api
+
+    @property
+    def images(self) -> _Images:
+        return _Images(self.api.engine)
+
+
+@dataclass
+class _Images:
+    engine: FakeEngine
+
+    def get(self, reference: str) -> FakeImage:
+        for image in self.engine.images:
+            if reference in (image.id, image.name):
+                return image
+        raise ImageNotFound(reference)
 
 
 @dataclass

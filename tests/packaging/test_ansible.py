@@ -58,7 +58,7 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     one, two, three = hosts = [prepare_host(lab, number) for number in (1, 2, 3)]
     for host in hosts:
         _add_to_inventory(host, tmp_path)
-    assert _play(tmp_path, package) == [5, 5, 5]
+    assert _play(tmp_path, package) == [6, 6, 6]
     for host, name in ((one, "foo"), (three, "bar")):
         host.run(f"docker run -d --init --name {name} --net=weave $(weave dns-args) busybox sleep 1d")
     pings(three, "bar", "foo")
@@ -69,7 +69,7 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
 
     two.run("weave stop")
     _add_to_inventory(three, tmp_path, weave_options=["--nickname", "third"])
-    assert _play(tmp_path, package) == [0, 1, 2]
+    assert _play(tmp_path, package) == [0, 2, 3]
     router = json.loads(three.run("weave status -o json"))["data"]["router"]
     assert (router["nickname"], router["encryption"]) == ("third", True)
     pings(three, "bar", "foo")

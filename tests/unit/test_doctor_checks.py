@@ -15,6 +15,7 @@ from pytest_mock import MockerFixture
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import FakeRouterApi
+from weave_cli import __version__
 from weave_cli.addresses import parse_cidr
 from weave_cli.containers import lookup, networks
 from weave_cli.containers.facts import OurContainer
@@ -36,6 +37,7 @@ from weave_cli.doctor.findings import Finding, Verdict, find_worst, note, ok
 from weave_cli.errors import DockerProblem
 from weave_cli.host.guest_mtu import LargerMtu
 from weave_cli.host.interfaces import Interface
+from weave_cli.images.recipe import content_id
 from weave_cli.settings import read_settings
 
 
@@ -120,7 +122,10 @@ def test_docker(
 def test_image(mocker: MockerFixture, state: str, in_use: str, expected: list[str]) -> None:
     mocker.patch.object(docker, "find_image", return_value=state)
     mocker.patch.object(lookup, "find_image_id", return_value="new")
-    assert complaints(check_image(around(router=replace(_CONTAINER, image_id=in_use)))) == expected
+    router = replace(_CONTAINER, image_id=in_use, version=__version__, content=content_id())
+    assert complaints(check_image(around(router=router))) == expected
+    other_build = replace(router, content="other")
+    assert complaints(check_image(around(router=other_build)))[-1] == "image.in-use warning"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave launch --wait=2m host1", "join host1, and wait until it is connected"),
         ("weave launch --password-file /root/weave-password host1 host2", "join with encryption"),
     ),
-    "stop": (("weave stop && weave launch", "restart, for example after an upgrade"),),
+    "stop": (("weave setup && weave stop && weave launch --resume", "restart after an upgrade"),),
     "reset": (
         ("weave reset --dry-run", "list what would be removed"),
         ("weave reset", "remove everything"),

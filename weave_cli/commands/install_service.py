@@ -22,6 +22,7 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
     """
     with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
         from weave_cli.operations import install_service as operation
+        from weave_cli.operations.builds import warn_of_outdated
         from weave_cli.operations.plan import PlannedAction
 
         if uninstall and dry_run:
@@ -35,3 +36,4 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
             print_dry_run(PlannedAction(act="write", kind="file", name=path) for path in units)
         else:
             operation.install(docker, settings, progress)
+            warn_of_outdated(settings, progress)

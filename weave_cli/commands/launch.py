@@ -97,9 +97,11 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
 def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
     options = _read_options(values)
     with exclusive_session() as (docker, settings, progress):
+        from weave_cli.operations.builds import warn_of_outdated
         from weave_cli.operations.launch import launch
 
         ids = launch(docker, settings, options, progress, only)
+        warn_of_outdated(settings, progress)
     text = f"{ids[only]}\n" if only else ""
     answer_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
     if sys.stdout.isatty() and not (only or options.peers or options.resume):

@@ -18,8 +18,8 @@ from weave_cli.containers.helper_container import STDOUT, OnOutput, run_in_conta
 from weave_cli.containers.helper_request import HelperRequest
 from weave_cli.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.errors import DockerProblem, HostProblem, WeaveError
-from weave_cli.images.recipe import CONTENT_LABEL, content_id
-from weave_cli.names import PLUGIN_CONTAINER, image_name
+from weave_cli.images.recipe import content_id
+from weave_cli.names import CONTENT_LABEL, PLUGIN_CONTAINER, image_name
 from weave_cli.operations.reporter import Reporter
 from weave_cli.output.console import write_file
 from weave_cli.output.progress import Progress

@@ -7,9 +7,10 @@ import sys
 from weave_cli.containers import lookup
 from weave_cli.containers.client import Docker, docker_errors, open_docker
 from weave_cli.containers.own_containers import remove_container
-from weave_cli.containers.resumer import read_record, start_copy
+from weave_cli.containers.resumer import find_copied_image, read_record, start_copy
 from weave_cli.errors import WeaveError
 from weave_cli.operations.lock import host_lock
+from weave_cli.operations.name_transfer import discard_names
 from weave_cli.operations.plugin_fallback import install_failfast_spec
 from weave_cli.operations.plugin_sockets import remove_dead_sockets
 from weave_cli.operations.reporter import Reporter
@@ -23,13 +24,15 @@ def resume(client: Docker, settings: Settings, reporter: Reporter) -> None:
     """Start what ran before, then remove this container, which ends this process."""
     name = settings.router_container
     own = lookup.get_container_id(client, name)
+    copies = [(copy, find_copied_image(client, copy)) for copy in read_record()]
     with host_lock(reporter):
         with docker_errors(f"rename container {name}"):
             client.api.rename(own, f"{name}-resumer")
         install_failfast_spec(reporter)
         remove_dead_sockets()
-        for copy in read_record():
-            start_copy(client, copy)
+        discard_names()  # they would be out of date at the next launch
+        for copy, image in copies:
+            start_copy(client, copy, image)
         if settings.wants_plugin:
             enable_managed_plugin(client, reporter)
         remove_container(client, own)

@@ -21,8 +21,8 @@ from weave_cli.settings import read_settings
 def setup() -> None:
     """Build the image for the router, plugin and proxy.
 
-    It is built from this installation; nothing is downloaded. 'weave launch' does this by itself if the image
-    is missing or outdated.
+    It is built from this installation; nothing is downloaded. 'weave launch' and 'weave stop' do this by
+    themselves if the image is missing or outdated.
     """
     with any_docker_session() as (docker, _, progress):
         from weave_cli.operations.supervisors import ensure_image
@@ -32,7 +32,10 @@ def setup() -> None:
 
 @command("version", needs=Needs.NOTHING)
 def version() -> None:
-    """Show the versions of weave and its daemons."""
+    """Show the versions of weave and its daemons.
+
+    Also reports daemons that run another build than this command, even if the version is the same.
+    """
     show_versions()
 
 
@@ -47,28 +50,34 @@ def show_versions(*, needs_docker: bool = True) -> None:
         "proxy": None,
         "swarmPlugin": None,
     }
+    outdated: list[str] = []
     try:
-        _read_versions(output, versions)
+        outdated = _read_versions(output, versions)
     except WeaveError:
         if needs_docker:
             raise
-    output.answer("Versions", versions)
+    output.answer("Versions", {**versions, "outdated": outdated})
 
 
-def _read_versions(output: Output, versions: dict[str, str | None]) -> None:
-    """Print and store the daemons' versions; raises WeaveError if Docker does not answer.
+def _read_versions(output: Output, versions: dict[str, str | None]) -> list[str]:
+    """Print and store the daemons' versions, and return the keys of outdated ones.
+
+    Raises WeaveError if Docker does not answer.
 
     The router's line is as in Weave Net 2, since programs read it. Others follow only if they differ.
     """
+    from weave_cli.operations.builds import SWARM_PLUGIN, warn_of_outdated
     from weave_cli.operations.status import list_versions
 
+    settings, keys = read_settings(), {SWARM_PLUGIN: "swarmPlugin"}
     with Progress(output.tell) as progress:
-        for component, number in list_versions(read_settings(), progress):
-            versions["swarmPlugin" if component == "swarm-plugin" else component] = number
+        for component, number in list_versions(settings, progress):
+            versions[keys.get(component, component)] = number
             if component == "router":
                 output.show(f"weave {number}")
             elif number != versions["router"]:
                 output.show(f"weave {component} {number}")
+        return [keys.get(component, component) for component in warn_of_outdated(settings, progress)]
 
 
 @command("completion", needs=Needs.NOTHING)

@@ -28,11 +28,12 @@ def stop(*, dry_run: bool) -> None:
     Docker network 'weave' is removed unless a container, running or stopped, is attached to it. It is no
     error if nothing is running.
 
-    'docker start weave' starts all of them again, with the same options.
+    'docker start weave' starts all of them again, with the same options and build. After an upgrade, the
+    image for the next launch is built before anything stops.
     """
     from weave_cli.operations.stop import plan_resumable_stop
 
-    _apply(plan_resumable_stop, dry_run=dry_run)
+    _apply(plan_resumable_stop, dry_run=dry_run, expects_relaunch=True)
 
 
 @command("stop-router")
@@ -41,7 +42,7 @@ def stop_router(*, dry_run: bool) -> None:
     """Stop the router only."""
     from weave_cli.operations.stop import plan_stop_router
 
-    _apply(plan_stop_router, dry_run=dry_run)
+    _apply(plan_stop_router, dry_run=dry_run, expects_relaunch=True)
 
 
 @command("stop-plugin")
@@ -89,16 +90,20 @@ def _apply(
     *,
     dry_run: bool,
     waits_for_docker: bool = False,
+    expects_relaunch: bool = False,
 ) -> None:
     """Carry the plan out, or only print it."""
     from weave_cli.operations.plan import carry_out
     from weave_cli.operations.proxy_beacon import points_to_proxy
+    from weave_cli.operations.upgrade import prepare_relaunch
 
     if dry_run:
         with docker_session() as (docker, settings, progress):
             print_dry_run(action for step in plan(docker, settings, progress) for action in step.actions)
         return
     with exclusive_session(waits_for_docker=waits_for_docker) as (docker, settings, progress):
+        if expects_relaunch:
+            prepare_relaunch(docker, settings, progress)
         used_proxy = points_to_proxy(settings)
         carry_out(plan(docker, settings, progress))
         has_lost_proxy = used_proxy and not points_to_proxy(settings)

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.error_codes import Code, ExitStatus
 from weave_cli.errors import DockerProblem
-from weave_cli.names import COMPONENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
+from weave_cli.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
 
 SHORT_ID_LENGTH: Final = 12
 
@@ -40,6 +40,8 @@ class OurContainer:
     restart_count: int
     image_id: str = ""
     """Id of the image it was created from, even if the name has moved on."""
+    content: str = ""
+    """Digest of the installation that its image was built from."""
     restarts: bool = True
     """Does Docker restart it after a crash or reboot?"""
 
@@ -153,6 +155,7 @@ def read_our_container(facts: Facts | None) -> OurContainer | None:
         command=tuple(config.get("Entrypoint") or ()) + tuple(config.get("Cmd") or ()),
         restart_count=int(facts.get("RestartCount") or 0),
         image_id=str(facts.get("Image") or ""),
+        content=labels.get(CONTENT_LABEL, ""),
         restarts=((facts.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") not in ("no", ""),
     )
 

@@ -98,6 +98,11 @@ class ManagedPlugin:
         """The version of weave that created it; None if somebody else did."""
         return self.environment.get(VERSION_VARIABLE)
 
+    @property
+    def content(self) -> str:
+        """Digest of the installation that it was built from."""
+        return self.environment.get(CONTENT_VARIABLE, "")
+
     def is_made_from(self, config: Mapping[str, Any]) -> bool:
         """Would this config.json create the same plugin?"""
         wanted = {entry["name"]: entry["value"] for entry in config["env"]}

@@ -25,6 +25,8 @@ from weave_cli.containers.facts import RESUMER
 from weave_cli.containers.helper_container import make_container_config
 from weave_cli.containers.own_containers import kill_container, remove_container, write_file
 from weave_cli.containers.specs import LOG_LIMITS
+from weave_cli.error_codes import Code
+from weave_cli.errors import DockerProblem
 from weave_cli.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE
 from weave_cli.settings import HOST_ROOT, Settings
 
@@ -37,13 +39,15 @@ _SET_BY_DOCKER: Final = ("Hostname", "Domainname")
 _CONFLICT: Final = 409
 
 Copy = dict[str, Any]
-"""A container to create again: `name`, `config` as in Docker's API, and `files` as directory and archive."""
+"""A container to create again: `name`, `config` as in Docker's API, `image_id`, and `files` as directory and
+archive.
+"""
 
 
 def copy_container(client: Docker, name: str) -> Copy | None:
-    """None for a container that does not run, or is of another version: its image lacks the program."""
+    """None for a container that does not run."""
     found = lookup.find_our_container(client, name)
-    if found is None or not found.is_running or found.version != __version__:
+    if found is None or not found.is_ours or not found.is_running:
         return None
     facts = lookup.inspect_container(client, found.id)
     assert facts is not None
@@ -51,6 +55,7 @@ def copy_container(client: Docker, name: str) -> Copy | None:
     return {
         "name": name,
         "config": {**config, "HostConfig": facts["HostConfig"]},
+        "image_id": found.image_id,
         "files": list(_read_files(client, found.id)),
     }
 
@@ -62,9 +67,24 @@ def _read_files(client: Docker, container_id: str) -> Iterator[tuple[str, str]]:
             yield path.rpartition("/")[0] or "/", base64.b64encode(b"".join(pieces)).decode()
 
 
-def create_resumer(client: Docker, settings: Settings, copies: Sequence[Copy]) -> None:
-    """Create it, without starting it."""
-    config = make_container_config(settings, copies[0]["config"]["Image"])
+def find_copied_image(client: Docker, copy: Copy) -> str:
+    """The image that the container ran: its name, or its ID if a later build has taken the name.
+
+    Raises DockerProblem if it was removed.
+    """
+    for reference in (copy["config"]["Image"], copy["image_id"]):
+        if lookup.find_image_id(client, reference) == copy["image_id"]:
+            return str(reference)
+    raise DockerProblem(
+        f"cannot start {copy['name']} again: its image was removed",
+        hint="Run 'weave launch --resume' with the options of the last launch.",
+        code=Code.IMAGE,
+    )
+
+
+def create_resumer(client: Docker, settings: Settings, copies: Sequence[Copy], image: str) -> None:
+    """Create it, without starting it. image: of this installation, since others may lack the program."""
+    config = make_container_config(settings, image)
     config |= {
         "Cmd": _PROGRAM,
         "Env": [
@@ -112,11 +132,11 @@ def read_record() -> list[Copy]:
     return copies
 
 
-def start_copy(client: Docker, copy: Copy) -> None:
+def start_copy(client: Docker, copy: Copy, image: str) -> None:
     """Create and start the container again, unless its name is in use: it was launched meanwhile."""
     with docker_errors(f"start {copy['name']} again"):
         try:
-            made = _create(client, copy["config"], copy["name"])
+            made = _create(client, {**copy["config"], "Image": image}, copy["name"])
         except APIError as problem:
             if problem.status_code != _CONFLICT:
                 raise

@@ -18,6 +18,8 @@ from weave_cli.names import IPTABLES_LOCK
 
 _TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
 _INTERVAL_S: Final = 2.0
+#: Exists between stop and launch of an upgrade; see operations/name_transfer.py.
+SAVED_NAMES: Final = f"{RUN_DIRECTORY}/names.json"
 
 
 def prepare_run_directory(http_address: str) -> None:
@@ -50,12 +52,13 @@ async def keep_router_linked(http_address: str, root: Path) -> None:
 
 def list_files() -> list[str]:
     """What `remove_files` removes."""
-    return [_TMPFILES] if on_host(_TMPFILES).exists() else []
+    return [path for path in (_TMPFILES, SAVED_NAMES) if on_host(path).exists()]
 
 
 def remove_files() -> None:
-    with suppress(OSError):
-        on_host(_TMPFILES).unlink()
+    for path in list_files():
+        with suppress(OSError):
+            on_host(path).unlink()
 
 
 def _target(http_address: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -78,6 +79,12 @@ def read_properties(unit: str, *properties: str) -> dict[str, str]:
     """Properties from `systemctl show`."""
     said = control("show", f"--property={','.join(properties)}", unit)
     return dict(line.split("=", 1) for line in said.splitlines() if "=" in line)
+
+
+def read_start_time(unit: str) -> float:
+    """Unix time at which the unit's running process started."""
+    key = "ExecMainStartTimestampMonotonic"  # in microseconds; the other timestamps are text
+    return time.time() - time.monotonic() + int(read_properties(unit, key).get(key) or 0) / 1e6
 
 
 def read_journal(unit: str, *, count: int) -> list[str]:

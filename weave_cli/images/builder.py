@@ -17,7 +17,6 @@ from weave_cli.errors import DockerProblem
 from weave_cli.images.collect import FileTree, collect_tree
 from weave_cli.images.recipe import (
     CONTENT_FILE,
-    CONTENT_LABEL,
     LIBRARIES_LABEL,
     content_id,
     describe_libraries,
@@ -25,7 +24,7 @@ from weave_cli.images.recipe import (
     read_own_content,
 )
 from weave_cli.images.tarball import tar_pieces
-from weave_cli.names import image_name
+from weave_cli.names import CONTENT_LABEL, image_name
 
 #: stale: made from another installation; aged: from this one, but the system's libraries were updated since.
 ImageState = Literal["missing", "stale", "aged", "current"]

@@ -11,6 +11,7 @@ import re
 import shutil
 import sys
 import sysconfig
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from importlib import metadata
@@ -163,6 +164,15 @@ def find_sources() -> list[Path]:
         parent = Path(directory)
         found += [parent / name for name in sorted(names)]
     return [path for path in found if path.is_file()]
+
+
+def has_changed_since(moment: float) -> bool:
+    """Whether one of our own files was installed after that Unix time.
+
+    Uses ctime, because dpkg preserves mtime. A file from the future only shows that the clock was set back.
+    """
+    now = time.time()
+    return any(moment < path.stat().st_ctime <= now for path in find_sources())
 
 
 def python_path(distributions: list[Distribution]) -> list[Path]:

@@ -16,8 +16,6 @@ from typing import Final
 from weave_cli import __version__
 from weave_cli.images import installation
 
-#: Label of an image: of what installation it was made.
-CONTENT_LABEL: Final = "works.weave.content"
 #: Label of an image: the shared libraries of the system that were copied into it.
 LIBRARIES_LABEL: Final = "works.weave.libraries"
 _SEPARATOR: Final = "|"

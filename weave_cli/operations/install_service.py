@@ -30,6 +30,7 @@ from weave_cli.host import systemd
 from weave_cli.interrupts import undone_by, uninterruptible
 from weave_cli.names import PASSWORD_FILE, PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.operations import services
+from weave_cli.operations.name_transfer import save_names
 from weave_cli.operations.plan import PlannedAction
 from weave_cli.operations.reporter import Reporter
 from weave_cli.operations.service_units import (
@@ -66,6 +67,7 @@ def install(client: Docker, settings: Settings, reporter: Reporter) -> None:
     services.check_place()
     systemd.check_systemd()
     _check_docker_unit(client)
+    save_names(client, settings, reporter)
     if services.are_installed():
         names = (settings.router_container, PLUGIN_CONTAINER)
         left = [one for name in names if (one := lookup.find_our_container(client, name)) and one.is_ours]
@@ -229,7 +231,7 @@ def _read_containers(client: Docker, settings: Settings) -> dict[OurContainer, D
     if not address:
         raise RouterProblem(
             f"container {router.name} was made by another version of weave ({router.version})",
-            hint="Launch it again with this one: weave stop && weave launch --resume",
+            hint="Launch it again with this one: weave setup && weave stop && weave launch --resume",
         )
     daemon = parse_daemon("router", router.command, address, restarts=router.restarts)
     if is_older(router.version or "0", "0.2") and {"--no-dns", "--dns-follows-bridge"}.isdisjoint(

@@ -25,6 +25,7 @@ from weave_cli.operations.address_use import (
     warn_of_conflicts,
 )
 from weave_cli.operations.dns import add_container_names
+from weave_cli.operations.name_transfer import restore_names
 from weave_cli.operations.reporter import Reporter
 
 _CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
@@ -41,6 +42,7 @@ def registering_addresses(client: Docker, api: RouterClient, reporter: Reporter)
     with pause_allocation():
         yield
         used = restore_router_state(client, api, reporter)
+    restore_names(client, api, reporter)
     warn_of_conflicts(client, api, used, reporter)
 
 

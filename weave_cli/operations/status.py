@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.error_codes import NoticeCode
-from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER, image_name
+from weave_cli.errors import RouterProblem
+from weave_cli.names import image_name
 from weave_cli.operations.reporter import Reporter
 from weave_cli.operations.router_call import call_router
 from weave_cli.settings import Settings
@@ -52,13 +53,15 @@ def read_report(settings: Settings) -> Report:
 def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:
     """Component and version of each running daemon, or of the image that a launch would use."""
     from weave_cli.containers import fast_lookup
-    from weave_cli.operations.services import find_service
+    from weave_cli.operations.builds import SWARM_PLUGIN, find_daemons, is_outdated
 
-    names = {"router": settings.router_container, "plugin": PLUGIN_CONTAINER, "proxy": PROXY_CONTAINER}
-    for component, name in names.items():
-        found = find_service(name) or fast_lookup.find_our_container(settings, name)
-        if found is not None and found.version is not None and found.is_running:
-            yield component, found.version
+    daemons = find_daemons(settings)
+    for component in ("router", "plugin", "proxy"):
+        found = daemons.get(component)
+        if found is not None and found.version is not None:
+            # A unit does not say which version runs. Its router does, and both services start together.
+            asks_router = found.is_service and is_outdated(found)
+            yield component, _read_router_version(settings) if asks_router else found.version
         elif fast_lookup.has_image(settings, image_name()):
             yield component, __version__
         else:
@@ -68,4 +71,11 @@ def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str,
             )
     managed = fast_lookup.find_managed(settings)
     if managed is not None and managed.version is not None:
-        yield "swarm-plugin", managed.version
+        yield SWARM_PLUGIN, managed.version
+
+
+def _read_router_version(settings: Settings) -> str:
+    try:
+        return read_report(settings)["Version"]
+    except RouterProblem:
+        return "unknown"

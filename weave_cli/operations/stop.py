@@ -14,13 +14,21 @@ from weave_cli.containers import lookup, networks, own_containers
 from weave_cli.containers.client import Docker
 from weave_cli.containers.facts import OurContainer
 from weave_cli.containers.networks import WeaveNetwork
-from weave_cli.containers.resumer import copy_container, create_resumer, stop_resumers
+from weave_cli.containers.resumer import (
+    Copy,
+    copy_container,
+    create_resumer,
+    find_copied_image,
+    stop_resumers,
+)
 from weave_cli.containers.specs import find_mesh_network_name
 from weave_cli.error_codes import NoticeCode
-from weave_cli.errors import DockerProblem
+from weave_cli.errors import DockerProblem, WeaveError
 from weave_cli.host.network import list_our_devices
-from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER, TAP_DEVICE, WAIT_LIMIT_S
+from weave_cli.images.builder import find_image
+from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER, TAP_DEVICE, WAIT_LIMIT_S, image_name
 from weave_cli.operations import services
+from weave_cli.operations.builds import is_outdated
 from weave_cli.operations.plan import PlannedAction, Step, carry_out, removal, removals
 from weave_cli.operations.plugin_fallback import remove_failfast_spec
 from weave_cli.operations.plugin_sockets import answer_for_plugin, list_sockets, remove_dead_sockets
@@ -31,13 +39,39 @@ from weave_cli.settings import Settings
 
 def plan_resumable_stop(client: Docker, settings: Settings, reporter: Reporter) -> Iterator[Step]:
     """Stop everything, and leave the resumer if the router ran."""
-    router = copy_container(client, settings.router_container)
-    others = [PROXY_CONTAINER, *([PLUGIN_CONTAINER] if settings.wants_plugin else [])]
-    copies = [copy for name in others if (copy := copy_container(client, name)) is not None]
+    router = lookup.find_our_container(client, settings.router_container)
+    names = [
+        settings.router_container,
+        PROXY_CONTAINER,
+        *([PLUGIN_CONTAINER] if settings.wants_plugin else []),
+    ]
+    copies = [copy for name in names if (copy := copy_container(client, name)) is not None]
     yield Step(partial(stop_resumers, client))
     yield from plan_stop(client, settings, reporter)
-    if router is not None:
-        yield Step(partial(create_resumer, client, settings, [router, *copies]))
+    if router is not None and copies and copies[0]["name"] == router.name:
+        yield Step(partial(_leave_resumer, client, settings, router, copies, reporter))
+
+
+def _leave_resumer(
+    client: Docker, settings: Settings, router: OurContainer, copies: list[Copy], reporter: Reporter
+) -> None:
+    resume = f"'docker start {router.name}'"
+    try:
+        if not is_outdated(router):
+            create_resumer(client, settings, copies, find_copied_image(client, copies[0]))
+            return
+        if find_image(client) in ("current", "aged"):
+            create_resumer(client, settings, copies, image_name())
+            reporter.notice(
+                f"Stopped another build of weave ({router.version}). 'weave launch' starts this one;"
+                f" {resume} would start the stopped one again.",
+                NoticeCode.OUTDATED,
+            )
+            return
+        reason = f"there is no current image {image_name()}"
+    except WeaveError as error:
+        reason = error.message
+    reporter.notice(f"WARNING: {resume} will not work: {reason}. Use 'weave launch --resume' instead.")
 
 
 def plan_stop(client: Docker, settings: Settings, reporter: Reporter) -> Iterator[Step]:

@@ -8,11 +8,14 @@ from collections.abc import Iterator
 from weave_cli.addresses import Cidr, parse_cidr
 from weave_cli.containers import lookup, networks
 from weave_cli.containers.client import Docker
+from weave_cli.containers.facts import OurContainer
+from weave_cli.containers.managed_spec import ManagedPlugin
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.host.interfaces import find_dns_address, find_interface_address
 from weave_cli.images.builder import find_image
 from weave_cli.names import BRIDGE, image_name
+from weave_cli.operations.builds import SWARM_PLUGIN, describe_update, is_outdated
 
 
 def check_docker(around: Circumstances) -> Iterator[Finding]:
@@ -83,16 +86,19 @@ def check_image(around: Circumstances) -> Iterator[Finding]:
             mend="weave setup",
         )
     current = lookup.find_image_id(around.docker, name)
+    outdated: dict[str, OurContainer | ManagedPlugin] = {}
     for component, found in (("router", around.router), ("plugin", around.plugin), ("proxy", around.proxy)):
-        if (
-            not (found and found.is_ours and found.is_running)
-            or found.is_service
-            or found.image_id == current
-        ):
-            continue
+        if found and found.is_ours and found.is_running:
+            # A rebuilt image of the same installation has newer system libraries.
+            is_rebuilt = not found.is_service and state == "current" and found.image_id != current
+            if is_rebuilt or is_outdated(found):
+                outdated[component] = found
+    if around.managed and around.managed.version is not None and is_outdated(around.managed):
+        outdated[SWARM_PLUGIN] = around.managed
+    for daemon in outdated.values():
         yield warning(
             "image.in-use",
-            f"container {found.name} runs an older image than {name}",
-            why="commands and daemons of different versions may be incompatible",
-            mend=f"weave stop-{component}; weave launch-{component} (with the options of the last launch)",
+            f"{daemon.name} runs another build of weave than this command",
+            why="commands and daemons of different builds may be incompatible",
+            mend=describe_update(outdated),
         )

@@ -1,0 +1,162 @@
+"""Upgrades from real earlier releases, and from another build of this version."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+import weave_cli
+from tests.lab.asking import address, meets, names, report, write_password
+from tests.lab.checks import ping, until
+from tests.lab.hosts import LabHost
+from tests.lab.systemd import bring_systemd
+from tests.releases import RELEASES, read_git
+
+_DIRECTORY: Final = "/var/lib/other-build"
+_OTHER: Final = f"PYTHONPATH={_DIRECTORY} python -m weave_cli"
+_BUILD_S: Final = 300
+_RUN: Final = "docker run -d --init"
+_ALL: Final = ["router", "plugin", "proxy"]
+
+pytestmark = pytest.mark.timeout(900)  # they build images
+
+
+@pytest.fixture
+def upgraded(host: LabHost) -> Iterator[LabHost]:
+    yield host
+    host.replace()  # it has other images now
+
+
+def _install_release(host: LabHost, commit: str) -> None:
+    archive = base64.b64encode(read_git("archive", commit, "weave_cli")).decode()
+    host.run(f"mkdir {_DIRECTORY} && base64 -d | tar -x -C {_DIRECTORY}", stdin=archive)
+
+
+def _install_copy(host: LabHost) -> None:
+    host.run(f"mkdir {_DIRECTORY} && cp -r {Path(weave_cli.__file__).parent} {_DIRECTORY}")
+
+
+def _read_versions(host: LabHost, weave: str = "weave") -> Any:
+    return json.loads(host.run(f"{weave} -o json version"))["data"]
+
+
+def _list_names(host: LabHost) -> set[tuple[str, str]]:
+    return {(entry["Hostname"].removesuffix(".weave.local."), entry["Address"]) for entry in names(host)}
+
+
+def _resume(host: LabHost) -> None:
+    host.run("docker start weave")
+    daemons = "docker ps --filter label=works.weave --format '{{.Names}}' | sort | xargs"
+    until(lambda: host.run(daemons) == "weave weaveplugin weaveproxy", 60, "the daemons run again")
+    until(lambda: host.sh("weave status").status == 0, 60, "the router is ready")
+
+
+@pytest.mark.parametrize("commit", RELEASES[1:])
+def test_upgrade_keeps_state_and_names(
+    upgraded: LabHost, two_hosts: tuple[LabHost, LabHost], commit: str
+) -> None:
+    one, two = two_hosts
+    _install_release(one, commit)
+    password = write_password(one, "secret")
+    two.run(f"weave launch {write_password(two, 'secret')}", timeout=120)
+    one.run(f"{_OTHER} launch {password} $HOST2", timeout=_BUILD_S)
+    meets(one, 1)
+    two.run(f"{_RUN} --name far --net=weave busybox sleep 1d")
+    one.run(f"{_RUN} --name plugged --net=weave busybox sleep 1d")
+    one.run(f"eval $({_OTHER} env) && {_RUN} --name proxied busybox sleep 1d")
+    one.run(f"{_RUN} --name attached busybox sleep 1d && {_OTHER} attach attached")
+    one.run(f"{_RUN} --name resting --net=weave busybox sleep 1d")
+    addresses = {name: address(one, name) for name in ("plugged", "proxied", "attached", "resting")}
+    one.run(f"docker stop resting && {_OTHER} network create shop")
+    old = report(one)
+
+    # The new command is installed. The old daemons can be told apart, and started again as they were.
+    versions = _read_versions(one)
+    assert (versions["router"], versions["outdated"]) == (old["Version"], _ALL)
+    assert "'weave launch' starts this one" in one.sh("weave stop", timeout=120).stderr
+    _resume(one)
+    meets(one, 1, timeout=60)
+    assert report(one)["Version"] == old["Version"] != weave_cli.__version__
+
+    one.run(f"{_OTHER} dns-add 10.9.9.9 -h outside.weave.local")
+    exposed = one.run(f"{_OTHER} expose -h gate.weave.local")
+    added = {("outside", "10.9.9.9"), ("gate", exposed)}
+    for name in ("plugged", "proxied", "attached"):
+        one.run(f"{_OTHER} dns-add {name} -h {name}-alias.weave.local")
+        added.add((f"{name}-alias", addresses[name]))
+    one.run(f"{_RUN} --name gone --net=weave busybox sleep 1d && {_OTHER} dns-add gone -h ghost.weave.local")
+    two.run("weave dns-add 10.9.9.8 -h elsewhere.weave.local")
+    until(lambda: ("elsewhere", "10.9.9.8") in _list_names(one), 30, "the other host's name is known")
+
+    one.run("weave setup && weave stop && docker kill gone", timeout=120)
+    one.run(f"weave launch --resume {password}", timeout=120)
+    meets(one, 1, timeout=60)
+    versions = _read_versions(one)
+    assert (versions["router"], versions["outdated"]) == (weave_cli.__version__, [])
+    assert report(one)["Router"]["Name"] == old["Router"]["Name"]
+    assert "shop" in one.run("weave network ls")
+
+    # The names are stored now: they also survive a restart that no command sees.
+    one.run("docker restart weave")
+    until(lambda: one.sh("weave status").status == 0, 60, "the router is ready")
+    expected = added | {(name, addresses[name]) for name in ("plugged", "proxied")}
+    for host in two_hosts:
+        until(lambda host=host: expected <= _list_names(host), 60, f"{host.name} has all names")  # type: ignore[misc]
+    own = {entry["Hostname"] for entry in names(one) if entry["Origin"] == old["Router"]["Name"]}
+    assert own.isdisjoint({"ghost.weave.local.", "elsewhere.weave.local."})
+
+    one.run(f"{_RUN} --name new --net=weave busybox sleep 1d && docker start resting")
+    one.run("docker restart proxied")
+    until(lambda: address(one, "proxied") != "", 30, "the proxy has attached the container")
+    if commit == "aa0c403":  # it released the address of a container that stopped
+        addresses["resting"] = address(one, "resting")
+    assert {name: address(one, name) for name in addresses} == addresses
+    in_use = [*addresses.values(), exposed, address(one, "new"), address(two, "far")]
+    assert len(set(in_use)) == len(in_use)
+    for target in addresses.values():
+        until(lambda target=target: ping(two, "far", target), 30, f"{target} answers")  # type: ignore[misc]
+
+
+def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:
+    host = upgraded
+    host.run(
+        "docker swarm init --advertise-addr $HOST1 && weave launch && weave launch-plugin --managed",
+        timeout=180,
+    )
+    assert _read_versions(host)["outdated"] == []
+    old_image = host.run("docker inspect -f '{{.Image}}' weave")
+    _install_copy(host)
+    versions = _read_versions(host, _OTHER)
+    assert (versions["router"], versions["outdated"]) == (versions["script"], [*_ALL, "swarmPlugin"])
+    assert host.sh(f"{_OTHER} doctor").stdout.count("runs another build") == 4
+
+    # The image is built while the router runs, even without 'weave setup'.
+    since = host.run("date +%s.%N")
+    host.run(f"{_OTHER} stop", timeout=_BUILD_S)
+    events = "docker events --filter event=import --filter event=die --format '{{.Action}}'"
+    assert host.run(f"{events} --since {since} --until $(date +%s.%N)").split()[:2] == ["import", "die"]
+    _resume(host)
+    assert host.run("docker inspect -f '{{.Image}}' weave") == old_image
+
+    launched = host.sh(f"{_OTHER} stop-router && {_OTHER} launch", timeout=120)
+    assert launched.status == 0 and "than this command: plugin, proxy, swarm-plugin." in launched.stderr
+    update = launched.stderr.partition("To update: ")[2].partition(" (")[0]
+    host.run(f'set -e; weave() {{ {_OTHER} "$@"; }}; {update}', timeout=_BUILD_S)
+    assert _read_versions(host, _OTHER)["outdated"] == []
+
+
+def test_services_are_outdated_until_they_restart(upgraded: LabHost) -> None:
+    host = upgraded
+    bring_systemd(host)
+    host.run("weave launch && weave install-service", timeout=180)
+    assert _read_versions(host)["outdated"] == []
+    _install_copy(host)
+    assert _read_versions(host, _OTHER)["outdated"] == _ALL
+    restarted = host.sh(f"{_OTHER} install-service", timeout=120)
+    assert restarted.status == 0 and "than this command: proxy." in restarted.stderr
+    assert _read_versions(host, _OTHER)["outdated"] == ["proxy"]
