@@ -13,7 +13,7 @@ def test_names_addresses_and_limits_are_the_operator_s(host: LabHost) -> None:
     variables = (
         "export WEAVE_CONTAINER_NAME=w2 WEAVE_HTTP_ADDR=127.0.0.1:7784 WEAVE_STATUS_ADDR=127.0.0.1:7782"
         " WEAVE_PORT=7783 WEAVE_MTU=1300 DOCKER_BRIDGE=other DOCKER_API_VERSION=1.40"
-        " WEAVE_DOCKER_ARGS='--memory 300m --label a=b' WEAVEPLUGIN_DOCKER_ARGS='-e A=b';"
+        " WEAVE_DOCKER_ARGS='--memory 300m --label a=b' A=b WEAVEPLUGIN_DOCKER_ARGS='-e A';"
     )
     options = "--host=$HOST1 --dns-ttl=10 --metrics-addr=127.0.0.1:9100"
     host.run(f"{variables} weave launch {options}", timeout=120)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.containers.extra_options import add_to_host_config, parse_extra_options
+from weave_cli.containers.extra_options import add_to_host_config, parse_extra_options, resolve_variables
 from weave_cli.errors import UsageProblem
 
 
@@ -22,6 +22,11 @@ from weave_cli.errors import UsageProblem
         ("--restart on-failure:3", {"RestartPolicy": {"Name": "on-failure", "MaximumRetryCount": 3}}),
         ("--log-driver journald", {"LogConfig": {"Type": "journald", "Config": {}}}),
         ("--log-opt max-size=1m", {"LogConfig": {"Type": "json-file", "Config": {"max-size": "1m"}}}),
+        ("--memory 1.5GiB", {"Memory": 3 << 29}),
+        (
+            "--device /dev/x:r",
+            {"Devices": [{"PathOnHost": "/dev/x", "PathInContainer": "/dev/x", "CgroupPermissions": "r"}]},
+        ),
         ("--ulimit nofile=10:20", {"Ulimits": [{"Name": "nofile", "Soft": 10, "Hard": 20}]}),
         (
             "--device /dev/x",
@@ -48,6 +53,10 @@ def test_variables_and_labels_are_parsed_and_hidden() -> None:
         ("--memory much", "'--memory=much': expected a number"),
         ("--restart often", "no, always"),
         ("--cpus=x", "'--cpus=x'"),
+        ("--cpus=inf", "'--cpus=inf'"),
+        ("-e", "missing value"),
+        ("--volume", "missing value"),
+        ("-e =x", "expected NAME"),
         ("-v 'x", "No closing quotation"),
     ],
 )
@@ -84,3 +93,19 @@ def test_lists_are_appended_and_values_replaced() -> None:
         "RestartPolicy": {"Name": "no", "MaximumRetryCount": 0},
         "CapAdd": ["SYS_TIME"],
     }
+
+
+def test_variable_without_value_is_taken_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SET", "a b")
+    monkeypatch.setenv("EMPTY", "")
+    monkeypatch.delenv("UNSET", raising=False)
+    extra = parse_extra_options("WEAVE_DOCKER_ARGS", "-e SET --env=EMPTY -eUNSET -l SET")
+    assert (extra.environment, extra.labels) == ({"SET": "a b", "EMPTY": ""}, {"SET": ""})
+
+
+def test_passed_variables_reach_a_command_that_runs_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SET", "it's here")
+    sent = resolve_variables({"WEAVE_DOCKER_ARGS": "-e SET", "WEAVEPROXY_DOCKER_ARGS": "--rm"})
+    monkeypatch.delenv("SET")
+    extra = parse_extra_options("WEAVE_DOCKER_ARGS", sent["WEAVE_DOCKER_ARGS"])
+    assert (extra.environment, sent["WEAVEPROXY_DOCKER_ARGS"]) == ({"SET": "it's here"}, "--rm")

@@ -14,6 +14,7 @@ from urllib.parse import quote
 from weave_cli.commands.location import Needs, RemoteCommand
 from weave_cli.commands.output_options import get_output
 from weave_cli.containers.engine_http import call
+from weave_cli.containers.extra_options import resolve_variables
 from weave_cli.containers.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
 from weave_cli.containers.helper_request import HelperRequest
 from weave_cli.error_codes import Code, ExitStatus, NoticeCode
@@ -59,7 +60,7 @@ def forward(
             write_file(command.output_path, output)
         return status
     terminals = frozenset(name for name in ("stdout", "stderr") if getattr(sys, name).isatty())
-    environment = forwarded_environment()
+    environment = resolve_variables(forwarded_environment())
     if terminals:
         size = shutil.get_terminal_size()
         environment |= {"COLUMNS": str(size.columns), "LINES": str(size.lines)}

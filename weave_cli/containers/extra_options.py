@@ -8,13 +8,21 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
+from weave_cli.settings import read_variable
 
 _UNITS: Final = {"": 1, "b": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
+_VARIABLES: Final = (
+    "WEAVE_DOCKER_ARGS",
+    "WEAVEPLUGIN_DOCKER_ARGS",
+    "WEAVEPROXY_DOCKER_ARGS",
+    "WEAVEEXEC_DOCKER_ARGS",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,10 +37,10 @@ class ExtraOptions:
 
 
 def _size(text: str) -> int:
-    match = re.fullmatch(r"(\d+)([bkmg]?)b?", text.lower(), re.ASCII)
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)([bkmg]?)(?:i?b)?", text.lower(), re.ASCII)
     if match is None:
         raise ValueError("expected a number with an optional unit b, k, m or g")
-    return int(match[1]) * _UNITS[match[2]]
+    return int(float(match[1]) * _UNITS[match[2]])
 
 
 def _restart_policy(text: str) -> dict[str, Any]:
@@ -51,9 +59,22 @@ def _limit(text: str) -> list[dict[str, Any]]:
 def _device(text: str) -> list[dict[str, str]]:
     outside, _, rest = text.partition(":")
     inside, _, rights = rest.partition(":")
+    if not rights and re.fullmatch("[rwm]+", inside):
+        inside, rights = "", inside
     return [
         {"PathOnHost": outside, "PathInContainer": inside or outside, "CgroupPermissions": rights or "rwm"}
     ]
+
+
+def _variable(text: str) -> list[str]:
+    """As in docker, NAME alone passes on the caller's value, if there is one."""
+    name, equals, _ = text.partition("=")
+    if not name:
+        raise ValueError("expected NAME or NAME=VALUE")
+    if equals:
+        return [text]
+    value = read_variable(name)
+    return [] if value is None else [f"{name}={value}"]
 
 
 def _one(text: str) -> list[str]:
@@ -81,7 +102,7 @@ _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "--security-opt": ("SecurityOpt", _one),
     "--ulimit": ("Ulimits", _limit),
     "--volume": ("Binds", _one),
-    "--env": ("environment", _one),
+    "--env": ("environment", _variable),
     "--label": ("labels", _one),
 }
 _SHORT: Final = {
@@ -116,7 +137,9 @@ def parse_extra_options(variable: str, text: str) -> ExtraOptions:
         if option[:2] in _SHORT and not option.startswith("--"):
             option, value, equals = _SHORT[option[:2]], word[2:].removeprefix("="), word[2:]
         if not equals and (option in _OPTIONS or option in _VALUED):
-            value = next(words, "")
+            if (following := next(words, None)) is None:
+                raise _bad(variable, word, "missing value")
+            value = following
         reason = _INEFFECTIVE.get(option) or _INEFFECTIVE.get(f"{option}={value}")
         if reason is not None:
             warnings.append(f"WARNING: {option} in {variable} has no effect: {reason}.")
@@ -126,7 +149,7 @@ def parse_extra_options(variable: str, text: str) -> ExtraOptions:
         key, read = _OPTIONS[option]
         try:
             given = read(value)
-        except ValueError as problem:
+        except (ValueError, OverflowError) as problem:
             raise _bad(variable, f"{option}={value}", str(problem)) from problem
         found[key] = [*found.get(key, ()), *given] if isinstance(given, list) else given
     environment, labels = _pairs(found.pop("environment", ())), _pairs(found.pop("labels", ()))
@@ -134,6 +157,16 @@ def parse_extra_options(variable: str, text: str) -> ExtraOptions:
     if driver is not None or log_options:
         found["LogConfig"] = {"Type": driver or "json-file", "Config": log_options}
     return ExtraOptions(host_config=found, environment=environment, labels=labels, warnings=tuple(warnings))
+
+
+def resolve_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    """Append the value of each `-e NAME` to its variable, for a command that runs in another environment."""
+    resolved = dict(environment)
+    for variable in environment.keys() & _VARIABLES:
+        with suppress(UsageProblem):  # the command that uses the variable reports it
+            passed = parse_extra_options(variable, environment[variable]).environment
+            resolved[variable] += "".join(f" -e {shlex.quote('='.join(pair))}" for pair in passed.items())
+    return resolved
 
 
 def add_to_host_config(host_config: dict[str, Any], extra: ExtraOptions) -> None:
