@@ -20,8 +20,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import Cidr, Cidr6, parse_any_cidr
-from weave_cli.contracts.kernel_ports import choose_ports
+from weave_cli.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
+from weave_cli.contracts.kernel_ports import choose_ports, list_closed_ports
 from weave_cli.names import (
     BRIDGE,
     DOCKER_BRIDGE,
@@ -69,6 +69,10 @@ RULES: Final = """
 -A WEAVE-INPUT -i {bridge_pattern} -j WEAVE-FROM-CONTAINERS
 # Frames for link-local MAC addresses enter by the port of Docker's bridge, unless it is guarded.
 -A WEAVE-INPUT -i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS
+# The kernel's sockets cannot be bound to the address of `--host`. WireGuard chooses its source by route, and
+# gets the responses there.
+-A WEAVE-INPUT {not_mesh_address}-p udp -m udp --dport {closed_port} -m conntrack ! --ctstate ESTABLISHED \
+-m comment --comment "weave: only at {mesh_address}" -j DROP
 # The VXLAN device takes frames from anybody: with a password, only trusted hosts reach it outside the tunnel.
 # This host's own address is usually a trusted one, and any of its users can send from there.
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan} -m addrtype --src-type LOCAL -j DROP  if trusted
@@ -169,6 +173,8 @@ class FirewallFacts:
     """What the rules depend on; `control_address` is the HTTP API's `address:port`."""
 
     mesh_port: int = MESH_PORT
+    mesh_address: str | None = None
+    """The value of `--host`; None for all addresses."""
     docker_bridge: str = DOCKER_BRIDGE
     control_address: str = HTTP_ADDRESS
     exposures: tuple[Exposure, ...] = ()
@@ -213,6 +219,7 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
     trusted = [subnet for subnet in facts.clear_sources or () if isinstance(subnet, Cidr6) == ipv6]
     exposures = [one for one in facts.exposures if isinstance(one.cidr, Cidr6) == ipv6]
     vxlan = choose_ports(facts.mesh_port, facts.clear_sources).vxlan
+    own = (facts.mesh_address or "::").partition("%")[0]
     return {
         "bridge": bridges,
         "bridge_pattern": [_pattern(name) for name in bridges],
@@ -223,6 +230,9 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "protocol": ("udp", "tcp"),
         "mesh_port": [facts.mesh_port],
         "udp_port": [facts.mesh_port, facts.mesh_port + 1],
+        "mesh_address": [own],
+        "not_mesh_address": [f"! -d {own}/{128 if ipv6 else 32} " if is_ipv6(own) == ipv6 else ""],
+        "closed_port": list_closed_ports(facts.mesh_port, facts.clear_sources, own, ipv6=ipv6),
         "vxlan": [vxlan],
         "other_vxlan": {facts.mesh_port + 1, facts.mesh_port + 2} - {vxlan},
         "api_loopback": [address] if address.startswith("127.") else [],
@@ -299,6 +309,8 @@ def with_router_facts(
 
     for port in find(r"WEAVE-MESH-PORTS -p tcp -m tcp --dport (\d+) -j DROP"):
         facts = replace(facts, mesh_port=int(port))
+    for address in find(r'WEAVE-INPUT .* "weave: only at (\S+)" -j DROP', (*listing, *listing6)):
+        facts = replace(facts, mesh_address=address)
     for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
         facts = replace(facts, dns_listens=address)
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
