@@ -18,6 +18,7 @@ from typing import Final
 
 from weave_cli.contracts.firewall_lock import share_lock
 from weave_cli.contracts.host_files import on_host
+from weave_cli.contracts.ipv6 import list_derived
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
@@ -33,7 +34,8 @@ from weave_cli.host.firewall.rules import (
     with_router_facts,
 )
 from weave_cli.host.netlink import NEEDS_ROOT
-from weave_cli.names import JOINT_PREFIX, find_network_id
+from weave_cli.host.own_addresses import list_ipv6_addresses
+from weave_cli.names import BRIDGE, JOINT_PREFIX, find_network_id
 
 log = logging.getLogger(__name__)
 
@@ -86,11 +88,12 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
     facts = with_router_facts(facts, list_rules(backend), listing6 := list_rules(for_ipv6(backend)))
     ensure_rules(facts)
     if "-N WEAVE-INPUT" in listing6:
-        ensure_rules(facts, ipv6=True)
+        ensure_rules(_with_ipv6_exposures(facts), ipv6=True)
 
 
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """What `ensure_rules` would change, as lines for `iptables-restore`; none where all is well."""
+    facts = _with_ipv6_exposures(facts)
     chains = wanted_chains(_with_host_state(facts, backend), ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
     return [line for table in _NEEDED for line in plan_repair(list_rules(program, table), chains, table)]
@@ -199,6 +202,17 @@ def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
     )
+
+
+def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
+    """Add the IPv6 addresses that the router gave the bridge; commands know exposures by IPv4 only."""
+    present = [one.cidr for one in list_ipv6_addresses() if one.device == BRIDGE and not one.is_link_local]
+    derived = (
+        exposure._replace(cidr=cidr)
+        for exposure in facts.exposures
+        for cidr in list_derived(present, [exposure.cidr])
+    )
+    return replace(facts, exposures=(*facts.exposures, *derived))
 
 
 def find_docker_bridges(
