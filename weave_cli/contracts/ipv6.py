@@ -1,7 +1,7 @@
 """IPv6 subnets of networks, and addresses in them. Pure.
 
-Neither needs an allocator. A subnet follows from the network's IPv4 subnet. An address is random where Docker
-asks for it, as Docker does not say which IPv4 address goes with it; elsewhere it contains the IPv4 address.
+Neither needs an allocator. A subnet follows from the network's IPv4 subnet. An address contains the IPv4
+address, or is random if Docker does not say which IPv4 address goes with it.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from weave_cli.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
 from weave_cli.error_codes import Code
 from weave_cli.errors import UsageProblem
 
+#: RFC 8200, section 5. The kernel turns IPv6 off on an interface with a lower MTU.
+MIN_IPV6_MTU: Final = 1280
 #: That leaves 48 bits: of ten thousand random addresses, two are the same once in five million times.
 _LONGEST_PREFIX: Final = 80
 #: The 16 bits before the IPv4 address, which tell a derived address from all others.
@@ -33,6 +35,13 @@ def parse_subnet6(text: str) -> Cidr6:
         problem = f"the IPv6 subnet {cidr} is too small: its prefix may have {_LONGEST_PREFIX} bits at most"
         raise UsageProblem(problem, hint=hint, code=Code.BAD_ADDRESS)
     return cidr
+
+
+def check_ipv6_mtu(mtu: int, subject: str, hint: str) -> None:
+    """Raise UsageProblem if the MTU is too low for IPv6. subject: what has this MTU, for the message."""
+    if mtu < MIN_IPV6_MTU:
+        message = f"IPv6 needs an MTU of at least {MIN_IPV6_MTU}, but {subject} is {mtu}"
+        raise UsageProblem(message, hint=hint, code=Code.BAD_SETTING)
 
 
 def derive_subnet6(cidr: Cidr) -> Cidr6:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.addresses import Cidr, Cidr6
-from weave_cli.contracts.ipv6 import derive_address6, find_ipv4
+from weave_cli.contracts.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
 from weave_cli.contracts.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
@@ -81,6 +81,12 @@ class HostNetworkConfig:
     makes_tunnel: bool = True
     uses_ipv6: bool = False
     """Some hosts of the mesh are connected by IPv6, if not this one."""
+    has_ipv6_networks: bool = False
+    """Containers get IPv6 addresses, so a derived MTU must not fall below IPv6's minimum."""
+
+    def limit_mtu(self, derived: int) -> int:
+        """Raise a derived MTU to what containers need. If the underlay is too small, sleeve fragments."""
+        return max(derived, MIN_IPV6_MTU) if self.has_ipv6_networks else derived
 
     @property
     def overhead(self) -> int:
@@ -123,6 +129,8 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     """Create or repair bridge, VXLAN device, sysctls and firewall rules; raises HostProblem."""
     underlay_mtu = read_underlay_mtu()
     mtu = _choose_mtu(config.mtu, underlay_mtu, config.overhead)
+    if config.mtu is None:
+        mtu = config.limit_mtu(mtu)
     old = read_bridge()
     if old is not None and old.mtu > mtu:
         log.info("the bridge's MTU goes down from %d to %d", old.mtu, mtu)

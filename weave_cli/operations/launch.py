@@ -155,7 +155,7 @@ def _plan_router(
     preflight.check_subnet(options.ipalloc_range, options.ipalloc_default_subnet)
     preflight.check_tun()
     if options.ipv6 or options.ipv6_subnet:
-        preflight.check_ipv6()
+        preflight.check_ipv6(settings, has_password=password is not None)
     preflight.check_first_ring(options.ipalloc_range, options.ipalloc_init)
     preflight.check_range(options.ipalloc_range, reporter)
     for variable in settings.ignored:

@@ -9,9 +9,12 @@ import socket
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
-from weave_cli.addresses import Cidr, is_ipv6, join_host_port, parse_cidr
+from weave_cli.addresses import Cidr, is_ipv6, is_loopback, join_host_port, parse_cidr, parse_trusted_subnets
 from weave_cli.contracts.host_files import on_host
+from weave_cli.contracts.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
 from weave_cli.contracts.kernel_ports import choose_ports, list_kernel_ports
+from weave_cli.contracts.launch_options import LaunchOptions
+from weave_cli.contracts.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.contracts.peer_targets import split_target
 from weave_cli.error_codes import Code, NoticeCode
 from weave_cli.errors import HostProblem, UsageProblem
@@ -20,6 +23,7 @@ from weave_cli.host.listeners import UNSEEN_OWNER, find_listener
 from weave_cli.host.own_addresses import is_own_address
 from weave_cli.host.routes import list_routes
 from weave_cli.host.tap import is_tun_present
+from weave_cli.host.underlay import read_underlay_mtu
 from weave_cli.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.operations.reporter import Reporter
 from weave_cli.settings import LOWEST_KERNEL, Settings, is_older
@@ -72,14 +76,25 @@ def check_tun() -> None:
         )
 
 
-def check_ipv6() -> None:
-    """Raise HostProblem if containers cannot have IPv6 addresses."""
+def check_ipv6(settings: Settings, *, has_password: bool) -> None:
+    """Raise HostProblem or UsageProblem if containers cannot have IPv6 addresses."""
     if not has_ipv6():
         raise HostProblem(
             "cannot give containers IPv6 addresses: the kernel of this host has no IPv6",
             hint="Boot it without ipv6.disable=1, or launch without --ipv6.",
             code=Code.KERNEL_FEATURE,
         )
+    hint = (
+        f"Launch without --ipv6, or with WEAVE_MTU={MIN_IPV6_MTU} on all hosts. Packets that are too large"
+        " for the path between hosts then use sleeve, which is slower."
+    )
+    if settings.mtu_bytes is not None:
+        check_ipv6_mtu(settings.mtu_bytes, "WEAVE_MTU", hint)
+        return
+    underlay = read_underlay_mtu()
+    overhead = VXLAN_OVERHEAD + WIREGUARD_OVERHEAD * (has_password and settings.wants_fastdp)
+    subject = f"this host's MTU of {underlay} less {overhead} bytes of headers"
+    check_ipv6_mtu(underlay - overhead, subject, hint)
 
 
 def check_host(address: str | None) -> None:

@@ -13,15 +13,23 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from weave_cli.addresses import format_address
+from weave_cli.addresses import format_address, is_address6
 from weave_cli.api.aio import AsyncRouterClient
 from weave_cli.api.sync import RouterUnreachable
+from weave_cli.contracts.ipv6 import check_ipv6_mtu
 from weave_cli.contracts.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.errors import HostProblem, StoreProblem
 from weave_cli.host.arp import announce_endpoint
 from weave_cli.host.bridge import BridgeAbsent
-from weave_cli.host.veth import create_endpoint_veth, delete_link, is_link_present, list_links, mark_guest
-from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX
+from weave_cli.host.veth import (
+    VethInfo,
+    create_endpoint_veth,
+    delete_link,
+    is_link_present,
+    list_links,
+    mark_guest,
+)
+from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, MTU_OPTION
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
 from weave_cli.registration.router_monitor import StartupGrace
@@ -65,10 +73,16 @@ class VethPairs:
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))
         made = await loop.run_in_executor(self._thread, create)
+        if any(map(is_address6, addresses)):
+            # Docker would fail with an error that does not mention the MTU.
+            hint = (
+                f"Raise WEAVE_MTU on this host or the network's {MTU_OPTION}, or use a network without IPv6."
+            )
+            check_ipv6_mtu(made.mtu, "the network's MTU", hint)
         if addresses:
             # Docker need not wait for this; the container is up a moment later.
-            self._thread.submit(_announce, made, addresses, bridge, uplinks)
-        return made
+            self._thread.submit(_announce, made.mac, addresses, bridge, uplinks)
+        return made.mac
 
     async def _ensure_isolated_network(self, key: str, bridge: str) -> None:
         """Without a router an existing bridge still works."""
@@ -153,13 +167,13 @@ class VethPairs:
         return True
 
 
-def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_named: bool) -> str:
+def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_named: bool) -> VethInfo:
     made = create_endpoint_veth(
         host_link(endpoint_id), guest_link(endpoint_id), bridge=bridge, mac=mac, most_mtu=mtu or None
     )
     if is_named:
         mark_guest(guest_link(endpoint_id))
-    return made.mac
+    return made
 
 
 def _announce(mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:

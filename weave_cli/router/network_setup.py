@@ -59,8 +59,10 @@ def make_networks(
         clock=clock,
         pump=pump.run_for_caller,
         survey=survey,
+        find_mtu=plane.upkeep.find_mtu,
     )
     directory.recall()
+    plane.upkeep.has_ipv6_networks = lambda: options.ipv6 or bool(options.ipv6_subnet) or directory.has_ipv6()
     tell_registry()
     node.open_channel(CHANNEL, networks)
 

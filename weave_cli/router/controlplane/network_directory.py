@@ -12,10 +12,10 @@ from functools import partial
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr, Fixed, check_assignable, parse_any_cidr
-from weave_cli.contracts.ipv6 import derive_subnet6, parse_subnet6
+from weave_cli.contracts.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu, derive_subnet6, parse_subnet6
 from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
-from weave_cli.names import IPV6_OPTION, PeerName, format_peer_name
+from weave_cli.names import IPV6_OPTION, MTU_OPTION, PeerName, format_peer_name
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
     MOST_NETWORKS,
@@ -62,10 +62,11 @@ class NetworkDirectory:
         clock: Callable[[], float],
         pump: Callable[[], None],
         survey: Callable[[], Awaitable[SubnetSurvey]] | None = None,
+        find_mtu: Callable[[], int | None] = lambda: None,
     ) -> None:
         """whole: the allocator's range; default: its default subnet, which the automatic network has; pump:
         writes what was saved and sends what waits; survey: asks all hosts where there is room beside the
-        range; without it, all subnets are inside.
+        range; without it, all subnets are inside; find_mtu: returns this host's MTU for containers, if known.
         """
         self._channel = channel
         self._store = store
@@ -75,6 +76,7 @@ class NetworkDirectory:
         self._clock = clock
         self._pump = pump
         self._survey = survey
+        self._find_mtu = find_mtu
         self._around: SubnetSurvey | None = None
         self._asked_at = 0.0
 
@@ -103,6 +105,10 @@ class NetworkDirectory:
     def subnets(self) -> Sequence[Cidr]:
         return [read_subnet(one.subnet) for one in self._living()]
 
+    def has_ipv6(self) -> bool:
+        """Whether any network gives IPv6 addresses to containers."""
+        return any(IPV6_OPTION in dict(one.options) for one in self._living())
+
     async def create(
         self, name: str, subnet: Cidr | None, options: Mapping[str, str], *, is_internal: bool
     ) -> str:
@@ -111,6 +117,8 @@ class NetworkDirectory:
         Returns what to do if its subnet had to be inside that of the automatic network; else the empty text.
         """
         whole = self._check_new(name)
+        if IPV6_OPTION in options:
+            self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
         around = None
         if self._survey is not None and not (subnet and contains(whole, subnet)):
             around = await self._ask_others(self._survey)
@@ -165,6 +173,13 @@ class NetworkDirectory:
                 " use the name of a removed network again"
             )
         return self._whole
+
+    def _check_ipv6_mtu(self, option: str) -> None:
+        if option.isascii() and option.isdigit():
+            check_ipv6_mtu(int(option[:6]), MTU_OPTION, "Raise it, or create the network without IPv6.")
+        if (mtu := self._find_mtu()) is not None:
+            hint = f"Launch all hosts with WEAVE_MTU={MIN_IPV6_MTU}, or create the network without IPv6."
+            check_ipv6_mtu(mtu, "the MTU on this host", hint)
 
     def remove(self, name: str) -> None:
         """Remove a network from all hosts. Raises UsageProblem that names hosts with containers on it."""

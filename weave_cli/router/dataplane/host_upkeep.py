@@ -54,6 +54,12 @@ class HostUpkeep:
         #: What the last successful check was of; the next one is due when that changes, or at that time.
         self._checked: tuple[object, ...] = ()
         self._full_check_at = 0.0
+        #: Returns whether containers get IPv6 addresses; called whenever the MTU is derived.
+        self.has_ipv6_networks: Callable[[], bool] = lambda: False
+
+    def find_mtu(self) -> int | None:
+        """The MTU of bridges and containers; None before `prepare`."""
+        return None if self._network is None else self._network.mtu
 
     @property
     def network(self) -> HostNetwork:
@@ -82,9 +88,10 @@ class HostUpkeep:
     async def use_ipv6(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
         """Make room for its headers, and a VXLAN device for it. Raises HostProblem."""
         async with self._changing:
+            self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
             mtu = self._config.mtu
             if mtu is not None and self._derives_mtu and not self._config.uses_ipv6:
-                mtu -= IPV6_OVERHEAD
+                mtu = self._config.limit_mtu(mtu - IPV6_OVERHEAD)
                 self._network = replace(self.network, mtu=mtu)  # or `follow_guests` would put it back
             self._config = replace(self._config, uses_ipv6=True, mtu=mtu)
             self._applied = self._config
@@ -102,6 +109,7 @@ class HostUpkeep:
     async def prepare(self) -> HostNetwork:
         """Make bridge, devices, sysctls and rules. Raises HostProblem that says what is in the way."""
         async with self._changing:  # `weave expose` may come now
+            self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
             self._network = network = await asyncio.to_thread(ensure_network, self._config)
             # What was chosen at the start stays: containers have it already.
             self._config = replace(self._config, mtu=network.mtu, makes_tunnel=network.tunnel is not None)
