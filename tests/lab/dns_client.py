@@ -1,6 +1,6 @@
 """Questions to weaveDNS with all that a resolver may say; a program for the inside of a lab host.
 
-    python -m tests.lab.dns_client ask            questions as JSON on stdin, answers as JSON on stdout
+    python -m tests.lab.dns_client ask SERVER     questions as JSON on stdin, answers as JSON on stdout
     python -m tests.lab.dns_client serve ADDRESS [RCODE]
                         a server of the world outside; ends when it is killed. RCODE: what it says to
                         everything, `silent` for nothing
@@ -38,9 +38,9 @@ OUTSIDE: Final = {
 }
 
 
-def ask(host: LabHost, *questions: Question) -> list[Answer]:
+def ask(host: LabHost, *questions: Question, server: str = _WEAVE_DNS) -> list[Answer]:
     """Each question's answer; one that does not fit is asked for again by TCP, as resolvers do."""
-    said = host.run("python -m tests.lab.dns_client ask", stdin=json.dumps(questions))
+    said = host.run(f"python -m tests.lab.dns_client ask {server}", stdin=json.dumps(questions))
     return [(rcode, records) for rcode, records in json.loads(said)]
 
 
@@ -49,12 +49,12 @@ def a(name: str, transport: str = "udp", payload: int = 0) -> Question:
     return "A", name, transport, payload
 
 
-def _exchange(question: Question) -> Answer:
+def _exchange(question: Question, server: str) -> Answer:
     kind, name, transport, payload = question
     query = dns.message.make_query(name, kind, use_edns=0 if payload else False, payload=payload or None)
-    answer = dns.query.udp(query, _WEAVE_DNS, timeout=20) if transport == "udp" else None
+    answer = dns.query.udp(query, server, timeout=20) if transport == "udp" else None
     if answer is None or answer.flags & dns.flags.TC:
-        answer = dns.query.tcp(query, _WEAVE_DNS, timeout=20)
+        answer = dns.query.tcp(query, server, timeout=20)
     records = sorted(str(data) for rrset in answer.answer for data in rrset)
     return dns.rcode.to_text(answer.rcode()), records
 
@@ -84,8 +84,8 @@ def _always(rcode: str) -> Behaviour:
 
 def main(words: list[str]) -> None:
     match words:
-        case ["ask"]:
-            sys.stdout.write(json.dumps([_exchange(question) for question in json.load(sys.stdin)]))
+        case ["ask", server]:
+            sys.stdout.write(json.dumps([_exchange(question, server) for question in json.load(sys.stdin)]))
         case ["serve", address, *rcodes]:
             with fake_upstream(_always(*rcodes) if rcodes else _outside, address=address, port=53):
                 signal.pause()

@@ -171,6 +171,7 @@ def _plan_router(
             code=Code.BRIDGE_MISSING,
         )
     preflight.check_host(options.host)
+    preflight.check_dns_clients(options, reporter)
     # With a password, the port after the mesh's is needed as well, by the kernel's other overlay.
     for needed in preflight.list_needed_ports(
         settings.port, settings.http_address, dns_address, mesh_address=options.host

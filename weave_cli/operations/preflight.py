@@ -107,6 +107,35 @@ def check_host(address: str | None) -> None:
         )
 
 
+def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
+    """Report what weaveDNS answers to other machines; raise UsageProblem for clients that it cannot have."""
+    address, allowed = options.dns_listen_address, options.dns_allow_recursion
+    if allowed and is_ipv6(allowed):
+        raise UsageProblem(
+            f"--dns-allow-recursion {allowed} has an IPv6 subnet, but weaveDNS listens on IPv4 only",
+            hint="Give IPv4 subnets, such as 192.168.1.0/24.",
+            code=Code.BAD_ADDRESS,
+        )
+    if options.no_dns or address is None or is_loopback(address.rpartition(":")[0]):
+        if allowed:
+            reporter.notice(
+                "WARNING: --dns-allow-recursion has no effect without an outside --dns-listen-address.",
+                NoticeCode.IGNORED,
+            )
+    elif any(subnet.prefix_len == 0 for subnet in parse_trusted_subnets(allowed or "")):
+        reporter.notice(
+            f"WARNING: weaveDNS is an open resolver for all machines that reach {address}, and can be used to"
+            " flood others. Limit --dns-allow-recursion to your own subnets.",
+            NoticeCode.NOTE,
+        )
+    else:
+        reporter.notice(
+            f"All machines that reach {address} can look up containers in weaveDNS. It resolves other names"
+            f" only for this host, its containers and {allowed or 'subnets in --dns-allow-recursion'}.",
+            NoticeCode.NOTE,
+        )
+
+
 def list_needed_ports(
     port: int,
     http_address: str,

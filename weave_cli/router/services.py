@@ -19,6 +19,7 @@ from weave_cli.router.controlplane.name_history import find_replacement, joins_e
 from weave_cli.router.controlplane.name_service import NameRecordService
 from weave_cli.router.controlplane.transport import Introduction
 from weave_cli.router.dns.address import DnsAddressFollower
+from weave_cli.router.dns.recursion import RecursionPolicy
 from weave_cli.router.dns.server import DnsServer
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.roles import RouterService
@@ -135,6 +136,8 @@ def make_dns(
         return None, None
     address, port = options.dns_listen
     names = RecoveringNames(registry, take_former_names(store, clock()), time.monotonic)
+    follows = options.dns_follows_bridge
+    recursion = RecursionPolicy(options.dns_allow_recursion, options.docker_bridge)
     server = DnsServer(
         listen_address=address,
         port=port,
@@ -145,8 +148,9 @@ def make_dns(
         # An engine without bridge must not end the router.
         address_may_come=options.dns_follows_bridge,
         is_complete=names.is_complete,
+        # On Docker's bridge, the firewall keeps other machines out.
+        may_recurse=(lambda client: True) if follows else recursion.allows,
     )
-    follows = options.dns_follows_bridge
     return server, NameRecordService(
         registry,
         server,

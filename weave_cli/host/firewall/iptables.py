@@ -107,16 +107,18 @@ def find_docker_backends() -> list[str]:
 def make_rules(backend: str, facts: FirewallFacts) -> bool:
     """What `ensure_rules` does, with that program, whatever Docker uses. Raises HostProblem."""
     chains = wanted_chains(facts, ipv6=_is_for_ipv6(backend))
+    wanted = {(chain.table, chain.name) for chain in chains}
+    stale = [chain for chain in removable_chains() if (chain.table, chain.name) not in wanted]
+
+    def plan(listing: Sequence[str], table: str) -> list[str]:
+        # Repair first: the old rules of a wanted chain may jump to a stale one.
+        return [*plan_repair(listing, chains, table), *plan_removal(listing, stale, table)]
+
     needed = [table for table in _NEEDED if any(_in_table(chains, table))]
-    lines = [line for table in needed for line in plan_repair(_list(backend, table), chains, table)]
-    has_changed = _restore(backend, lines)
-    wanted = {chain.name for chain in chains}
-    unwanted = [chain for chain in removable_chains() if chain.name not in wanted]
+    has_changed = _restore(backend, [line for table in needed for line in plan(_list(backend, table), table)])
     for table in (one for one in _TABLES if one not in needed):
-        listing = list_rules(backend, table)
         try:
-            lines = [*plan_removal(listing, unwanted, table), *plan_repair(listing, chains, table)]
-            has_changed |= _restore(backend, lines)
+            has_changed |= _restore(backend, plan(list_rules(backend, table), table))
         except HostProblem as problem:  # a kernel without that table or target
             log.debug("connections between containers are tracked: %s", problem)
     return has_changed

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, Protocol
 
 from weave_cli.router.dns.sockets import DatagramSocket
-from weave_cli.router.nameserver.answers import Answerer, NameSource, Ready, Unanswered
+from weave_cli.router.nameserver.answers import Answerer, NameSource, Ready, Unanswered, refuse_recursion
 from weave_cli.router.nameserver.reachability import Subnets
 
 log = logging.getLogger(__name__)
@@ -48,6 +48,7 @@ class DatagramLoop:
         answerer: Answerer,
         answer_late: Callable[[bytes, Any], bytes | None],
         find_subnets: Callable[[Any], Subnets],
+        may_recurse: Callable[[Any], bool] = lambda client: True,
     ) -> None:
         """`answer_late(query, client)` answers now, or sees to it that the client is answered (None).
 
@@ -57,6 +58,7 @@ class DatagramLoop:
         self._names = names
         self._answerer = answerer
         self._answer_late = answer_late
+        self._may_recurse = may_recurse
         self._stopping = threading.Event()
         self._find_subnets = find_subnets
         self._ready: dict[bytes, Iterator[bytes]] = {}
@@ -114,6 +116,8 @@ class DatagramLoop:
             case Unanswered.IGNORE:
                 return None
             case Unanswered.ASK_UPSTREAM | Unanswered.WAIT:
+                if not self._may_recurse(client):
+                    return refuse_recursion(packet, prepared)
                 return self._answer_late(packet, client)
             case Ready():
                 self._keep(packet[2:], prepared)

@@ -52,12 +52,15 @@ class DnsServer:
         upstream_port: int = _DNS_PORT,
         address_may_come: bool = False,
         is_complete: Callable[[], bool] = lambda: True,
+        may_recurse: Callable[[Any], bool] = lambda client: True,
     ) -> None:
         """address_may_come: it need not be an address of this host yet.
 
         is_complete: does the registry have all names, so that others can be denied?
+        may_recurse: whether names outside the domain are resolved for this client.
         """
         self._address_may_come = address_may_come
+        self._may_recurse = may_recurse
         self.listen_address = listen_address
         self.port = port
         self.ttl = ttl
@@ -77,7 +80,9 @@ class DnsServer:
             self._resolv_conf.servers, port=self._upstream_port, answer_within_s=self._answer_within_s
         )
         sockets = take_sockets(self.listen_address, self.port, may_come=self._address_may_come)
-        self._serving = _Serving(sockets, self.listen_address, self._registry, self._answerer, upstream)
+        self._serving = _Serving(
+            sockets, self.listen_address, self._registry, self._answerer, upstream, self._may_recurse
+        )
         self.port = self._serving.port
         self._serving.start()
         log.info("weaveDNS listens on %s:%d", self.listen_address, self.port)
@@ -109,6 +114,7 @@ class _Serving:
         names: ChangingNames,
         answerer: Answerer,
         upstream: Upstream,
+        may_recurse: Callable[[Any], bool],
     ) -> None:
         """sockets: for UDP and TCP, on that address."""
         self._answerer = answerer
@@ -116,9 +122,11 @@ class _Serving:
         self._udp, self._tcp = sockets
         self.port: int = self._udp.getsockname()[1]
         self._datagrams = AnyAddressSocket(self._udp) if address == ANY_ADDRESS else self._udp
-        self._loop = DatagramLoop(self._datagrams, names, answerer, self._answer_late, find_subnets)
+        self._loop = DatagramLoop(
+            self._datagrams, names, answerer, self._answer_late, find_subnets, may_recurse
+        )
         self._upstream = upstream
-        self._streams = StreamService(answerer, upstream, find_subnets)
+        self._streams = StreamService(answerer, upstream, find_subnets, may_recurse=may_recurse)
         self._relays: set[asyncio.Task[None]] = set()
         self._fast = threading.Thread(target=self._loop.run, name="dns-udp", daemon=True)
         self._slow = threading.Thread(target=self._run_slow_loop, name="dns-tcp", daemon=True)

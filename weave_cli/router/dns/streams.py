@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from weave_cli.router.dns.late_answers import answer_late
 from weave_cli.router.dns.upstream import Upstream
-from weave_cli.router.nameserver.answers import Answerer, Ready, Unanswered, server_failure
+from weave_cli.router.nameserver.answers import Answerer, Ready, Unanswered, refuse_recursion, server_failure
 from weave_cli.router.nameserver.reachability import Subnets
 
 log = logging.getLogger(__name__)
@@ -31,12 +31,14 @@ class StreamService:
         upstream: Upstream,
         find_subnets: Callable[[Any], Subnets] = lambda client: (),
         limit: int = LIMIT,
+        may_recurse: Callable[[Any], bool] = lambda client: True,
     ) -> None:
         """find_subnets: the subnets that a client has interfaces in, empty if that is unknown."""
         self._find_subnets = find_subnets
         self._answerer = answerer
         self._upstream = upstream
         self._limit = limit
+        self._may_recurse = may_recurse
         self._clients: set[asyncio.Task[None]] = set()
         #: Who waits for a query, longest first.
         self._idle: dict[asyncio.StreamWriter, None] = {}
@@ -85,6 +87,8 @@ class StreamService:
             case Unanswered.IGNORE:
                 return None
             case Unanswered.ASK_UPSTREAM | Unanswered.WAIT:
+                if not self._may_recurse(client):
+                    return refuse_recursion(query, prepared)
                 if not self._upstream.reserve():
                     return server_failure(query)
                 return await answer_late(query, prepare, self._upstream, over_tcp=True)

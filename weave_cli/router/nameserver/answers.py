@@ -46,6 +46,7 @@ _FORMERR: Final = 1
 _SERVFAIL: Final = 2
 _NXDOMAIN: Final = 3
 _NOTIMP: Final = 4
+_REFUSED: Final = 5
 _BADVERS: Final = 16
 
 _REVERSE: Final = (b"in-addr", b"arpa")
@@ -248,6 +249,13 @@ def server_failure(packet: bytes) -> bytes:
     """The answer to a query that nobody upstream has answered (section 4.4, step 3)."""
     flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
     return packet[:2] + _body(flags | RA, _SERVFAIL, parse_query(packet))
+
+
+def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
+    """The response to a client that may neither use upstream servers nor occupy a slot by waiting."""
+    flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
+    rcode = _SERVFAIL if reason is Unanswered.WAIT else _REFUSED
+    return packet[:2] + _body(flags, rcode, parse_query(packet))
 
 
 def complete_answer(answer: bytes, packet: bytes, *, is_limited: bool) -> bytes:
