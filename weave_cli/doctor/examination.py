@@ -8,6 +8,7 @@ from typing import Final
 
 from weave_cli.doctor.checks import access, connections, containers, daemons, docker, host, leftovers, peers
 from weave_cli.doctor.checks.firewall import check_firewall
+from weave_cli.doctor.checks.gateway import check_gateway
 from weave_cli.doctor.checks.plugin import check_plugin
 from weave_cli.doctor.facts.circumstances import Circumstances, NeedsDocker, read_circumstances
 from weave_cli.doctor.facts.firewall import read_firewall
@@ -30,6 +31,7 @@ CATEGORIES: Final[Mapping[str, Callable[[Circumstances], Iterable[Finding]]]] = 
     "clocks": lambda around: peers.check_clocks(around.peers, around.report),
     "names": peers.check_names,
     "plugin": check_plugin,
+    "gateway": check_gateway,
     "containers": containers.check_containers,
     "leftovers": leftovers.check_leftovers,
 }

@@ -52,6 +52,7 @@ from weave_cli.names import (
 )
 from weave_cli.operations import preflight, services
 from weave_cli.operations.bridge import accept_bridges, warn_of_firewall, warn_of_ipv6_filter
+from weave_cli.operations.gateway_bridge import ensure_gateway_ipv6
 from weave_cli.operations.ipv6_network import ensure_ipv6
 from weave_cli.operations.passwords import choose_password
 from weave_cli.operations.proxy import plan_proxy
@@ -114,6 +115,8 @@ def launch(
     running |= _start([(one, new[name]) for name, one in supervisors.items() if name in new], reporter)
     if network:
         _follow_ipv6(client, network, settings, reporter)
+    if wanted.get("plugin"):
+        ensure_gateway_ipv6(client, reporter)
     if only is None:
         if settings.wants_plugin:
             enable_managed_plugin(client, reporter)

@@ -20,6 +20,7 @@ from weave_cli.names import PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.operations import services
 from weave_cli.operations.bridge import list_bridge_removals, tear_down
 from weave_cli.operations.docker_retry import DockerRetry
+from weave_cli.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.operations.plan import PlannedAction, Step, removal, removals
 from weave_cli.operations.plugin_fallback import list_failfast_specs, remove_failfast_spec
 from weave_cli.operations.plugin_sockets import answer_for_plugin, list_sockets, remove_dead_sockets
@@ -91,6 +92,7 @@ def _plan_reset(
     if settings.wants_plugin:
         yield Step(partial(attempt, _remove_networks), _list_network_removals(client))
         yield Step(partial(attempt, remove_managed_plugin), list_managed_plugin_removal(client))
+        yield Step(partial(attempt, restore_gateway_bridge), list_gateway_removal(client))
         yield Step(remove_dead_sockets, removals("socket", list_sockets))
     yield Step(lambda: time.sleep(max(0.0, gossip_ends_at - time.monotonic())))
     for found in (router, proxy):

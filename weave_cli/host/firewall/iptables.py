@@ -22,7 +22,7 @@ from weave_cli.contracts.ipv6 import list_derived
 from weave_cli.error_codes import Code
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
-from weave_cli.host.firewall.nftables import list_docker_bridges
+from weave_cli.host.firewall.nftables import has_docker_table, list_docker_bridges
 from weave_cli.host.firewall.rules import (
     FILTER,
     NAT,
@@ -102,6 +102,11 @@ def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> l
 def find_docker_backends() -> list[str]:
     """The backends that have Docker's chains."""
     return [backend for backend in (NFT, LEGACY) if _has_docker(backend)]
+
+
+def docker_manages_ipv6() -> bool:
+    """Whether Docker filters and translates IPv6 for its bridges: its option `ip6tables`."""
+    return "-N DOCKER" in list_rules(for_ipv6(find_backend()), NAT) or has_docker_table("ip6")
 
 
 def make_rules(backend: str, facts: FirewallFacts) -> bool:

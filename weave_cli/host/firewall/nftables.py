@@ -69,6 +69,14 @@ def list_base_chains() -> list[BaseChain]:
     ]
 
 
+def has_docker_table(family: str) -> bool:
+    """Whether Docker has its own table in this family, such as `ip6`."""
+    return any(
+        chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER and FAMILIES.get(chain["nfgen_family"]) == family
+        for chain in _read_chains()
+    )
+
+
 def list_docker_bridges() -> list[str]:
     """The bridges of Docker's networks, where it has its rules in nftables and not in iptables."""
     return [
