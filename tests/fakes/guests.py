@@ -31,7 +31,7 @@ class FakeGuests:
         self._check_alive(pid)
         return self.of_docker.get(pid, ())
 
-    def attach(self, pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool) -> None:
+    def attach(self, pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, mac: str) -> None:
         self._check_alive(pid)
         self.attached[pid] = tuple(dict.fromkeys((*self.attached.get(pid, ()), *cidrs)))
         if self.on_attach:

@@ -6,6 +6,7 @@ interrupts, interface, addresses and names are restored.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import signal
 from collections.abc import Iterator, Sequence
@@ -128,12 +129,24 @@ def _attach(
             if options.rewrites_hosts:
                 _rewrite_hosts(found, both, options.extra_hosts)
             with naming_container(found.pid, name):
-                attach_guest(found.pid, both, wants_multicast_route=options.wants_multicast_route)
+                mac = _derive_mac(found.id, cidrs[0])
+                attach_guest(found.pid, both, wants_multicast_route=options.wants_multicast_route, mac=mac)
         if options.wants_dns:
             add_container_names(api, found, both)
         with naming_container(found.pid, name):
             release_entrypoint(found.pid)  # the entrypoint wrapper waits for this
     return cidrs
+
+
+def _derive_mac(container_id: str, cidr: Cidr) -> str:
+    """The same locally administered MAC address after each restart, so that neighbour caches stay valid.
+
+    After a reboot, the container's announcement is sent before other hosts are connected. The IP address
+    alone would not be unique: it can move to another container while the interface stays. Nor would the ID,
+    which a copy of this host has as well.
+    """
+    first, *rest = hashlib.sha256(f"weave attach {container_id} {cidr.address}".encode()).digest()[:6]
+    return bytes((first & 0xFC | 0x02, *rest)).hex(":")
 
 
 def find_present(
