@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import http.client
+import socket
 import socketserver
 import threading
 import time
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
+from weave_cli.containers import locked
 from weave_cli.containers.locked import find_locked
-from weave_cli.settings import read_settings
+from weave_cli.errors import DockerProblem
+from weave_cli.settings import Settings, read_settings
 
 
 class _Engine(socketserver.ThreadingUnixStreamServer):
@@ -39,3 +45,24 @@ def test_finds_those_that_docker_does_not_answer_for(tmp_path: Path) -> None:
         assert time.monotonic() - began < 3  # it did not wait for the answer
         assert find_locked(settings, ["locked1", "locked2", "one"], 0.5) == {"locked1", "locked2"}
         engine.shutdown()
+
+
+def test_engine_that_answers_nothing_has_no_locked_containers(tmp_path: Path) -> None:
+    path = str(tmp_path / "docker.sock")
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(path)
+        listener.listen()
+        with pytest.raises(DockerProblem, match="did not respond"):
+            find_locked(read_settings({"DOCKER_HOST": f"unix://{path}"}), ["one"], 0.1)
+
+
+def test_failed_request_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    def open_broken(_settings: Settings) -> http.client.HTTPConnection:
+        connection = http.client.HTTPConnection("docker")
+        connection.sock, other_end = socket.socketpair()
+        other_end.close()
+        return connection
+
+    monkeypatch.setattr(locked, "open_connection", open_broken)
+    with pytest.raises(DockerProblem, match="Broken pipe"):
+        find_locked(read_settings({}), ["one"], 0.1)

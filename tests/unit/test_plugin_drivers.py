@@ -82,7 +82,7 @@ class FakeStarts(StartDetector):
     def __init__(self) -> None:
         self.last: Cidr | None = None
 
-    async def find_last_address(self, pool: Pool) -> Cidr | None:
+    async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
         return self.last
 
 
@@ -410,6 +410,22 @@ def test_starting_container_gets_its_last_address_unless_somebody_has_it(tmp_pat
         await host.release("10.32.0.7")
         host.router.foreign[parse_address("10.32.0.7")] = "host2"
         assert await host.request() == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        pool6 = "weave-fd00::/64-fd00::/64"
+        web, db = ({"com.docker.network.endpoint.name": name} for name in ("web", "db"))
+        assert await host.request(Options=web) == "10.32.0.1/12"
+        assert await host.request(Options=db, Address="10.32.0.9") == "10.32.0.9/12"
+        assert await host.request(PoolID=pool6, Options=web) == "fd00::ea7e:a20:1/64"
+        assert await host.request(PoolID=pool6, Options=db) == "fd00::ea7e:a20:9/64"
+        assert ":ea7e:a20:" not in await host.request(PoolID=pool6)
+        # Its next endpoint is on a network without IPv4, and may outlive the first one.
+        await host.connect("net", "endpoint", "sandbox")
+        assert ":ea7e:a20:" not in await host.request(PoolID=pool6, Options=web)
 
     with_host(tmp_path, scenario)
 

@@ -11,7 +11,7 @@ import pytest
 
 from weave_cli.addresses import parse_address
 from weave_cli.errors import StoreProblem
-from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.network_config import NetworkConfig
 
 ADDRESS = parse_address("10.32.0.1")
@@ -130,6 +130,26 @@ def test_addresses_of_earlier_versions_are_held(path: str) -> None:
     journal.save_address(ADDRESS, 12)
     assert journal.list_kept() == []
     journal.close()
+
+
+def test_containers_of_earlier_versions_get_names(path: str) -> None:
+    Path(path).parent.mkdir()
+    entry = ContainerAddress("c1", "net", ADDRESS, 12, is_configured=False)
+    with closing(sqlite3.connect(path)) as old, old:
+        old.execute(
+            "CREATE TABLE container_addresses (container TEXT NOT NULL, network TEXT NOT NULL,"
+            " address INTEGER NOT NULL, prefix_len INTEGER NOT NULL, is_configured INTEGER NOT NULL,"
+            " PRIMARY KEY (container, network)) WITHOUT ROWID"
+        )
+        old.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry)
+    with closing(Journal(path)) as journal:
+        assert (journal.list_container_addresses(), journal.read_container_ids()) == ([entry], {})
+        journal.save_container("c1", [entry], "web")
+        journal.save_container("c2", [entry._replace(container="c2")], "web")
+        journal.save_container("c1", [entry], "old")
+        assert journal.read_container_ids() == {"old": "c1", "web": "c2"}
+        journal.save_container("c2", [])
+        assert journal.read_container_ids() == {"old": "c1"}
 
 
 def test_finds_the_network_of_an_endpoint(path: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 import pytest
@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
 from weave_cli.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.containers.recovery import failed_without_plugin
-from weave_cli.errors import UsageProblem
+from weave_cli.errors import DockerProblem, UsageProblem
 from weave_cli.plugin.conflicts import ConflictDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.protocol import Pool
@@ -23,15 +23,20 @@ WEB = parse_cidr("10.32.0.1/12")
 
 
 class Detector(StartDetector):
-    """`locked`: names of containers that Docker is working on."""
+    """`locked`: names of containers that Docker is working on; `slow`: it answers late once for these."""
 
     locked: frozenset[str] = frozenset()
+    slow: frozenset[str] = frozenset()
+    is_busy = False
 
     async def _find_locked(self, containers: Collection[str], limit_s: float) -> frozenset[str]:
+        if self.is_busy:
+            raise DockerProblem("Docker did not respond")
+        late = self.locked | (self.slow - self.asked)
         self.asked.update(self.names[one] for one in containers)
         if self.stopping.id in containers:
             self.stopping.is_running = False
-        return frozenset(one for one in containers if self.names[one] in self.locked)
+        return frozenset(one for one in containers if self.names[one] in late)
 
     names: dict[str, str]
     asked: set[str]
@@ -55,18 +60,23 @@ def find(
     asked: set[str] | None = None,
     waiting: int = 0,
     db_got: str = "",
+    slow: Collection[str] = (),
+    is_busy: bool = False,
+    name: str = "",
+    renamed: Mapping[str, str] | None = None,
 ) -> Cidr | None:
     """The result on a host with stopped containers web and db, and others that never had an address.
 
-    db_got: we have started db before, and it runs with this address.
+    db_got: we have started db before, and it runs with this address. name: in Docker's request. renamed:
+    new names that the journal does not have yet.
     """
 
     async def run() -> Cidr | None:
         engine = FakeEngine()
         engine.add_network("net", "weavemesh", config=[{"Subnet": "10.32.0.0/12"}])
         containers = {
-            name: engine.add(name, is_running=False, is_new=name == "new", addresses={"net": ""})
-            for name in ("web", "db", "new")
+            key: engine.add(key, is_running=False, is_new=key == "new", addresses={"net": ""})
+            for key in ("web", "db", "new")
         }
         engine.add_network("bridge", "bridge", config=[{"Subnet": "172.17.0.0/16"}])
         containers["elsewhere"] = engine.add("elsewhere", is_running=False, addresses={"bridge": ""})
@@ -79,21 +89,24 @@ def find(
             engine.left_over["net"] = {"ep-1": {"EndpointID": "1", "Name": connected}}
         journal = Journal(str(tmp_path / "plugin.db"))
         old = [f"old{number}" for number in range(stopped_before)]
-        containers |= {name: engine.add(name, is_running=False, addresses={"net": ""}) for name in old}
-        for number, name in reversed([*enumerate(("web", "db", *old), 1)]):
+        containers |= {key: engine.add(key, is_running=False, addresses={"net": ""}) for key in old}
+        for number, key in reversed([*enumerate(("web", "db", *old), 1)]):
             journal.keep_address(parse_address(f"10.32.0.{number}"), 12)
             journal.save_container(
-                containers[name].id,
+                containers[key].id,
                 [
                     ContainerAddress(
-                        container=containers[name].id,
+                        container=containers[key].id,
                         network="net",
                         address=parse_address(f"10.32.0.{number}"),
                         prefix_len=12,
                         is_configured=False,
                     )
                 ],
+                key,
             )
+        for key, new_name in (renamed or {}).items():
+            containers[key].name = new_name
 
         async def has_endpoint(_network: str, _endpoint: str) -> bool:
             return False
@@ -109,9 +122,9 @@ def find(
             drivers=("weavemesh",),
             defers=True,
         )
-        detector.names = {one.id: name for name, one in containers.items()}
+        detector.names = {one.id: key for key, one in containers.items()}
         detector.stopping = containers["restarting"]
-        detector.locked = frozenset(locked)
+        detector.locked, detector.slow, detector.is_busy = frozenset(locked), frozenset(slow), is_busy
         detector.asked = set() if asked is None else asked
         try:
             if db_got:
@@ -120,7 +133,7 @@ def find(
                 containers["db"].is_running, containers["db"].addresses = True, {"net": db_got}
                 await detector.verify(containers["db"].id)
             with detector.expect(containers[expected].id if expected else "", waiting):
-                return await detector.find_last_address(POOL)
+                return await detector.find_last_address(POOL, name)
         finally:
             journal.close()
 
@@ -180,6 +193,43 @@ def test_docker_is_not_asked_while_many_wait_unless_others_start_containers(
     asked: set[str] = set()
     assert find(tmp_path, expected="web", waiting=100, db_got=db_got, asked=asked) == WEB
     assert bool(asked) == is_asked
+
+
+def test_slow_response_is_not_taken_for_a_starting_container(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web", slow=["db"]) == WEB
+    assert find(tmp_path, "web", slow=["db"]) == WEB
+
+
+def test_only_the_container_that_we_start_is_known_when_docker_is_busy(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web", is_busy=True) == WEB
+    assert find(tmp_path, "web", is_busy=True) is None
+
+
+def test_container_that_we_start_is_known_before_events_are_subscribed_again(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web", is_docker_starting=True) == WEB
+
+
+@pytest.mark.parametrize("is_docker_starting", [False, True])
+def test_named_container_is_known_however_many_start(tmp_path: Path, is_docker_starting: bool) -> None:
+    asked: set[str] = set()
+    last = find(
+        tmp_path,
+        "web",
+        "db",
+        name="old99",
+        expected="db",
+        stopped_before=100,
+        is_docker_starting=is_docker_starting,
+        asked=asked,
+    )
+    assert last == parse_cidr("10.32.0.102/12")
+    assert not asked
+
+
+def test_address_follows_a_renamed_container_and_not_its_name(tmp_path: Path) -> None:
+    renamed = {"web": "backup", "new": "web"}
+    assert find(tmp_path, name="backup", renamed=renamed) == WEB
+    assert find(tmp_path, name="web", renamed=renamed) is None
 
 
 def test_one_of_many_that_docker_starts_at_boot_is_left_for_us_to_start(tmp_path: Path) -> None:

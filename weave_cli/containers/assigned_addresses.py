@@ -18,6 +18,7 @@ class AssignedAddress(NamedTuple):
     """
 
     container: str
+    container_name: str
     network: str
     subnet: str
     address: str
@@ -43,13 +44,19 @@ def list_assigned(
     rows = list_container_rows(client, all=True, filters=filters)
     return {
         row["Id"]: tuple(
-            _read_entry(row["Id"], entry, network, is_running=row.get("State") in ("running", "paused"))
+            _read_entry(row, entry, network)
             for name, entry in read_networks(row).items()
             # Before the first start there is no id, only what the user gave.
             if (network := networks.get(entry.get("NetworkID") or name)) is not None
         )
         for row in rows
     }
+
+
+def find_container_id(client: Docker, name: str) -> str | None:
+    """The ID of the container with this name. Unlike `inspect`, this does not block while it starts."""
+    rows = list_container_rows(client, all=True, filters={"name": [name]})  # also matches parts of names
+    return next((row["Id"] for row in rows if _read_name(row) == name), None)
 
 
 def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[str]) -> dict[str, str]:
@@ -92,13 +99,18 @@ def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
     )
 
 
-def _read_entry(
-    container: str, entry: Mapping[str, Any], network: DockerNetwork, *, is_running: bool
-) -> AssignedAddress:
+def _read_name(row: Mapping[str, Any]) -> str:
+    """A linked container also has names of the form `/PARENT/ALIAS`."""
+    return next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), "")
+
+
+def _read_entry(row: Mapping[str, Any], entry: Mapping[str, Any], network: DockerNetwork) -> AssignedAddress:
+    is_running = row.get("State") in ("running", "paused")
     configured = (entry.get("IPAMConfig") or {}).get("IPv4Address") or ""
     address = (entry.get("IPAddress") or "") if is_running else ""
     return AssignedAddress(
-        container=container,
+        container=row["Id"],
+        container_name=_read_name(row),
         network=network.id,
         subnet=network.subnet,
         address=configured or address,

@@ -13,7 +13,8 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from typing import Final
 
-from weave_cli.containers.engine_http import open_connection
+from weave_cli.containers.engine_http import open_connection, unreachable
+from weave_cli.errors import DockerProblem
 from weave_cli.settings import Settings
 
 #: Once Docker answers, the others get so many times what it took, and this part of the limit.
@@ -24,12 +25,13 @@ _SLACK: Final = 1 / 8
 def find_locked(settings: Settings, containers: Collection[str], limit_s: float) -> frozenset[str]:
     """Containers that Docker does not answer for within `limit_s`, or within much more time than for others.
 
-    Raises DockerProblem if Docker is unreachable.
+    Raises DockerProblem if a request fails, or if Docker answers none at all: that says nothing about locks.
     """
     if not containers:
         return frozenset()
     paths = {"": "/_ping"} | {container: f"/containers/{container}/json" for container in containers}
     waiting = set(containers)
+    has_answered = False
     began = time.monotonic()
     deadline = began + limit_s
     with ExitStack() as stack:
@@ -39,14 +41,17 @@ def find_locked(settings: Settings, containers: Collection[str], limit_s: float)
             stack.callback(connection.close)
             try:
                 connection.request("GET", path)
-            except (OSError, http.client.HTTPException):
-                continue  # nothing is known of it
+            except (OSError, http.client.HTTPException) as error:
+                raise unreachable(settings, error) from error
             assert connection.sock is not None
             selector.register(connection.sock, selectors.EVENT_READ, container)
         while waiting and (left_s := deadline - time.monotonic()) > 0:
             for key, _ in selector.select(left_s):
                 selector.unregister(key.fileobj)
                 waiting.discard(key.data)
+                has_answered = True
                 took_s = time.monotonic() - began
                 deadline = began + min(limit_s, _FACTOR * took_s + _SLACK * limit_s)
+    if not has_answered:
+        raise DockerProblem(f"Docker did not respond within {limit_s:g} s")
     return frozenset(waiting)

@@ -172,9 +172,10 @@ class AddressKeeper:
             asyncio.get_running_loop().call_later(_RETRY_S, self.resync)
 
     async def _record(self, containers: Collection[str]) -> None:
-        """Save the addresses of these containers; without any, of all."""
+        """Save the addresses and names of these containers; without any, of all."""
         before = self._journal.list_container_addresses()
         found = await self._docker.call(list_assigned, self._drivers, containers)
+        ids = self._journal.read_container_ids()
         former = {(one.container, one.network): one for one in before}
         recorded: dict[str, set[ContainerAddress]] = {}
         for one in before:
@@ -185,8 +186,9 @@ class AddressKeeper:
                 for assigned in found.get(container, ())
                 if (entry := _merge(assigned, former.get((container, assigned.network)))) is not None
             ]
-            if set(entries) != recorded.get(container, set()):
-                self._journal.save_container(container, entries)
+            name = found[container][0].container_name if entries else ""
+            if set(entries) != recorded.get(container, set()) or (name and ids.get(name) != container):
+                self._journal.save_container(container, entries, name)
         if not containers:
             for assigned in chain.from_iterable(found.values()):
                 self._record_used(assigned)

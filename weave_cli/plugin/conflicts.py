@@ -1,6 +1,6 @@
 """Finds out whether another container of this host has an address, or is about to have it.
 
-The router cannot tell: Docker does not name the container, so to the router a second request for an address
+The router cannot tell: it does not know the container, so to the router a second request for an address
 looks like the first one repeated. Here an address is taken from the moment that it is granted:
 
 - Until Docker creates the endpoint, the grant counts, but only for a few seconds. Docker may have been killed
@@ -56,6 +56,8 @@ class ConflictDetector:
         self._grant_s = grant_s
         self._grants: dict[int, asyncio.Event] = {}
         """Addresses without endpoint that a container has; the event is set when that ends."""
+        self._grantees: dict[int, str] = {}
+        """The container names of grants, if Docker has sent them."""
         self._endpoints = 0
         self._endpoint_added = asyncio.Event()
 
@@ -89,8 +91,19 @@ class ConflictDetector:
         """Docker is about to create an endpoint with the address, or to release it."""
         self._grants.setdefault(address, asyncio.Event())
 
+    def name_grant(self, address: int, container_name: str) -> None:
+        """Remember which container the address is for, until the grant ends."""
+        if (stale := self.find_grant(container_name)) is not None:  # Docker was killed during that start
+            del self._grantees[stale]
+        self._grantees[address] = container_name
+
+    def find_grant(self, container_name: str) -> int | None:
+        """The IPv4 address of the endpoint that Docker is about to create for the container."""
+        return next((address for address, name in self._grantees.items() if name == container_name), None)
+
     def end_grant(self, address: int) -> None:
         """The address has an endpoint now, or nobody wants it any more."""
+        self._grantees.pop(address, None)
         if (ended := self._grants.pop(address, None)) is not None:
             ended.set()
 

@@ -1,7 +1,7 @@
 """Docker's IPAM driver: takes addresses from the router's allocator.
 
-Docker's requests do not name the container. So the router records each address under an owner that is the
-address itself, in dotted form.
+Docker's releases do not name the container, nor do its requests before version 29. So the router records each
+address under an owner that is the address itself, in dotted form.
 """
 
 from __future__ import annotations
@@ -35,8 +35,6 @@ log = logging.getLogger(__name__)
 
 #: Shorter than the server's deadline, which leaves time to ask the allocator for the reason.
 _ALLOCATION_LIMIT_S: Final = 8.5
-#: For the last address of a container, if another host may have it now.
-_LAST_ADDRESS_S: Final = 1.5
 #: Other hosts answer within that time if they have free addresses.
 _PATIENCE_S: Final = 1.0
 #: That many requests for a default pool within this time, and no new network: Docker rejects the pool each
@@ -113,7 +111,8 @@ class IpamDriver:
     async def request_address(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_address_request(body)
         if request.pool is not None and request.pool.is_ipv6:
-            address = await choose_ipv6(self._router, request, request.pool)
+            ipv4 = self._conflicts.find_grant(request.container_name)  # Docker asks for that one first
+            address = await choose_ipv6(self._router, request, request.pool, ipv4)
             return protocol.address_reply(address, request.pool.subnet.prefix_len)
         if request.is_gateway and request.address is None and request.pool is not None:
             return protocol.address_reply(request.pool.subnet.address, request.pool.subnet.prefix_len)
@@ -130,6 +129,8 @@ class IpamDriver:
                     raise
                 # The same network exists there. No container uses the gateway, so hosts can share it.
                 return protocol.address_reply(request.address, request.pool.subnet.prefix_len)
+        if request.container_name:
+            self._conflicts.name_grant(cidr.address, request.container_name)
         return protocol.address_reply(cidr.address, cidr.prefix_len)
 
     async def release_address(self, body: Mapping[str, Any]) -> Reply:
@@ -217,14 +218,16 @@ class IpamDriver:
             self._conflicts.end_grant(cidr.address)
 
     async def _find_last_address(self, request: AddressRequest, pool: Pool) -> Cidr | None:
-        """Claim the address that the starting container had last, if it is known and free."""
-        last = await self._starts.find_last_address(pool)
+        """Claim the address that the starting container had last, if it is known and free.
+
+        The claim does not wait for other hosts, so it needs no shorter time limit than a new address.
+        """
+        last = await self._starts.find_last_address(pool, request.container_name)
         if last is None:
             return None
         try:
-            async with asyncio.timeout(_LAST_ADDRESS_S):
-                return await self._acquire(request._replace(address=last.address, is_optional=True))
-        except (RouterProblem, UsageProblem, TimeoutError) as problem:
+            return await self._acquire(request._replace(address=last.address, is_optional=True))
+        except (RouterProblem, UsageProblem) as problem:
             log.info("a container does not get its last address %s again: %s", last, describe_error(problem))
             return None
 
@@ -242,8 +245,9 @@ class IpamDriver:
         making_room = None
         if request.address is None and request.pool is not None:
             making_room = asyncio.create_task(self._make_room(request.pool.part.network))
+        key = request._replace(container_name="")  # any container may take over an abandoned allocation
         try:
-            return await self._pending.allocate(request, partial(self._retry_at_boot, request), self._limit_s)
+            return await self._pending.allocate(key, partial(self._retry_at_boot, request), self._limit_s)
         except TimeoutError:
             raise RouterProblem(await self._explain_wait(request)) from None
         finally:

@@ -1,4 +1,7 @@
-"""The part of the IPAM driver that is for IPv6. Addresses are random, so nothing is recorded or released."""
+"""The part of the IPAM driver that is for IPv6.
+
+Addresses are derived from the container's IPv4 address, or random, so nothing is recorded or released.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ import secrets
 
 from weave_cli.addresses import Cidr, format_address
 from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.contracts.ipv6 import choose_address6, derive_subnet6, find_ipv4
+from weave_cli.contracts.ipv6 import choose_address6, derive_address6, derive_subnet6, find_ipv4
 from weave_cli.errors import RouterProblem, UsageProblem
 from weave_cli.plugin.protocol import AddressRequest, Pool
 
@@ -19,11 +22,18 @@ async def find_default_subnet6(router: AsyncRouterClient) -> Cidr:
     return await router.find_subnet6() or derive_subnet6(await router.default_subnet())
 
 
-async def choose_ipv6(router: AsyncRouterClient, request: AddressRequest, pool: Pool) -> int:
-    """Raises UsageProblem for an address from `--ip6` that cannot be had."""
+async def choose_ipv6(
+    router: AsyncRouterClient, request: AddressRequest, pool: Pool, ipv4: int | None
+) -> int:
+    """ipv4: the address of the same endpoint, if it is known.
+
+    Raises UsageProblem for an address from `--ip6` that cannot be had.
+    """
     address = request.address
     if request.is_gateway:  # no container uses it
         return address or pool.subnet.address
+    if address is None and ipv4 is not None:
+        return derive_address6(pool.part, ipv4).address
     if address is None:
         return choose_address6(pool.part, secrets.randbits)
     if address == pool.subnet.address or find_ipv4(address) is not None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import os
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -38,6 +38,7 @@ CREATE TABLE IF NOT EXISTS addresses (
 CREATE TABLE IF NOT EXISTS container_addresses (
     container TEXT NOT NULL, network TEXT NOT NULL, address INTEGER NOT NULL, prefix_len INTEGER NOT NULL,
     is_configured INTEGER NOT NULL, PRIMARY KEY (container, network)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS container_names (name TEXT PRIMARY KEY, container TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS names (
     container TEXT NOT NULL, address INTEGER NOT NULL, fqdn TEXT NOT NULL,
     PRIMARY KEY (container, address, fqdn)) WITHOUT ROWID;
@@ -209,11 +210,19 @@ class Journal:
         """Addresses that the router holds for stopped containers, in the order in which these stopped."""
         return self._list_addresses("is_kept")
 
-    def save_container(self, container: str, entries: Iterable[ContainerAddress]) -> None:
-        """Replace the addresses of a container; without any, it is forgotten."""
-        with self._transaction():
+    def save_container(self, container: str, entries: Collection[ContainerAddress], name: str = "") -> None:
+        """Replace the addresses and the Docker name of a container; without addresses, it is forgotten."""
+        with self._transaction(is_durable=bool(entries)):
             self._database.execute("DELETE FROM container_addresses WHERE container = ?", (container,))
+            self._database.execute("DELETE FROM container_names WHERE container = ?", (container,))
             self._database.executemany("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entries)
+            if entries and name:
+                query = "INSERT OR REPLACE INTO container_names VALUES (?, ?)"
+                self._database.execute(query, (name, container))
+
+    def read_container_ids(self) -> dict[str, str]:
+        """The IDs of the containers with recorded addresses, by Docker name."""
+        return dict(self._rows("SELECT name, container FROM container_names", ()))
 
     def list_container_addresses(self) -> list[ContainerAddress]:
         query = "SELECT container, network, address, prefix_len, is_configured FROM container_addresses"
@@ -266,9 +275,9 @@ class Journal:
         return None if row is None else str(row[0])
 
     @contextmanager
-    def _transaction(self) -> Iterator[None]:
+    def _transaction(self, *, is_durable: bool = False) -> Iterator[None]:
         with _translated_errors(f"write {self._path}"), self._database:
-            self._database.execute("PRAGMA synchronous = NORMAL")
+            self._database.execute(f"PRAGMA synchronous = {'FULL' if is_durable else 'NORMAL'}")
             self._database.execute("BEGIN IMMEDIATE")
             yield
 

@@ -38,6 +38,7 @@ OLD_POOL_ID: Final = "weavepool"
 _GENERIC: Final = "com.docker.network.generic"
 _GATEWAY: Final = "com.docker.network.gateway"
 _ADDRESS_TYPE: Final = "RequestAddressType"
+_ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
 _CONNECTED_ROUTE: Final = 1
 
 _ENDPOINT_DIGITS: Final = 9
@@ -90,6 +91,8 @@ class AddressRequest(NamedTuple):
     is_gateway: bool
     is_optional: bool = False
     """Docker asked for any address, and this one is our choice."""
+    container_name: str = ""
+    """Sent by Docker 29.0 and later."""
 
 
 class CreateNetworkRequest(NamedTuple):
@@ -154,13 +157,16 @@ def parse_pool_request(body: Body) -> PoolRequest:
 def parse_address_request(body: Body) -> AddressRequest:
     """Raises UsageProblem for an unknown pool id or an invalid address."""
     address = _text(body, "Address")
-    options = body.get("Options") or {}
+    options = body.get("Options")
+    if not isinstance(options, Mapping):
+        options = {}
     pool = parse_pool_id(_text(body, "PoolID"))
     parse = parse_address6 if pool and pool.is_ipv6 else parse_address
     return AddressRequest(
         pool=pool,
         address=parse(address) if address else None,
-        is_gateway=isinstance(options, Mapping) and options.get(_ADDRESS_TYPE) == _GATEWAY,
+        is_gateway=options.get(_ADDRESS_TYPE) == _GATEWAY,
+        container_name=_text(options, _ENDPOINT_NAME),
     )
 
 

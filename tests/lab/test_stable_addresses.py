@@ -1,0 +1,116 @@
+"""Containers get the same IP and MAC addresses again after a detach, a restart or a power cut."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from tests.lab.asking import address, at_once, launch_joined, report, start
+from tests.lab.checks import pings, until
+from tests.lab.hosts import LabHost
+
+_PROXIED = "docker -H unix:///var/run/weave/weave.sock"
+
+
+def _call_ipam(host: LabHost, method: str, subnet: str, **fields: object) -> str:
+    """Call the plugin's IPAM driver as Docker does; returns the address in the response."""
+    body = json.dumps({"PoolID": f"weave-{subnet}-{subnet}", **fields})
+    socket = "--unix-socket /run/docker/plugins/weavemesh.sock"
+    response = json.loads(host.run(f"curl -sS {socket} -d '{body}' http://plugin/IpamDriver.{method}"))
+    assert not response.get("Error") and not response.get("Err"), response
+    return str(response.get("Address", "")).partition("/")[0]
+
+
+def test_explicitly_released_address_is_allocated_again(host: LabHost) -> None:
+    launch_joined([host])
+    host.run("docker run -d --init --name c1 busybox sleep 1d")
+    subnet = "net:10.32.8.0/24"
+    for _ in range(2):
+        assert host.run(f"weave attach {subnet} c1") == "10.32.8.1"
+        host.run(f"weave detach {subnet} c1")
+        assert host.run(f"weave expose {subnet}") == "10.32.8.1"
+        host.run(f"weave hide {subnet}")
+    api = "curl -sSf --unix-socket /run/weave/router.sock"
+    for path in ("script", "script/10.32.8.1", "script"):
+        assert host.run(f"{api} -X POST localhost/ip/script/10.32.8.0/24") == "10.32.8.1/24"
+        host.run(f"{api} -X DELETE localhost/ip/{path}")
+
+    # What Docker releases is allocated last.
+    first = start(host, "first")
+    host.run("docker rm -f first")
+    until(lambda: report(host).get("IPAM", {}).get("ActiveIPs") == 0, 20, "the address is released")
+    assert start(host, "second") != first
+
+
+def test_container_keeps_its_address_when_the_router_is_slow(host: LabHost) -> None:
+    launch_joined([host])
+    before = start(host, "web")
+    host.run("docker stop -t0 web && docker pause weave")
+    host.run("(sleep 4; docker unpause weave) & docker start web; wait")
+    assert address(host, "web") == before
+
+
+def test_requests_that_name_the_container_get_its_last_addresses(host: LabHost) -> None:
+    """Debian has no Docker 29, so this sends its requests: IPv4 first, then IPv6, both with the name."""
+    launch_joined([host], "--ipv6")
+    subnet, subnet6 = host.run(
+        "docker network inspect -f '{{range .IPAM.Config}}{{.Subnet}} {{end}}' weave"
+    ).split()
+
+    def request(name: str) -> tuple[str, str]:
+        options = {"com.docker.network.endpoint.name": name}
+        ipv4 = _call_ipam(host, "RequestAddress", subnet, Address="", Options=options)
+        ipv6 = _call_ipam(host, "RequestAddress", subnet6, Address="", Options=options)
+        _call_ipam(host, "ReleaseAddress", subnet, Address=ipv4)
+        return ipv4, ipv6
+
+    names = ["web", "web1", "web2", "db", "db.1", "db-1"]
+    last = {name: start(host, name) for name in names}
+    host.run(f"docker stop -t0 {' '.join(names)}")
+    first = dict(zip(names, at_once(*(partial(request, name) for name in names)), strict=True))
+    assert {name: ipv4 for name, (ipv4, _) in first.items()} == last
+    assert len({ipv6 for _, ipv6 in first.values()}) == len(names)
+
+    host.run("docker rename web old && docker create --name web --net=weave busybox")
+    assert request("old") == first["web"]
+    assert request("web")[0] not in last.values()
+
+    # Docker does not answer while it starts containers after a reboot.
+    host.kill_engine()
+    assert at_once(partial(request, "old"), partial(request, "db")) == [first["web"], first["db"]]
+    host.start_engine()
+
+
+def test_attached_containers_keep_their_mac_addresses(two_hosts: tuple[LabHost, LabHost]) -> None:
+    one, two = two_hosts
+    one.run("weave launch --ipv6", timeout=120)
+    two.run("weave launch --ipv6 --wait $HOST1", timeout=120)
+    one.run(f"{_PROXIED} run -d --init --restart=always --name proxied busybox sleep 1d")
+    one.run("docker run -d --init --restart=always --name attached busybox sleep 1d")
+    one.run("weave attach 10.32.9.1/12 attached")
+    two.run("docker run -d --init --net=weave --name client busybox sleep 1d")
+
+    def read_interface(container: str) -> list[str]:
+        """The MAC address, then the IPv4 and IPv6 addresses."""
+        script = "cat /sys/class/net/ethwe/address; ip -o addr show ethwe scope global"
+        mac, *rows = one.run(f"docker exec {container} sh -c '{script}'").splitlines()
+        return [mac, *(row.split()[3].partition("/")[0] for row in rows)]
+
+    before = {container: read_interface(container) for container in ("proxied", "attached")}
+    _, ipv4, ipv6 = before["proxied"]
+    pings(two, "client", ipv4)
+    pings(two, "client", ipv6)
+    one.power_off()
+    one.boot()
+    until(lambda: len(read_interface("proxied")) == 3, 90, "the proxy has attached the container")
+    until(lambda: one.run("weave attach 10.32.9.1/12 attached"), 60, "the other container is attached")
+    assert {container: read_interface(container) for container in before} == before
+    pings(two, "client", ipv4, timeout=60)
+    pings(two, "client", ipv6)
+
+    # The interface keeps its MAC address when its first IP address moves to another container.
+    one.run("weave attach 10.32.9.2/12 attached && weave detach 10.32.9.1/12 attached")
+    one.run("docker run -d --init --name next busybox sleep 1d && weave attach 10.32.9.1/12 next")
+    assert read_interface("next")[0] != read_interface("attached")[0]
+    pings(two, "client", "10.32.9.1")
+    pings(two, "client", "10.32.9.2")
