@@ -109,7 +109,13 @@ class Router:
             list_targets=lambda: self._targets.wanted(),
         )
         self._registry = make_registry(options, self._name, self._node)
-        self._contacts = PeerContacts(self._store, _clock, self._node.is_known, self._list_owners)
+        self._contacts = PeerContacts(
+            self._store,
+            _clock,
+            self._node.is_known,
+            self._list_owners,
+            rejections=self._node.rejections.current,
+        )
         parts = (self._node, self._allocator, self._registry, self._contacts)
         self._pump = Pump([part for part in parts if part is not None], _clock, self._settle)
         self._resumes = SENTINEL.exists() or options.resumes

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from weave_cli.addresses import Cidr, is_address6
+from weave_cli.contracts.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
@@ -37,8 +38,6 @@ _log = logging.getLogger(__name__)
 CHANNEL: Final = "nameserver"
 CHANNEL6: Final = "nameserver6"
 
-#: Most difference between the clocks of two hosts; beyond it Go routers close the connection.
-CLOCK_SKEW_LIMIT_S: Final = 900
 
 #: Tombstones are deleted after this time, by a sweep that runs as often.
 TOMBSTONE_LIFE_S: Final = 30 * 60.0
@@ -429,7 +428,7 @@ def _check_clock(timestamp: int, now: float) -> None:
     """Raise RemoteProtocolError, in the words of Go routers, if the sender's clock differs too much."""
     skew_s = timestamp - int(now)
     if abs(skew_s) > CLOCK_SKEW_LIMIT_S:
-        raise RemoteProtocolError(f"host clock skew of {skew_s}s exceeds {CLOCK_SKEW_LIMIT_S}s limit")
+        raise RemoteProtocolError(format_skew_error(skew_s))
 
 
 def _is_outlived(entry: Entry, now: float) -> bool:
