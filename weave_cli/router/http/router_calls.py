@@ -104,7 +104,8 @@ class RouterCalls:
     async def overview(self, _request: web.Request) -> web.Response:
         from weave_cli.router.http.status_page import make_overview
 
-        overview = make_overview(self._router.report(), self._router.networks.networks())
+        router = self._router
+        overview = make_overview(router.report(), router.networks.networks(), router.ipv6_subnets.find())
         return web.json_response(overview, headers={"Cache-Control": "no-store"})
 
     async def metrics(self, _request: web.Request) -> web.Response:
