@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import Cidr, Cidr6
+from weave_cli.addresses import Cidr, Cidr6, is_ipv6
 from weave_cli.contracts.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
 from weave_cli.contracts.networks import (
     AUTOMATIC,
@@ -84,6 +84,12 @@ class HostNetworkConfig:
     has_ipv6_networks: bool = False
     """Containers get IPv6 addresses, so a derived MTU must not fall below IPv6's minimum."""
 
+    @property
+    def source(self) -> str | None:
+        """The address that VXLAN devices send from; None lets the route decide."""
+        address = self.firewall.mesh_address
+        return None if address is None or address in ("0.0.0.0", "::") or "%" in address else address
+
     def limit_mtu(self, derived: int) -> int:
         """Raise a derived MTU to what containers need. If the underlay is too small, sleeve fragments."""
         return max(derived, MIN_IPV6_MTU) if self.has_ipv6_networks else derived
@@ -97,6 +103,8 @@ class HostNetworkConfig:
     @property
     def wants_vxlan6(self) -> bool:
         """Whether frames may travel by IPv6 in clear."""
+        if not is_ipv6(self.firewall.mesh_address or "::"):
+            return False
         trusted = self.firewall.clear_sources
         return self.uses_ipv6 and (trusted is None or any(isinstance(one, Cidr6) for one in trusted))
 
@@ -145,7 +153,13 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
     guard_problem = _try_guard(config)
     has_vxlan6 = config.wants_vxlan6 and not ipv6_problem
     vxlan, tap, refused = ensure_ports(
-        AUTOMATIC, config.vxlan_mac, mtu, config.udp_port, config.tunnel, has_vxlan6=has_vxlan6
+        AUTOMATIC,
+        config.vxlan_mac,
+        mtu,
+        config.udp_port,
+        config.tunnel,
+        has_vxlan6=has_vxlan6,
+        source=config.source,
     )
     exposed = _list_exposed(
         config.firewall, with_ipv6=not ipv6_problem and read_sysctl(_BRIDGE_WITHOUT_IPV6) == "0"
@@ -183,12 +197,13 @@ def ensure_ports(
     tunnel: TunnelSettings | None,
     *,
     has_vxlan6: bool = False,
+    source: str | None = None,
 ) -> tuple[Link, Link | None, list[str]]:
     """Connect a network's bridge with other hosts; returns VXLAN device, TAP device and refused sysctls."""
     port_mtu = find_port_mtu(network.bridge, mtu)
-    vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel)
+    vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel, source=source)
     if has_vxlan6:
-        ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, ipv6=True)
+        ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, ipv6=True, source=source)
     else:
         remove_link(network.vxlan6)
     return vxlan, ensure_tap_port(port_mtu, name=network.tap, bridge=network.bridge), ensure_sysctls(network)

@@ -6,6 +6,7 @@
     ip link set weave-vxlan up
 
 With a password and no trusted subnets it sends from the tunnel's address (`local`), and from no other.
+Without a tunnel it sends from the address of `--host`: peers learn the source, and reply to it.
 A device sends to one family, so hosts that are reached by IPv6 take a second one, with `local ::`.
 """
 
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from weave_cli.addresses import is_ipv6
 from weave_cli.contracts.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
 from weave_cli.contracts.overlays import WIREGUARD_OVERHEAD
 from weave_cli.host.bridge import get_bridge
@@ -58,14 +60,18 @@ def ensure_vxlan(
     tunnel: TunnelSettings | None = None,
     *,
     ipv6: bool = False,
+    source: str | None = None,
 ) -> Link:
     """Create or repair the device as an isolated port of the bridge.
 
-    tunnel: the WireGuard device for hosts with our password, if there is one. Replaces a device with another
-    UDP port, number or address. Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
+    tunnel: the WireGuard device for hosts with our password, if there is one. source: the address to send
+    from, if it is of this family. Replaces a device with another UDP port, number or address.
+    Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
     """
     name = network.vxlan6 if ipv6 else network.vxlan
-    local = None if tunnel is None else tunnel.vxlan_source
+    local = source if source is not None and is_ipv6(source) == ipv6 else None
+    if tunnel is not None:
+        local = tunnel.vxlan_source
     source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _ANY_PORTS
     wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
     if tunnel is not None:
@@ -102,14 +108,20 @@ def _read_config(link: Link) -> _Config:
     return _Config(
         vni=data.get_attr("IFLA_VXLAN_ID"),
         udp_port=data.get_attr("IFLA_VXLAN_PORT"),
-        local=data.get_attr("IFLA_VXLAN_LOCAL"),
+        local=data.get_attr("IFLA_VXLAN_LOCAL") or data.get_attr("IFLA_VXLAN_LOCAL6"),
         source_ports=(ports["low"], ports["high"]),
         learns=bool(data.get_attr("IFLA_VXLAN_LEARNING")),
     )
 
 
 def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> None:
-    local = {"vxlan_local6": "::"} if ipv6 else {"vxlan_local": config.local} if config.local else {}
+    local = (
+        {"vxlan_local6": config.local or "::"}
+        if ipv6
+        else {"vxlan_local": config.local}
+        if config.local
+        else {}
+    )
     with changing(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
         netlink.link(
             "add",

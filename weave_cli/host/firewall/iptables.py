@@ -93,10 +93,15 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
 
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """What `ensure_rules` would change, as lines for `iptables-restore`; none where all is well."""
-    facts = _with_ipv6_exposures(facts)
+    facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
     chains = wanted_chains(_with_host_state(facts, backend), ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
     return [line for table in _NEEDED for line in plan_repair(list_rules(program, table), chains, table)]
+
+
+def read_mesh_address(backend: str) -> str | None:
+    """The router's `--host` as its rules show it; None for all addresses."""
+    return with_router_facts(FirewallFacts(), list_rules(backend), list_rules(for_ipv6(backend))).mesh_address
 
 
 def find_docker_backends() -> list[str]:

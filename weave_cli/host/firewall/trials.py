@@ -19,7 +19,14 @@ from weave_cli.addresses import Cidr, format_address, is_ipv6, parse_any_cidr
 from weave_cli.contracts.firewall_trials import BlockedPort, BridgeTrial, Port, PortTrial
 from weave_cli.errors import HostProblem
 from weave_cli.host.binaries import run_program
-from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6, list_rules
+from weave_cli.host.firewall.iptables import (
+    LEGACY,
+    NFT,
+    find_backend,
+    for_ipv6,
+    list_rules,
+    read_mesh_address,
+)
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropper, list_base_chains, tracing
 from weave_cli.host.ip_sockets import family_of
 from weave_cli.host.netlink import (
@@ -132,7 +139,13 @@ class Path(NamedTuple):
 
 
 def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
-    """The one from another host, None for any that the default route leads to; None when there is none."""
+    """The one from another host, None for any that the default route leads to.
+
+    Returns None if there is none, or if `--host` has closed that family.
+    """
+    own = read_mesh_address(find_backend())
+    if own is not None and is_ipv6(own) != ipv6:
+        return None
     elsewhere = "3fff:fff::1" if ipv6 else "192.0.2.1"
     with open_netlink() as netlink, suppress(HostProblem), explained("find the way to other hosts"):
         (route,) = netlink.route("get", dst=other or elsewhere)
@@ -140,7 +153,9 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
         if source is not None and not source.startswith("fe80:"):
             device = dict(socket.if_nameindex())[route.get_attr("RTA_OIF")]
             gateway = None if ipv6 else route.get_attr("RTA_GATEWAY")  # in IPv6 most are link-local
-            return Path(device, source, other or gateway or elsewhere)
+            return Path(
+                device, source if own in (None, "0.0.0.0") else str(own), other or gateway or elsewhere
+            )
     return None
 
 

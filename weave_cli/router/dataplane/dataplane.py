@@ -30,9 +30,11 @@ class DataPlane:
 
     def __init__(self, settings: DataPlaneSettings, *, rng: random.Random) -> None:
         self._settings = settings
-        self.upkeep = HostUpkeep(make_network_config(settings))
+        config = make_network_config(settings)
+        self.upkeep = HostUpkeep(config)
         self._tasks = Tasks("the data path could not do its work")
         self.connections = OverlayConnections(settings, rng=rng, mtu=lambda: self.mtu, tasks=self._tasks)
+        self.connections.vxlan.source = config.source or ""
         self.macs = self.connections.sleeve.taps.automatic.fdb
         self.isolated_networks = IsolatedNetworkManager(
             settings.name,
@@ -41,6 +43,7 @@ class DataPlane:
             self._follow_isolated_networks,
             tunnel=settings.tunnel,
             has_vxlan6=lambda: self.upkeep.network.vxlan6_index is not None,
+            source=config.source,
         )
         #: Why this host must not use IPv6; empty if it may.
         self.ipv6_problem = ""

@@ -49,15 +49,20 @@ class IsolatedNetworkManager:
         *,
         tunnel: TunnelSettings | None = None,
         has_vxlan6: Callable[[], bool] = lambda: False,
+        source: str | None = None,
         idle_s: float = _IDLE_S,
     ) -> None:
-        """mtu: returns that of bridges, once `open` was called. tunnel: for hosts with our password."""
+        """mtu: returns that of bridges, once `open` was called. tunnel: for hosts with our password.
+
+        source: the address that VXLAN devices send from.
+        """
         self._us = us
         self._udp_port = udp_port
         self._mtu = mtu
         self._follow = follow
         self._tunnel = tunnel
         self._has_vxlan6 = has_vxlan6
+        self._source = source
         self._idle_s = idle_s
         self._used_at: dict[Network, float] = {}
         self._awaited: dict[Network, float] = {}
@@ -156,5 +161,11 @@ class IsolatedNetworkManager:
         bridge_mac, vxlan_mac = isolated_device_macs(self._us, network.vni)
         ensure_bridge(bridge_mac, self._mtu(), network)
         ensure_ports(
-            network, vxlan_mac, self._mtu(), self._udp_port, self._tunnel, has_vxlan6=self._has_vxlan6()
+            network,
+            vxlan_mac,
+            self._mtu(),
+            self._udp_port,
+            self._tunnel,
+            has_vxlan6=self._has_vxlan6(),
+            source=self._source,
         )

@@ -30,7 +30,7 @@ class DataPlaneSettings:
     name: PeerName
     mesh_port: int
     host: str | None = None
-    """Address of this host that sleeve uses; None for all."""
+    """Address of this host for frames of all overlays; None for all."""
     mtu: int | None = None
     docker_bridge: str = DOCKER_BRIDGE
     linger_s: float = LINGER_S
@@ -70,6 +70,7 @@ def make_network_config(settings: DataPlaneSettings) -> HostNetworkConfig:
         mtu=settings.mtu,
         firewall=FirewallFacts(
             mesh_port=settings.mesh_port,
+            mesh_address=settings.host,
             docker_bridge=settings.docker_bridge,
             control_address=settings.control_address,
             clear_sources=settings.clear_sources,

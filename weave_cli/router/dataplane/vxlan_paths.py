@@ -67,6 +67,8 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._mtu = 0
         #: Whether some hosts are connected by IPv6, so that the MTU has gone down.
         self.uses_ipv6 = False
+        #: The address that VXLAN devices send from outside the tunnel; empty if the route decides.
+        self.source = ""
 
     def open(self) -> None:
         """Listen for heartbeats, on new devices if they were made anew. Raises HostProblem."""
@@ -81,7 +83,7 @@ class VxlanPaths(Paths[VxlanConnection]):
 
     def connect(self, connection: Connection, mtu: int) -> None:
         """Prepare a connection, which starts later. Raises HostProblem if there is no route."""
-        end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else ""
+        end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else self.source
         self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
         self.overlays[end.conn_id] = VxlanConnection(
