@@ -42,7 +42,8 @@ def test_a_launch_knows_the_last_one_s_peers_and_name_as_far_as_it_is_told_to(tw
     assert one.run("docker ps -q") == "" and "is not present" in one.sh("weave status").stderr
     one.run("docker start weave")
     until(lambda: one.sh("weave status").status == 0, 60, "the router is back")
-    until(lambda: one.run("docker ps -a --format '{{.Names}}'") == "weaveplugin\nweave", 20, "all are back")
+    daemons = ["weaveplugin", "weaveproxy", "weave"]
+    until(lambda: one.run("docker ps -a --format '{{.Names}}'").split() == daemons, 20, "all are back")
     assert (targets(one), name(one)) == (changed, called)
 
     # Another range: what was of the old one is forgotten, and addresses are there at once.
