@@ -24,7 +24,7 @@ def owned(asked: Router) -> dict[str, int]:
 
 
 def lose_disk(router: Router) -> None:
-    for path in router.state.glob("weave.db*"):
+    for path in (*router.state.glob("weave.db*"), router.state / "share.json"):
         path.unlink()
 
 

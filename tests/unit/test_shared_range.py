@@ -27,7 +27,8 @@ def start(tmp_path: Path) -> Start:
         *arguments: str, owners: tuple[PeerName, ...] = (_US, _OTHER), whole: str = "10.40.0.0/16"
     ) -> Options:
         path = tmp_path / "weave.db"
-        path.unlink(missing_ok=True)
+        for file in tmp_path.iterdir():
+            file.unlink()
         store, ring = Store(path), Ring(parse_cidr(whole).network)
         store.save_peer_name(_US)
         if owners:

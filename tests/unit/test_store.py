@@ -194,7 +194,10 @@ def test_file_of_something_else_is_named(path: Path) -> None:
     path.write_bytes(b"certainly no database, " * 200)
     with pytest.raises(StoreProblem, match=f"^cannot open {path}: file is not a database") as problem:
         Store(path)
-    assert problem.value.hint == "Move the file away; the router then starts without addresses."
+    assert (
+        problem.value.hint
+        == "Move the file away; the router then recovers the addresses of running containers."
+    )
     assert path.read_bytes().startswith(b"certainly")
 
 
@@ -207,7 +210,10 @@ def test_damaged_file_is_named(store: Store, path: Path) -> None:
     path.write_bytes(data)
     with pytest.raises(StoreProblem, match=f"^cannot open {path}: .*malformed") as problem:
         Store(path)
-    assert problem.value.hint == "Move the file away; the router then starts without addresses."
+    assert (
+        problem.value.hint
+        == "Move the file away; the router then recovers the addresses of running containers."
+    )
 
 
 def test_file_of_another_format_is_named(path: Path) -> None:
@@ -225,7 +231,10 @@ def test_database_without_our_tables_is_named(path: Path) -> None:
         database.execute("PRAGMA user_version=1")
     with closing(Store(path)) as store, pytest.raises(StoreProblem, match="no such table") as problem:
         store.peer_name()
-    assert problem.value.hint == "Move the file away; the router then starts without addresses."
+    assert (
+        problem.value.hint
+        == "Move the file away; the router then recovers the addresses of running containers."
+    )
 
 
 def test_name_that_is_no_number_is_named(store: Store, path: Path) -> None:

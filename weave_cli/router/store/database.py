@@ -1,11 +1,13 @@
 """The router's database: a SQLite file with everything that it needs after a restart or power failure.
 
 It has the peer name, the address ring, addresses in use, and targets. WAL with synchronous=FULL: what was
-committed is on the disk. Changes are noted, and written together by `commit`.
+committed is on the disk. Changes are noted, and written together by `commit`. Name and ring also have a copy
+outside SQLite: see share_copy.py.
 """
 
 from __future__ import annotations
 
+import logging
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -20,8 +22,12 @@ from weave_cli.names import PeerName
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
 from weave_cli.router.store.disk import find_storage_problem
+from weave_cli.router.store.share_copy import ShareCopy, read_copy, remove_copy, write_copy
+
+log = logging.getLogger(__name__)
 
 _VERSION: Final = 1
+_GENERATION_KEY: Final = "share_generation"
 _SCHEMA: Final = """
 CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE ring_entry (
@@ -37,8 +43,9 @@ CREATE TABLE owned (
 );
 CREATE TABLE target (position INTEGER PRIMARY KEY, peer TEXT NOT NULL);
 """
+_SAVE_TEXT: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?)"
 
-_MOVE_AWAY: Final = "Move the file away; the router then starts without addresses."
+_MOVE_AWAY: Final = "Move the file away; the router then recovers the addresses of running containers."
 #: What to do about errors of SQLite, by words in their messages.
 _ADVICE: Final = {
     "not a database": _MOVE_AWAY,
@@ -66,6 +73,11 @@ class Store:
         self._ring_on_disk = RingOnDisk()
         self._next_position = 0
         self._write_error = ""
+        self._copy_path = path.with_name("share.json")
+        #: What the copy says of our share; None if it is missing or outdated.
+        self._copied_share: Share | None = None
+        self.is_new = False
+        """There was no earlier database, and no copy to restore it from."""
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             # The event loop is blocked meanwhile: better to fail soon if another router has the file.
@@ -74,6 +86,7 @@ class Store:
             raise self._problem("open", problem) from problem
         try:
             self._open()
+            self._restore_from_copy()
         except StoreProblem:
             self._db.close()
             raise
@@ -94,6 +107,8 @@ class Store:
                 self._note(f"DELETE FROM {table}")
             self._note("DELETE FROM meta WHERE key IN ('ring_start', 'ring_end')")
             self._ring_on_disk = RingOnDisk()
+            remove_copy(self._copy_path)
+            self._copied_share = None
         self.save_text("peer_name", str(int(name)))
         self.commit()
 
@@ -116,7 +131,7 @@ class Store:
         return str(rows[0][0]) if rows else None
 
     def save_text(self, key: str, text: str) -> None:
-        self._note("INSERT OR REPLACE INTO meta VALUES (?, ?)", key, text)
+        self._note(_SAVE_TEXT, key, text)
 
     # Methods of the allocator's Journal
 
@@ -131,7 +146,11 @@ class Store:
         ]
         seeds = tuple(PeerName(row[0]) for row in self._query("SELECT peer FROM seed ORDER BY peer"))
         self._ring_on_disk = RingOnDisk(Range(start, end), seeds, {one.token: one for one in entries})
-        return SavedState(Ring(Range(start, end), entries, seeds), self._holdings())
+        ring = Ring(Range(start, end), entries, seeds)
+        if self._us is not None and self._ring is None and _find_share(ring, self._us) != self._copied_share:
+            # Earlier releases do not maintain the copy: the next commit writes it.
+            self._ring, self._copied_share = ring, None
+        return SavedState(ring, self._holdings())
 
     def save_ring(self, ring: Ring) -> None:
         """Note the ring. Changes are computed by `commit`, as it changes with every address."""
@@ -155,9 +174,15 @@ class Store:
         """Write all noted changes or none; nothing is written if nothing changed."""
         statements = list(self._notes)
         ring_on_disk = self._ring_on_disk
+        copy = None
         if self._ring is not None:
             ring_on_disk = self._ring_on_disk.after(self._ring, self._us)
-            statements += ring_on_disk.statements_since(self._ring_on_disk)
+            changes = list(ring_on_disk.statements_since(self._ring_on_disk))
+            statements += changes
+            if changes or self._copied_share is None:
+                copy = self._make_copy(ring_on_disk)
+        if copy is not None:
+            statements.append((_SAVE_TEXT, (_GENERATION_KEY, str(copy.generation))))
         if statements:
             try:
                 self._write(statements)
@@ -167,6 +192,9 @@ class Store:
         self._write_error = ""
         self._ring_on_disk = ring_on_disk
         self._notes, self._ring = [], None
+        if copy is not None:
+            write_copy(self._copy_path, copy)
+            self._copied_share = _find_share(copy.ring, copy.name)
 
     def find_problem(self) -> Storage | None:
         """Why changes cannot be written, or soon cannot be; None if all is well."""
@@ -188,7 +216,8 @@ class Store:
             if complaint != "ok":
                 raise sqlite3.DatabaseError(f"database disk image is malformed: {complaint}")
             (version,) = self._db.execute("PRAGMA user_version").fetchone()
-            if version == 0:
+            self.is_new = version == 0
+            if self.is_new:
                 self._db.executescript(f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version={_VERSION}; COMMIT;")
             reserve_log(self._db, self._path)
         except sqlite3.Error as problem:
@@ -198,6 +227,38 @@ class Store:
                 f"{self._path} was written by another version of weave (format {version}, not {_VERSION})",
                 hint="Launch that version, or `weave reset` to start anew.",
             )
+
+    def _restore_from_copy(self) -> None:
+        """Take name and ring from the copy if the database has lost changes to them."""
+        copy = read_copy(self._copy_path)
+        if copy is None or copy.generation < (generation := self._read_generation()):
+            return
+        self._copied_share = _find_share(copy.ring, copy.name)
+        if copy.generation == generation:
+            return
+        log.warning("%s has lost data: restoring this host's share of the range from a copy", self._path)
+        if self.peer_name() != copy.name:
+            self._note("DELETE FROM owned")
+        self._note("DELETE FROM ring_entry")
+        self._note("DELETE FROM seed")
+        self._notes += RingOnDisk().after(copy.ring, None).statements_since(RingOnDisk())
+        self.save_text("peer_name", str(int(copy.name)))
+        self.save_text(_GENERATION_KEY, str(copy.generation))
+        self.commit()
+        self.is_new = False
+
+    def _read_generation(self) -> int:
+        return self._number(_GENERATION_KEY) or 0
+
+    def _make_copy(self, stored: RingOnDisk) -> ShareCopy | None:
+        """The next copy; None if our share has not changed."""
+        if self._us is None or stored.whole is None:
+            return None
+        entries = sorted(stored.entries.values(), key=lambda entry: entry.token)
+        ring = Ring(stored.whole, entries, stored.seeds)
+        if _find_share(ring, self._us) == self._copied_share:
+            return None
+        return ShareCopy(self._read_generation() + 1, self._us, ring)
 
     def _note(self, sql: str, *values: object) -> None:
         self._notes.append((sql, values))
@@ -249,6 +310,12 @@ class Store:
 
 
 Statement = tuple[str, tuple[object, ...]]
+#: The whole range, the peers that divided it first, and our parts of it.
+Share = tuple[Range, tuple[PeerName, ...], list[Range]]
+
+
+def _find_share(ring: Ring, us: PeerName) -> Share:
+    return ring.whole, ring.seeds, ring.owned_by(us)
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,7 +345,7 @@ class RingOnDisk:
         """Statements that turn the earlier state into this one."""
         if self.whole is not None and self.whole != before.whole:
             for key, value in (("ring_start", self.whole.start), ("ring_end", self.whole.end)):
-                yield "INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, str(value))
+                yield _SAVE_TEXT, (key, str(value))
         if self.seeds != before.seeds:
             yield "DELETE FROM seed", ()
             for seed in self.seeds:

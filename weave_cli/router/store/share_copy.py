@@ -1,0 +1,86 @@
+"""A second copy of the peer name and the ring, in a file next to the database.
+
+SQLite opens a database with a truncated or deleted log without an error, as an earlier or empty one. A router
+that trusted it would divide the range again, or allocate from parts that it has given away. The copy is
+written whenever this host's share of the range changes. Both have a generation number, so the later one wins.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from weave_cli.addresses import Range
+from weave_cli.errors import RemoteProtocolError
+from weave_cli.names import PeerName
+from weave_cli.router.ipam.ring import Entry, Ring
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class ShareCopy:
+    generation: int
+    name: PeerName
+    ring: Ring
+
+
+def read_copy(path: Path) -> ShareCopy | None:
+    """None if the file is missing or invalid."""
+    try:
+        saved = json.loads(path.read_bytes())
+        entries = [
+            Entry(token=int(token), peer=PeerName(int(peer)), version=int(version), free=int(free))
+            for token, peer, version, free in saved["entries"]
+        ]
+        seeds = [PeerName(int(seed)) for seed in saved["seeds"]]
+        ring = Ring(Range(int(saved["start"]), int(saved["end"])), entries, seeds)
+        ring.check()
+        return ShareCopy(int(saved["generation"]), PeerName(int(saved["name"])), ring)
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, TypeError, KeyError, RemoteProtocolError) as error:
+        log.warning("ignoring invalid file %s: %s", path, error)
+        return None
+
+
+def write_copy(path: Path, copy: ShareCopy) -> None:
+    """Replace the file durably. If that fails it is removed, because an outdated copy must not be used."""
+    ring = copy.ring
+    saved = {
+        "generation": copy.generation,
+        "name": copy.name,
+        "start": ring.whole.start,
+        "end": ring.whole.end,
+        "seeds": ring.seeds,
+        "entries": [(entry.token, entry.peer, entry.version, entry.free) for entry in ring.entries],
+    }
+    temporary = path.with_suffix(".tmp")
+    try:
+        with temporary.open("w") as file:
+            json.dump(saved, file)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(path)
+        _sync_directory(path.parent)
+    except OSError as error:
+        log.warning("cannot write %s: %s", path, error.strerror)
+        remove_copy(temporary)
+        remove_copy(path)
+
+
+def remove_copy(path: Path) -> None:
+    with suppress(OSError):
+        path.unlink()
+
+
+def _sync_directory(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
