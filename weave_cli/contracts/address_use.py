@@ -9,9 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
+from typing import Final
 
 from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.contracts.reports import Ipam, RingEntry
+
+#: Owner of addresses that the router found in use after it lost data, until their containers are known.
+RECOVERED_OWNER: Final = "weave:recovered"
 
 
 class GivenBy(Enum):

@@ -25,6 +25,7 @@ from weave_cli.containers.attachments import (
     read_resources_in_use,
 )
 from weave_cli.containers.client import read_engine_facts
+from weave_cli.contracts.address_use import RECOVERED_OWNER
 from weave_cli.daemons.timeouts import wait_for_event
 from weave_cli.errors import (
     DockerProblem,
@@ -39,6 +40,7 @@ from weave_cli.plugin.allocations import ReleaseQueue
 from weave_cli.plugin.journal import HeldAddress, Journal
 from weave_cli.plugin.network_config import default_config, parse_config
 from weave_cli.plugin.orphans import LeakCounter, Orphans, OrphanTracker
+from weave_cli.plugin.unrecorded_endpoints import UnrecordedEndpoints
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.registration.dns_names import CONTAINER_ID, read_registered
 
@@ -63,8 +65,10 @@ class Reconciler:
         leaks: LeakCounter,
         *,
         drivers: Collection[str],
+        unrecorded: UnrecordedEndpoints | None = None,
         interval_s: float = RECONCILE_INTERVAL_S,
     ) -> None:
+        self._unrecorded = unrecorded
         self._docker = docker
         self._router = router
         self._journal = journal
@@ -112,8 +116,11 @@ class Reconciler:
     async def _find_orphans(self) -> Orphans:
         networks = [one for one in await self._docker.call(list_driver_networks) if one.uses(self._drivers)]
         self._record_options(networks)
+        self._restore_addresses(networks)
         owned = await self._router.list_owned()
-        addresses = {cidr.address for cidrs in owned.values() for cidr in cidrs}
+        addresses = {
+            cidr.address for owner, cidrs in owned.items() if owner != RECOVERED_OWNER for cidr in cidrs
+        }
         named = await self._read_named()
         # Read before Docker, or whatever is created in between would look orphaned.
         held = self._journal.list_held()
@@ -131,6 +138,14 @@ class Reconciler:
             owners=frozenset(one for one in owned if CONTAINER_ID.fullmatch(one)) - known.running,
             named=named - known.running,
         )
+
+    def _restore_addresses(self, networks: Collection[DockerNetwork]) -> None:
+        """Record the allocated addresses of endpoints that the journal has lost."""
+        subnets = {network.subnet for network in networks if network.address_driver in self._drivers}
+        for cidr in self._unrecorded.list_cidrs() if self._unrecorded else ():
+            if str(cidr.subnet) in subnets and self._journal.find_serial(cidr.address) is None:
+                log.warning("a container has %s, which the journal had lost", cidr)
+                self._journal.save_address(cidr.address, cidr.prefix_len)
 
     async def _read_named(self) -> frozenset[str]:
         """Containers whose DNS names were registered on this host."""

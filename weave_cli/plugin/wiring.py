@@ -41,6 +41,7 @@ from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
 from weave_cli.plugin.start_detection import StartDetector
+from weave_cli.plugin.unrecorded_endpoints import UnrecordedEndpoints
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.registration.router_monitor import RouterMonitor, StartupGrace
 from weave_cli.settings import Settings, plugin_look_s
@@ -71,7 +72,10 @@ class Plugin:
         startup = StartupGrace()
         links = self._links = VethPairs(journal, startup, router)
         releases = self._releases = ReleaseQueue(router, journal)
-        conflicts = self._conflicts = ConflictDetector(journal, lambda *ids: docker.call(has_endpoint, *ids))
+        unrecorded = UnrecordedEndpoints(journal)
+        conflicts = self._conflicts = ConflictDetector(
+            journal, lambda *ids: docker.call(has_endpoint, *ids), is_unrecorded_in_use=unrecorded.has_address
+        )
         keeper = self._keeper = AddressKeeper(docker, journal, releases, drivers=drivers)
         # A service has its sockets from systemd.
         is_container = not options.managed and all(one.inode is not None for one in sockets.values())
@@ -103,6 +107,7 @@ class Plugin:
             links,
             self._leaks,
             drivers=drivers,
+            unrecorded=unrecorded,
             interval_s=interval_s,
         )
         self._monitor.add_listener(releases.wake)

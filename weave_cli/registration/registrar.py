@@ -31,6 +31,7 @@ from weave_cli.daemons.program import supervise
 from weave_cli.daemons.tasks import cancel
 from weave_cli.errors import DockerProblem, RouterProblem
 from weave_cli.registration.address_reaper import AddressReaper
+from weave_cli.registration.attached_addresses import claim_attached
 from weave_cli.registration.dns_names import DnsName, read_registered
 from weave_cli.registration.router_monitor import RouterMonitor
 
@@ -104,9 +105,7 @@ class Registrar(ABC):
                     await work()
                 except DockerProblem as problem:
                     log.warning("%s", problem)
-                    if not self._has_retry:  # the comparison finds whatever was missed
-                        self._has_retry = True
-                        self._schedule(_RETRY_S, self._compare_all)
+                    self._compare_later()  # the comparison finds whatever was missed
         finally:
             await cancel(reaping)
 
@@ -117,6 +116,11 @@ class Registrar(ABC):
 
     def _schedule(self, delay_s: float, work: Callable[[], Awaitable[None]]) -> None:
         asyncio.get_running_loop().call_later(delay_s, self._queue.put_nowait, work)
+
+    def _compare_later(self) -> None:
+        if not self._has_retry:
+            self._has_retry = True
+            self._schedule(_RETRY_S, self._compare_all)
 
     async def _handle(self, event: Event) -> None:
         if not isinstance(event, ContainerEvent):
@@ -189,6 +193,10 @@ class Registrar(ABC):
         The router is asked first, or a container that starts in between would look dead.
         """
         self._has_retry = False
+        if self._monitor.contact is not None:
+            with self._logging_failure("register the addresses of attached containers"):
+                if not await claim_attached(self._docker, self._router):
+                    self._compare_later()
         if (domain := self._domain) is None:
             return
         unreported, self._unreported = self._unreported, set()

@@ -237,6 +237,8 @@ class Router:
             self._targets.expect(self._options.peers)
         # Before anybody can ask for an address: a copy must not give out those of its original.
         await unless(stopping, self._guard.begin(self._transport.dial, self._options.port))
+        if self.addresses:
+            await self.addresses.recovery.start(is_new_database=self._store.is_new)
         for api in self._apis:
             await api.start()
         if self.names and resumes:  # containers are asking already

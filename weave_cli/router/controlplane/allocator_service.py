@@ -17,6 +17,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from weave_cli.addresses import Address, Cidr, Range, format_address, parse_address
 from weave_cli.errors import RouterProblem, UsageProblem
 from weave_cli.names import ANONYMOUS_OWNER, PeerName
+from weave_cli.router.controlplane.address_recovery import AddressRecovery
+from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import Answered, Cancelled, Refused
 from weave_cli.router.networks.definitions import Definition
@@ -44,6 +46,7 @@ class AllocatorService:
         self._allocator = allocator
         self._clock = clock
         self._pump = pump
+        self.recovery = AddressRecovery(allocator, clock, pump)
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Answered | Cancelled]] = {}
         self._late_claims: dict[int, str] = {}
@@ -81,6 +84,7 @@ class AllocatorService:
         """Claim this address; False if we cancelled the operation."""
         offset = self._find_offset(ident, _only(cidr.address))
         allocated = shift(cidr, -offset)
+        self.recovery.before_claim(cidr.address, is_in_use=no_error_on_unknown)
         try:
             end = await self._ask(
                 lambda request: self._allocator.claim(
@@ -110,11 +114,16 @@ class AllocatorService:
 
     def free(self, ident: str, address: Address) -> None:
         offset = self._find_offset(ident, _only(address))
-        self._allocator.free(format_address(address) if offset else ident, address - offset, self._clock())
+        if not self.recovery.intercept_release(owner_name(ident, address), address):
+            owner = format_address(address) if offset else ident
+            self._allocator.free(owner, address - offset, self._clock())
         self._pump()
 
     def delete(self, ident: str, *, reuse_last: bool = False) -> None:
-        self._allocator.delete(ident, self._clock(), reuse_last=reuse_last)
+        cidrs = self._allocator.cidrs_of(ident)
+        intercepted = [cidr for cidr in cidrs if self.recovery.intercept_release(ident, cidr.address)]
+        if not intercepted or len(intercepted) < len(cidrs):
+            self._allocator.delete(ident, self._clock(), reuse_last=reuse_last)
         self._pump()
 
     def owned(self) -> Mapping[str, Sequence[Cidr]]:
@@ -173,6 +182,7 @@ class AllocatorService:
             if not future.done():
                 future.set_result(Cancelled(request))
         self._waiting.clear()
+        self.recovery.stop()
 
     def _read_networks(self) -> None:
         networks = list(self._list_networks())

@@ -75,6 +75,7 @@ class Allocator(Gossiper):
         #: A copy of the state that was sent last, and its bytes: a broadcast asks once for each neighbour.
         self._encoded: tuple[State, bytes] | None = None
         self._retry_at: float | None = None
+        self._peer_deadline: float | None = None
         if setup.seeds and not self._pool.has_ring:
             self._pool.divide(setup.seeds)
 
@@ -117,6 +118,26 @@ class Allocator(Gossiper):
         else:
             self._operations.wait_for_ring(request, now)
             self._keep_awake(now)
+
+    def wait_for_peer(self, deadline: float) -> None:
+        """Neither divide the range nor allocate before a peer has sent its state, or until the deadline.
+
+        For a router that lost data: others may own addresses that it takes to be its own.
+        """
+        self._peer_deadline = deadline
+        self._operations.is_paused = True
+
+    def drop_claim(self, ident: str, address: int) -> None:
+        """Undo a claim, granted or pending, without offering the address to pending requests."""
+        self._operations.drop_claim(ident, address)
+        for cidr in self._pool.allocations.find(ident, Range(address, address + 1)):
+            self._pool.release(ident, cidr)
+
+    def owner_of(self, address: int) -> str | None:
+        return self._pool.allocations.owner_of(address)
+
+    def cidrs_of(self, ident: str) -> list[Cidr]:
+        return self._pool.allocations.cidrs_of(ident)
 
     def reserve(self, parts: Iterable[Range]) -> None:
         """Keep these parts of the range for those who ask for addresses there, while others are free."""
@@ -282,14 +303,18 @@ class Allocator(Gossiper):
         return self._operations.next_event()
 
     def next_wake(self) -> float | None:
-        return self._retry_at
+        return min((at for at in (self._retry_at, self._peer_deadline) if at is not None), default=None)
 
     def on_wake(self, now: float) -> None:
         """Retry pending operations, and propose again while there is no ring."""
+        if self._peer_deadline is not None and now >= self._peer_deadline:
+            log.warning("no other host has connected: allocating addresses from this host's records")
+            self._end_wait_for_peer(now)
         if self._retry_at is None or now < self._retry_at:
             return
         self._retry_at = None
-        if self._waits and not self._pool.has_ring and self._election.shall_propose_again(self._rng):
+        needs_ring = self._waits and not self._pool.has_ring and not self._operations.is_paused
+        if needs_ring and self._election.shall_propose_again(self._rng):
             self._propose(now)
         self._refuse_waiting()
         self._operations.tick(now)
@@ -298,6 +323,8 @@ class Allocator(Gossiper):
     def set_back(self, by_s: float) -> None:
         if self._retry_at is not None:
             self._retry_at -= by_s
+        if self._peer_deadline is not None:
+            self._peer_deadline -= by_s
 
     def other_owners(self) -> set[PeerName]:
         """Other peers that own addresses, and were not removed from the mesh for good."""
@@ -321,7 +348,7 @@ class Allocator(Gossiper):
         """Start an election, or as an observer ask others for their ring; nothing if that is running
         already.
         """
-        if not self._election.is_running:
+        if not self._election.is_running and not self._operations.is_paused:
             self._propose(now)
             self._keep_awake(now)
 
@@ -346,6 +373,14 @@ class Allocator(Gossiper):
             self._finish_election(now)
         elif sender is not None and self._election.is_voter:
             self.begin_election(now)
+        if self._operations.is_paused:
+            self._end_wait_for_peer(now)
+
+    def _end_wait_for_peer(self, now: float) -> None:
+        self._peer_deadline = None
+        self._operations.is_paused = False
+        self._refuse_waiting()
+        self._operations.retry(now)
 
     def _merge(self, state: State, now: float) -> None:
         assert state.ring is not None

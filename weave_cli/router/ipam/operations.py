@@ -106,6 +106,8 @@ class Operations:
         self._awaited: set[Cidr] = set()
         #: Addresses that Docker's containers had and may want again; none of them runs.
         self._spare: set[int] = set()
+        #: Requests for addresses that are not yet in use stay pending.
+        self.is_paused = False
 
     @property
     def is_waiting(self) -> bool:
@@ -152,6 +154,9 @@ class Operations:
         self.claims = [one for one in self.claims if one.request != request]
         self.allocations = [one for one in self.allocations if one.request != request]
 
+    def drop_claim(self, ident: str, address: int) -> None:
+        self.claims = [one for one in self.claims if (one.ident, one.cidr.address) != (ident, address)]
+
     def refuse(self, request: int, reason: str) -> None:
         self._events.append(Refused(request, reason))
 
@@ -175,7 +180,10 @@ class Operations:
 
     def tick(self, now: float) -> None:
         """Called every few seconds: ask again those who did not answer, and those who had no space."""
-        self.allocations = [one for one in self.allocations if not self._use_free(one, takes_reserved=True)]
+        if not self.is_paused:
+            self.allocations = [
+                one for one in self.allocations if not self._use_free(one, takes_reserved=True)
+            ]
         self._forget_questions()
         for claim in self.claims:
             claim.asked = None
@@ -228,7 +236,7 @@ class Operations:
         if found:
             self._events.append(Answered(pending.request, found[0]))
             return True
-        if not self._has_ring(now):
+        if not self._has_ring(now) or self.is_paused:
             return False
         if self._use_free(pending):
             return True
@@ -282,6 +290,8 @@ class Operations:
             return self._refuse(pending, f"address {cidr} {_in_use_by(holder, cidr, is_inside=is_inside)}")
         if is_inside and not self._has_ring(now):
             return self._answer_early(pending)
+        if is_inside and self.is_paused and not pending.no_error_on_unknown:
+            return False
         owner = pool.owner_of(cidr.address)
         if is_inside and owner != self._us:
             return self._claim_elsewhere(pending, owner)

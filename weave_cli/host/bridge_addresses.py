@@ -1,0 +1,46 @@
+"""The addresses that are in use on weave's bridges, as the kernel reports them.
+
+Unlike the databases of router and plugin, this cannot be lost or out of date while containers run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from weave_cli.addresses import Cidr
+from weave_cli.contracts.networks import find_network
+from weave_cli.host.container_links import read_addresses_behind, read_container_addresses
+from weave_cli.host.netlink import dump_addresses, dump_links
+
+
+class BridgeAddress(NamedTuple):
+    """An IPv4 or IPv6 address of a container, or of the host."""
+
+    cidr: Cidr
+    bridge: str
+    port: str
+    """The host's end of the container's veth pair; empty for an address of the bridge itself."""
+
+    def is_on_container(self) -> bool:
+        """Whether the container behind the port still has the address."""
+        return any(cidr.address == self.cidr.address for cidr in read_addresses_behind(self.port))
+
+
+def list_bridge_addresses() -> list[BridgeAddress]:
+    """Addresses on the automatic network and on isolated ones. Raises OSError."""
+    return list(_read())
+
+
+def _read() -> Iterator[BridgeAddress]:
+    links = dump_links()
+    bridges = {link.index: link.name for link in links if link.kind == "bridge" and find_network(link.name)}
+    for index, cidrs in dump_addresses(with_ipv6=True).items():
+        if index in bridges:
+            yield from (BridgeAddress(cidr, bridges[index], "") for cidr in cidrs)
+    for link in links:
+        if link.master in bridges and link.is_guest and link.namespace is not None:
+            with suppress(OSError):  # the container has just exited
+                cidrs = read_container_addresses(link.namespace).get(link.peer, [])
+                yield from (BridgeAddress(cidr, bridges[link.master], link.name) for cidr in cidrs)
