@@ -190,7 +190,7 @@ class ApiRouter:
     async def rejoin(self) -> Rejoined:
         return Rejoined.NOTHING
 
-    async def inquire(self, want: str) -> list[dict[str, Any]]:
+    async def inquire(self, want: str, about: Sequence[str] = ()) -> list[dict[str, Any]]:
         if want != "facts":
             raise UsageProblem(f"nobody can be asked for {want!r}")
         return [{"name": "7a:42:00:00:00:02", "nickname": "host2", "content": {"mtu": 1450}}]

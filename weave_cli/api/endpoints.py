@@ -182,9 +182,10 @@ def release_anonymous(address: int) -> Call[bool]:
     return Call(method="DELETE", path=path, form=(("reuse-last", "true"),), read=answers.read_released)
 
 
-def inquire(want: str) -> Call[list[dict[str, Any]]]:
+def inquire(want: str, about: Iterable[str] = ()) -> Call[list[dict[str, Any]]]:
     """`name`, `nickname` and `content` of each peer; content is None where it does not answer."""
-    return Call(method="GET", path=_path("inquiry", want), accept=_JSON, read=answers.read_inquiry)
+    form = tuple(("about", argument) for argument in about)
+    return Call(method="GET", path=_path("inquiry", want), form=form, accept=_JSON, read=answers.read_inquiry)
 
 
 def leave() -> Call[None]:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from weave_cli.contracts.network_scope import FALSE_VALUES
 from weave_cli.contracts.networks import derive_isolated_network
 from weave_cli.errors import UsageProblem
 from weave_cli.names import (
@@ -28,7 +29,6 @@ from weave_cli.names import (
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
 _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
-_FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 _KNOWN: Final = frozenset({MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION})
 
 _SMALLEST_MTU: Final = 68  # minimum for IPv4, RFC 791
@@ -84,7 +84,7 @@ def _parse_flag(texts: Mapping[str, str], option: str, *, default: bool) -> bool
     text = texts.get(option)
     if text is None:
         return default
-    if text in _TRUE or text in _FALSE:
+    if text in _TRUE or text in FALSE_VALUES:
         return text in _TRUE
     raise UsageProblem(f"invalid value of option {option}: {text!r}", hint="Use true or false.")
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 from weave_cli.addresses import parse_cidr
+from weave_cli.contracts.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.errors import StoreProblem, UsageProblem, WeaveError
 from weave_cli.plugin import protocol
 from weave_cli.plugin.conflicts import ConflictDetector
@@ -41,12 +42,15 @@ class NetworkDriver:
         is_global: bool,
         on_unknown_network: Callable[[], Awaitable[None]] | None = None,
         on_unused: Callable[[str], None] = lambda key: None,
+        check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]] | None = None,
     ) -> None:
         """name: of the driver; is_global: Docker shares its networks between hosts.
 
         on_unknown_network: awaited when a container joins a network that we were not told about; on_unused:
         called with the key of an isolated network that was deleted or that a container has left.
+        check_other_hosts: raises UsageProblem if another host uses one of the addresses on that bridge.
         """
+        self._check_other_hosts = check_other_hosts
         self._on_unused = on_unused
         self._on_unknown_network = on_unknown_network
         self._name = name
@@ -119,6 +123,8 @@ class NetworkDriver:
         if request.address is not None and self._journal.find_serial(request.address) is not None:
             # The last chance to notice: here Docker names the endpoint for the first time.
             await self._conflicts.check(request.address, besides=request.endpoint_id)
+        else:
+            await self._check_unallocated(request)
         self._journal.save_endpoint(
             request.endpoint_id, request.network_id, request.cidr, request.interface_name, request.address6
         )
@@ -136,6 +142,17 @@ class NetworkDriver:
         self._conflicts.count_endpoint()
         log.debug("endpoint %s: %s %s", request.endpoint_id, request.cidr, mac)
         return protocol.endpoint_reply(request, mac)
+
+    async def _check_unallocated(self, request: CreateEndpointRequest) -> None:
+        """Refuse addresses that did not come from the router's allocator if another host uses them."""
+        config = self._journal.find_network(request.network_id)
+        if self._check_other_hosts is None or self._is_global or config is None:
+            return
+        if config.isolated_network == request.network_id:  # it exists on this host only
+            return
+        network = derive_isolated_network(config.isolated_network) if config.isolated_network else AUTOMATIC
+        addresses = [address for address in (request.address, request.address6) if address is not None]
+        await self._check_other_hosts(network.bridge, addresses)
 
     def _choose_mac(self, request: CreateEndpointRequest) -> str | None:
         """The MAC address to use; None for a random one. The user may have set `--mac-address`."""

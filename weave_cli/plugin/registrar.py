@@ -1,7 +1,7 @@
 """Which names the plugin registers: those on its Docker networks, and those of `weave attach`.
 
-On networks that exist on this host only, Docker gives out addresses without regard to other hosts. So the
-names of their containers must stay here.
+Docker's own IPAM driver assigns addresses without regard to other hosts. So names stay on this host if their
+network exists only here, or if other hosts may have assigned the same address in it.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection, Mapping, Sequence, Set
+from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
@@ -20,12 +21,12 @@ from weave_cli.containers.events import Event, NetworkEvent
 from weave_cli.containers.facts import NetworkEndpoint, RunningContainer
 from weave_cli.containers.networks import list_rows
 from weave_cli.contracts.ipv6 import list_derived
-from weave_cli.errors import StoreProblem, UsageProblem
+from weave_cli.contracts.network_scope import is_host_only, list_uncoordinated_subnets
+from weave_cli.errors import StoreProblem
 from weave_cli.host.container_links import read_addresses_behind
 from weave_cli.host.veth import is_link_present
-from weave_cli.names import GLOBAL_DRIVER, HOST_LINK_PREFIX
+from weave_cli.names import HOST_LINK_PREFIX
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_config import parse_config
 from weave_cli.plugin.protocol import host_link
 from weave_cli.registration.dns_names import DnsName, make_names
 from weave_cli.registration.registrar import Registrar
@@ -42,8 +43,16 @@ _SUBSCRIPTION_GAP_S: Final = 60.0
 #: A connection that a restart of the plugin interrupted still looks like one. It is undone within this time.
 _UNDO_S: Final = 10.0
 
-#: Subnets of a network that exists on this host only; None for a network of all hosts.
-LocalSubnets = tuple[Cidr, ...] | None
+
+@dataclass(frozen=True, slots=True)
+class Uncoordinated:
+    """Subnets of a network of all hosts in which only fixed addresses can be taken to be unique."""
+
+    subnets: tuple[Cidr, ...]
+
+
+#: A tuple: the subnets of a network that exists on this host only. None: all names are for all hosts.
+LocalSubnets = tuple[Cidr, ...] | Uncoordinated | None
 
 
 class PluginRegistrar(Registrar):
@@ -81,9 +90,7 @@ class PluginRegistrar(Registrar):
             return
         elif event.action == "connect":
             self._update_later(event.container_id, _START_DELAY_S)
-            if event.driver != GLOBAL_DRIVER:  # never of one host only, so Docker need not be asked
-                self._networks[event.network_id] = None
-            elif event.network_id not in self._networks:
+            if event.network_id not in self._networks:
                 self._networks = await self._docker.call(list_scopes, self._drivers)
         elif event.action == "disconnect" and event.container_id in self._names:
             await self._update(event.container_id)
@@ -138,12 +145,11 @@ def make_endpoint_names(
         return set()
     more = (f"{container.name}.{domain}", f"{container.service}.{domain}", *endpoint.aliases)
     names: set[DnsName] = set()
-    for address in map(parse_any_address, filter(None, (endpoint.address, endpoint.address6))):
-        local_subnet = ""
-        if (subnets := networks[endpoint.network_id]) is not None:
-            alone = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
-            local_subnet = str(next((one for one in subnets if address in one.network), alone))
-        names |= make_names(container, address, domain, more, local_subnet)
+    for text, is_fixed in ((endpoint.address, endpoint.is_fixed), (endpoint.address6, endpoint.is_fixed6)):
+        if text:
+            address = parse_any_address(text)
+            subnet = _find_local_subnet(address, networks[endpoint.network_id], is_fixed=is_fixed)
+            names |= make_names(container, address, domain, more, "" if subnet is None else str(subnet))
     return names
 
 
@@ -153,18 +159,17 @@ def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubn
 
 
 def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
-    """A network of driver `weave` is on other hosts, too, if Docker shares it by a cluster store, if an
-    option joins it with networks there, or if it is part of the automatic network.
-    """
-    if row["Driver"] != GLOBAL_DRIVER or row.get("Scope") != "local":
+    if is_host_only(row):
+        return tuple(parse_any_cidr(one).subnet for one in list_subnets(row))
+    subnets = list_uncoordinated_subnets(row)
+    return Uncoordinated(subnets) if subnets else None
+
+
+def _find_local_subnet(address: int, scope: LocalSubnets, *, is_fixed: bool) -> Cidr | None:
+    """The address's subnet if its names must stay on this host."""
+    if scope is None:
         return None
-    try:
-        config = parse_config(GLOBAL_DRIVER, row["Id"], row.get("Options") or {})
-        alone = parse_config(GLOBAL_DRIVER, row["Id"], {})
-    except UsageProblem:  # Docker would not have made it
-        return None
-    return (
-        None
-        if config.isolated_network != alone.isolated_network
-        else tuple(parse_any_cidr(one).subnet for one in list_subnets(row))
-    )
+    if isinstance(scope, Uncoordinated):
+        return None if is_fixed else next((one for one in scope.subnets if address in one.network), None)
+    alone = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
+    return next((one for one in scope if address in one.network), alone)

@@ -38,6 +38,7 @@ from weave_cli.plugin.orphans import LeakCounter
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.reconciler import RECONCILE_INTERVAL_S, Reconciler
 from weave_cli.plugin.registrar import PluginRegistrar
+from weave_cli.plugin.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
 from weave_cli.plugin.start_detection import StartDetector
@@ -96,6 +97,7 @@ class Plugin:
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
         )
+        self._remote_conflicts = RemoteConflicts(router)
         self._leaks = LeakCounter()
         interval_s = plugin_look_s() or RECONCILE_INTERVAL_S
         self._reconciler = Reconciler(
@@ -151,6 +153,7 @@ class Plugin:
             is_global=is_global,
             on_unknown_network=self._reconciler.refresh_options,
             on_unused=self._clear_isolated_network,
+            check_other_hosts=self._remote_conflicts.check,
         ).calls()
         if name != SWARM_DRIVER:
             calls |= self._addresses.calls()

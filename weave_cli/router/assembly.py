@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.addresses import is_in_subnets
+from weave_cli.contracts.duplicate_addresses import IN_USE
 from weave_cli.contracts.host_names import renew_copies
 from weave_cli.contracts.ipv6 import Ipv6Subnets
 from weave_cli.contracts.peer_targets import split_target
@@ -25,6 +26,7 @@ from weave_cli.daemons.tasks import unless
 from weave_cli.errors import UsageProblem
 from weave_cli.names import PeerName, format_peer_name
 from weave_cli.router.controlplane.address_families import make_ipv6_notice, tell_other_address
+from weave_cli.router.controlplane.address_inquiry import report_in_use
 from weave_cli.router.controlplane.allocator_service import AllocatorService
 from weave_cli.router.controlplane.configured_peers import ConfiguredPeers
 from weave_cli.router.controlplane.inquiries import InquiryService, tell_facts
@@ -323,8 +325,8 @@ class Router:
             with contextlib.suppress(UsageProblem):
                 self._dataplane.connections.expel_host(split_target(peer)[0])
 
-    async def inquire(self, want: str) -> list[Mapping[str, Any]]:
-        answers = await self._inquiries.ask_all(want)
+    async def inquire(self, want: str, about: Sequence[str] = ()) -> list[Mapping[str, Any]]:
+        answers = await self._inquiries.ask_all(want, about)
         return [
             {"name": format_peer_name(name), "nickname": self._node.nickname_of(name), "content": content}
             for name, content in answers.items()
@@ -421,6 +423,7 @@ class Router:
             lambda: [peer.name for peer in self._node.peers() if peer.name != self._name],
             _clock,
             self._pump.run,
+            lookups={IN_USE: report_in_use},
         )
         self._node.open_channel(INQUIRY_CHANNEL, service)
         return service

@@ -17,6 +17,7 @@ from weave_cli.containers.facts import RunningContainer
 from weave_cli.containers.lookup import inspect_container
 from weave_cli.containers.networks import inspect_network
 from weave_cli.contracts.address_use import UnrecordedAddress, UsedAddress, find_shared
+from weave_cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.host.guest_mtu import LargerMtu, find_larger_mtus
@@ -35,9 +36,13 @@ def check_containers(around: Circumstances) -> Iterator[Finding]:
     with_network = [one for one in running if one.has_own_network]
     yield from check_mtus(with_network)
     yield from check_interfaces(with_network)
+    unrecorded: Sequence[UnrecordedAddress] = ()
     if around.ipam:
         used, api = list_used(client), RouterClient(around.settings.http_address)
-        yield from check_addresses(used, list_unrecorded(client, api, used))
+        unrecorded = list_unrecorded(client, api, used)
+        yield from check_addresses(used, unrecorded)
+    yield from check_duplicates(around, reported={entry.used.cidr.address for entry in unrecorded})
+    yield from check_docker_ipam(around)
     yield from _check_networks(client)
     waiting = sorted(one.name for one in running if one.is_proxied and _still_waits(one.pid))
     yield from check_proxied(lookup.list_proxied(client), waiting, proxy_serves=find_proxy() is not None)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from weave_cli import __version__
@@ -30,6 +31,8 @@ _MOST_AT_A_TIME: Final = 8
 _END_OF_TIME: Final = 253_402_300_800
 
 Handler = Callable[[], Awaitable[Mapping[str, Any]]]
+#: Answers a request that has arguments.
+Lookup = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]
 
 
 @dataclass(slots=True)
@@ -41,7 +44,7 @@ class _Inquiry:
 
 
 class InquiryService(Gossiper):
-    """`handlers` maps what is wanted to the function that answers."""
+    """`handlers` and `lookups` map what is wanted to the function that answers."""
 
     def __init__(
         self,
@@ -49,9 +52,12 @@ class InquiryService(Gossiper):
         list_peers: Callable[[], Iterable[PeerName]],
         clock: Callable[[], float],
         pump: Callable[[], None],
+        *,
+        lookups: Mapping[str, Lookup] | None = None,
     ) -> None:
         """list_peers: returns the peers that can be asked."""
         self._handlers = handlers
+        self._lookups = lookups or {}
         self._list_peers = list_peers
         self._clock = clock
         self._pump = pump
@@ -60,15 +66,15 @@ class InquiryService(Gossiper):
         self._tasks = Tasks("cannot answer a peer's question")
         self._busy = 0
 
-    async def ask_all(self, want: str) -> dict[PeerName, dict[str, Any] | None]:
+    async def ask_all(self, want: str, about: Sequence[str] = ()) -> dict[PeerName, dict[str, Any] | None]:
         """The answer of each peer with `skewS`, its clock minus ours; None from those that do not answer.
 
         Raises UsageProblem for an unknown request.
         """
-        if want not in self._handlers:
+        if want not in self._handlers and want not in self._lookups:
             raise UsageProblem(f"nobody can be asked for {want!r}")
         number = self._rng.randrange(1 << 52)
-        data = encode_message(Question(number=number, want=want))
+        data = encode_message(Question(number=number, want=want, about=tuple(about)))
         peers = list(self._list_peers())
         reached = {peer for peer in peers if self.channel.unicast(peer, data)}
         inquiry = _Inquiry(reached, self._clock())
@@ -83,9 +89,9 @@ class InquiryService(Gossiper):
                 del self._inquiries[number]
         return {peer: inquiry.answers.get(peer) for peer in peers}
 
-    async def tell(self, want: str) -> Mapping[str, Any]:
+    async def tell(self, want: str, about: Sequence[str] = ()) -> Mapping[str, Any]:
         """Our own answer; `problem` if we cannot answer."""
-        handler = self._handlers.get(want)
+        handler = partial(self._lookups[want], about) if want in self._lookups else self._handlers.get(want)
         if handler is None:
             return {"problem": f"this router knows nothing of {want!r}"}
         try:
@@ -120,7 +126,7 @@ class InquiryService(Gossiper):
 
     async def _answer(self, source: PeerName, question: Question) -> None:
         try:
-            content = {**await self.tell(question.want), "time": self._clock()}
+            content = {**await self.tell(question.want, question.about), "time": self._clock()}
         finally:
             self._busy -= 1
         self.channel.unicast(source, encode_message(Answer(number=question.number, content=content)))

@@ -41,7 +41,7 @@ class RouterService(Protocol):
         """Add targets; returns one line for each peer that could not be added."""
 
     def forget(self, peers: Sequence[str]) -> None: ...
-    async def inquire(self, want: str) -> Sequence[Mapping[str, Any]]:
+    async def inquire(self, want: str, about: Sequence[str] = ()) -> Sequence[Mapping[str, Any]]:
         """Ask every peer; raises UsageProblem for an unknown request.
 
         Returns `name`, `nickname` and `content` of each; no content from Go routers, which do not answer.

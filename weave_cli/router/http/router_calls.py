@@ -81,7 +81,8 @@ class RouterCalls:
 
     async def inquire(self, request: web.Request) -> web.Response:
         """A call of ours: what the peers tell of themselves, as JSON."""
-        return web.json_response(await self._router.inquire(request.match_info["want"]))
+        about = request.query.getall("about", [])
+        return web.json_response(await self._router.inquire(request.match_info["want"], about))
 
     async def take_over_nothing(self, _request: web.Request) -> web.Response:
         """Without an allocator no peer has anything to take over."""

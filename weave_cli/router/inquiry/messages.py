@@ -32,6 +32,8 @@ class Question:
 
     number: int
     want: str
+    about: tuple[str, ...] = ()
+    """Arguments, for the requests that take any."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +46,8 @@ class Answer:
 
 def encode_message(message: Question | Answer) -> bytes:
     if isinstance(message, Question):
-        return _encode({"ask": message.number, "want": message.want})
+        about = {"about": message.about} if message.about else {}
+        return _encode({"ask": message.number, "want": message.want, **about})
     data = _encode({"answer": message.number, "content": dict(message.content)})
     if len(data) <= _MOST_BYTES:
         return data
@@ -61,7 +64,9 @@ def decode_message(data: bytes) -> Question | Answer:
         raise RemoteProtocolError("inquiry that is no JSON") from None
     match message:
         case {"ask": int(number), "want": str(want)} if 0 <= number < _HIGHEST_NUMBER:
-            return Question(number=number, want=want)
+            about = message.get("about", [])
+            if isinstance(about, list) and all(isinstance(argument, str) for argument in about):
+                return Question(number=number, want=want, about=tuple(about))
         case {"answer": int(number), "content": dict(content)} if 0 <= number < _HIGHEST_NUMBER:
             return Answer(number=number, content=content)
     raise RemoteProtocolError("inquiry that is neither question nor answer")

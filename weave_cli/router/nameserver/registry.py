@@ -15,6 +15,7 @@ from weave_cli.contracts.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
 from weave_cli.errors import RemoteProtocolError
 from weave_cli.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
+from weave_cli.router.nameserver.ambiguity import without_ambiguous
 from weave_cli.router.nameserver.entries import (
     Entry,
     EntryIndex,
@@ -106,6 +107,7 @@ class NameRegistry(Gossiper):
         addresses.
         """
         found: Sequence[Entry] = (*self._index.find_name(name), *self._local.index.find_name(name))
+        found = without_ambiguous(found, self._find_users, self._us, self._silent)
         if subnets is None:
             return [entry.address for entry in found]
         if subnets:
@@ -120,6 +122,13 @@ class NameRegistry(Gossiper):
                 )
             ]
         return [entry.address for entry in without_silent(found, self._silent) or found]
+
+    def _find_users(self, address: int) -> Sequence[Entry]:
+        """A network of this host only may reuse addresses of the automatic network without a conflict."""
+        shared = self._index.find_address(address)
+        if self._default_subnet is not None and address in self._default_subnet.network:
+            return shared
+        return (*shared, *self._local.index.find_address(address))
 
     def reverse(self, address: int) -> str | None:
         """The container's own host name if that is known, else its first name, as it was registered.
