@@ -24,8 +24,9 @@ _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 
 
 @pytest.mark.parametrize("engine", ["20.10", "28.5"], indirect=True)
-def test_containers_stay_in_their_networks(two_hosts: tuple[LabHost, LabHost]) -> None:
+def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     one, two = two_hosts
+    lab.set_families(one, 4, 6)  # so that docker_gwbridge gets IPv6, where Docker manages ip6tables
     one.run("weave launch --ipv6", timeout=120)
     two.run("weave launch --ipv6 --wait $HOST1 && weave expose", timeout=120)
     one.run("docker network create --driver weave --subnet 10.70.1.0/24 shop")
@@ -53,11 +54,15 @@ def test_containers_stay_in_their_networks(two_hosts: tuple[LabHost, LabHost]) -
         leaks[f"{name} accepts a router"] = probe_router_advertisement(here["plugin"], victim)
     for name in ("blog", "plugin"):
         leaks[f"shop reaches {name}"] = probe_frames(here["shop"], here[name])
+    addresses = re.findall(r"inet6? (\S+)/\d+ .*global", one.run("docker exec blog ip -o address"))
+    assert any(":" in address for address in addresses) == (engine != "20.10")
+    leaks["shop pings blog"] = [address for address in addresses if ping(one, "shop", address, timeout=1)]
     assert {what: leak for what, leak in leaks.items() if leak} == {}
     pings(one, "shop", two.ip)
 
     one.run("weave reset --force")
     assert not re.search("isolated on|group_fwd_mask 0x[^0]", one.run("ip -d link show type veth"))
+    one.run("sysctl -w net.ipv6.conf.all.forwarding=0")
 
 
 def test_the_documented_commands_close_an_exposed_host(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
