@@ -22,6 +22,7 @@ from weave_cli.contracts.duplicate_addresses import (
 from weave_cli.contracts.network_scope import list_uncoordinated_subnets
 from weave_cli.doctor.facts.circumstances import Circumstances
 from weave_cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.errors import RouterProblem
 from weave_cli.host.bridge_addresses import BridgeAddress, list_bridge_addresses
 from weave_cli.names import HOST_LINK_PREFIX
 
@@ -33,7 +34,11 @@ def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[
     entries = [
         entry for entry in list_bridge_addresses() if entry.port and entry.cidr.address not in reported
     ]
-    users = _find_other_users(context, entries)
+    try:
+        users = _find_other_users(context, entries)
+    except RouterProblem as error:  # the router is of an earlier release
+        yield note("containers.duplicate", f"addresses were not compared with other hosts: {error.message}")
+        return
     if not users:
         return
     containers = list(lookup.list_running(context.docker))
