@@ -9,7 +9,7 @@ from typing import Final
 
 from weave_cli.api.sync import RouterClient
 from weave_cli.containers import lookup, networks, own_containers
-from weave_cli.containers.client import Docker
+from weave_cli.containers.client import Docker, list_container_rows
 from weave_cli.containers.facts import OurContainer, RunningContainer
 from weave_cli.containers.resumer import list_resumers, remove_resumers
 from weave_cli.contracts.report_states import list_owners
@@ -107,10 +107,19 @@ def _plan_reset(
     state = settings.state_volume
     volumes = removals("volume", lambda: [state] if own_containers.has_volume(client, state) else [])
     yield Step(partial(own_containers.remove_volume, client, state), volumes)
-    yield Step(partial(own_containers.remove_unused_volume, client, WAIT_VOLUME))
+    yield Step(partial(own_containers.remove_unused_volume, client, WAIT_VOLUME), _list_wait_volume(client))
     yield Step(remove_failfast_spec, removals("file", list_failfast_specs))
     yield Step(partial(tear_down, reporter), list_bridge_removals())
     yield Step(services.uninstall, removals("file", services.list_files))  # last, because it may fail
+
+
+def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
+    """The proxy's volume is removed unless containers created through the proxy still use it."""
+    users = list_container_rows(client, all=True, filters={"volume": WAIT_VOLUME})
+    if own_containers.has_volume(client, WAIT_VOLUME) and all(
+        f"/{PROXY_CONTAINER}" in row["Names"] for row in users
+    ):
+        yield removal("volume", WAIT_VOLUME)
 
 
 def _check_unused(client: Docker) -> None:
