@@ -51,11 +51,18 @@ async def keep_router_linked(http_address: str, root: Path) -> None:
 
 
 def list_files() -> list[str]:
-    """What `remove_files` removes."""
+    """What `remove_files` removes, apart from links and locks."""
     return [path for path in (_TMPFILES, SAVED_NAMES) if on_host(path).exists()]
 
 
 def remove_files() -> None:
+    """Call it after the router has stopped. The directories stay, as containers may have them mounted."""
+    with suppress(OSError):
+        for link in on_host(RUN_DIRECTORY).glob("router*.sock"):
+            if not link.exists():
+                link.unlink()
+        for lock in on_host(ROUTER_DIRECTORY).glob("*.lock"):
+            lock.unlink()
     for path in list_files():
         with suppress(OSError):
             on_host(path).unlink()
