@@ -12,6 +12,7 @@ from typing import Final
 
 from tests.lab import debian
 from tests.lab.busybox import CACHE
+from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
 # With the libraries that other packages of a small installation do not bring.
@@ -51,7 +52,12 @@ def start_firewalld(host: LabHost) -> None:
         "mkdir -p /run/dbus; [ -S /run/dbus/system_bus_socket ] || dbus-daemon --system --fork --nopidfile;"
         " firewalld --nofork --nopid >/var/log/firewalld.log 2>&1 &"
     )
-    host.run("timeout 30 sh -c 'until firewall-cmd --state; do sleep 0.1; done' 2>&1")
+    # Not by polling firewall-cmd: each start of it competes with firewalld for half a second of CPU time.
+    ask = (
+        "dbus-send --system --print-reply --dest=org.fedoraproject.FirewallD1 /org/fedoraproject/FirewallD1"
+        " org.freedesktop.DBus.Properties.Get string:org.fedoraproject.FirewallD1 string:state"
+    )
+    until(lambda: '"RUNNING"' in host.run(f"{ask} || cat /var/log/firewalld.log"), 120, "firewalld runs")
 
 
 def stop_firewalld(host: LabHost) -> None:
