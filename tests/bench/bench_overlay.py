@@ -62,9 +62,9 @@ def take(hosts: Hosts, runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
     plain = hosts[0].neighbor(_PLAIN[0]), hosts[0].neighbor(_PLAIN[1])
     try:
         ours = path_in(hosts, "weave")
-        by_hand = _path_by_hand(plain, mtu=hosts[0].run("cat /sys/class/net/weave/mtu"))
+        by_hand = path_by_hand(plain, mtu=hosts[0].run("cat /sys/class/net/weave/mtu"))
         for host in hosts:
-            _await_our_rules(host)
+            await_our_rules(host)
         for path in (ours, by_hand):
             path.gigabits(1)  # neighbours, forwarding entries and caches
         rates = alternate(
@@ -119,10 +119,13 @@ def path_in(hosts: Hosts, network: str) -> Path:
     return Path(hosts, (pids[0], pids[1]), address)
 
 
-def _path_by_hand(hosts: Hosts, mtu: str) -> Path:
+def path_by_hand(hosts: Hosts, mtu: str, pids: tuple[str, str] | None = None) -> Path:
+    """A bridge and a VXLAN device between the namespaces of these processes, or between new ones."""
     one, other = hosts
-    pids = _connect_by_hand(one, other, mtu), _connect_by_hand(other, one, mtu)
-    return Path(hosts, pids, _address_by_hand(other))
+    first, second = pids or [host.run("unshare --net sleep 1d & echo $!") for host in hosts]
+    _connect_by_hand(one, other, first, mtu)
+    _connect_by_hand(other, one, second, mtu)
+    return Path(hosts, (first, second), _address_by_hand(other))
 
 
 def _start_container(host: LabHost, name: str, network: str) -> str:
@@ -131,9 +134,7 @@ def _start_container(host: LabHost, name: str, network: str) -> str:
     return host.run(f"docker inspect --format '{{{{.State.Pid}}}}' {name}")
 
 
-def _connect_by_hand(host: LabHost, other: LabHost, mtu: str) -> str:
-    """The process whose network namespace is connected."""
-    pid = host.run("unshare --net sleep 1d & echo $!")
+def _connect_by_hand(host: LabHost, other: LabHost, pid: str, mtu: str) -> None:
     for command in (
         "ip link add bridge0 type bridge",
         f"ip link add vxlan0 type vxlan id 4242 dstport 4790 remote {other.ip}",
@@ -146,10 +147,9 @@ def _connect_by_hand(host: LabHost, other: LabHost, mtu: str) -> str:
         f"nsenter -t {pid} -n ip link set end0 up",
     ):
         host.run(command)
-    return pid
 
 
-def _await_our_rules(host: LabHost) -> None:
+def await_our_rules(host: LabHost) -> None:
     """Docker has put rules of its networks in front of ours; the router looks after that every 20 s."""
     deadline = time.monotonic() + 60
     while not host.run("iptables -S FORWARD 1").endswith("-j WEAVE-FORWARD"):
