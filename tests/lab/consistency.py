@@ -13,6 +13,8 @@ from typing import Final
 
 #: Owner of addresses from `weave expose`, in the router's table.
 EXPOSED: Final = "weave:expose"
+#: Label that the random steps give to containers created through the proxy.
+PROXIED: Final = "proxied"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +49,7 @@ class Container:
     is_running: bool
     pid: int = 0
     always_restarts: bool = False
+    is_proxied: bool = False
     endpoints: tuple[Endpoint, ...] = ()
     interfaces: tuple[Interface, ...] = ()
     """Those that lead to weave, as the kernel has them."""
@@ -232,6 +235,18 @@ def _check_endpoints(host: Host) -> Iterator[Fault]:
                 )
 
 
+def _check_proxied(host: Host) -> Iterator[Fault]:
+    """A running container that was created through the proxy has exactly one address."""
+    for container in host.containers:
+        if container.is_proxied and container.is_running and len(container.addresses) != 1:
+            yield Fault(
+                rule="not attached",
+                host=host.name,
+                about=container.name,
+                text=f"{container.name} has the addresses {sorted(container.addresses)}",
+            )
+
+
 def _check_mtu(host: Host) -> Iterator[Fault]:
     """No container sends packets that the bridge cannot carry."""
     for container in host.containers:
@@ -309,4 +324,4 @@ def _check_names(host: Host) -> Iterator[Fault]:
                 )
 
 
-_RULES: Final = (_check_endpoints, _check_mtu, _check_table, _check_devices, _check_names)
+_RULES: Final = (_check_endpoints, _check_proxied, _check_mtu, _check_table, _check_devices, _check_names)

@@ -13,7 +13,7 @@ import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from tests.lab.consistency import Container, Endpoint, Host, Interface, RingPart
+from tests.lab.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
 from tests.lab.hosts import LabHost
 from weave_cli.addresses import format_address
 from weave_cli.contracts.plugin_sockets import follow
@@ -161,6 +161,7 @@ class Observer:
             is_running=bool(pid),
             pid=pid,
             always_restarts=facts["HostConfig"]["RestartPolicy"]["Name"] == "always",
+            is_proxied=PROXIED in (facts["Config"]["Labels"] or ()),
             endpoints=tuple(
                 Endpoint(
                     id=one["EndpointID"],

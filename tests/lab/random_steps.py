@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tests.lab.consistency import Container, Host
+from tests.lab.consistency import PROXIED, Container, Host
 
 #: Network `weave` is small: freed addresses are soon given out again, and hosts ask each other for more.
 LAUNCH_OPTIONS: Final = "--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet 10.32.0.0/26"
@@ -139,11 +139,15 @@ def _is_on(network: str) -> Condition:
 
 
 def _can_join(network: str) -> Condition:
-    return lambda one: not _is_on(network)(one) and not _is_attached(one)
+    return lambda one: not _is_on(network)(one) and not _is_attached(one) and not one.is_proxied
 
 
 def _is_attachable(one: Container) -> bool:
-    return one.is_running and not one.endpoints
+    return one.is_running and not one.endpoints and not one.is_proxied
+
+
+def _is_detachable(one: Container) -> bool:
+    return _is_attached(one) and not one.is_proxied
 
 
 def _is_attached(one: Container) -> bool:
@@ -154,11 +158,11 @@ Maker = Callable[[_Scene], str | None]
 """The command for a step of its kind, or None if the host has nothing to do it with."""
 
 
-def _run(options: str) -> Maker:
+def _run(options: str, docker: str = "docker") -> Maker:
     def make(scene: _Scene) -> str | None:
         name = scene.name()
         policy = scene.chance.choice(("--restart always ", "--restart always ", ""))
-        return name and f"docker run -d --init {policy}--name {name} {options}busybox sleep 1d"
+        return name and f"{docker} run -d --init {policy}--name {name} {options}busybox sleep 1d"
 
     return make
 
@@ -202,6 +206,7 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(8, _run("--net weave ")),
     Kind(6, _run_fixed),
     Kind(2, _run("")),
+    Kind(4, _run(f"--label {PROXIED} ", "docker $(weave config)")),
     Kind(6, _about("docker stop -t 1", _is_running)),
     Kind(8, _about("docker start", _is_stopped)),
     Kind(3, _about("docker restart -t 1", _is_any)),
@@ -216,7 +221,7 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(2, _about(f"docker network connect {SEPARATE}", _can_join(SEPARATE))),
     Kind(2, _connect_fixed),
     Kind(2, _about("weave attach", _is_attachable)),
-    Kind(1, _about("weave detach", _is_attached)),
+    Kind(1, _about("weave detach", _is_detachable)),
     Kind(0.5, _always("weave expose")),
     Kind(0.5, _always("weave hide")),
 )
@@ -224,6 +229,7 @@ EVERYDAY: Final[Sequence[Kind]] = (
 DISRUPTIONS: Final[Sequence[Kind]] = (
     Kind(3, _kill("weave")),
     Kind(3, _kill("weaveplugin")),
+    Kind(2, _kill("weaveproxy")),
     Kind(2, _always("kill-engine"), is_action=True),
     Kind(1, _always("restart-engine"), is_action=True),
     Kind(1, _always("reboot"), is_action=True),

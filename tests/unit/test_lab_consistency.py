@@ -86,6 +86,12 @@ def test_one_address_on_two_hosts() -> None:
     assert {"shared IP address", "granted twice", "ring"} == rules(make_host(1, DB), make_host(2, far))
 
 
+def test_a_container_of_the_proxy_runs_without_an_address() -> None:
+    waiting = replace(WEB, is_proxied=True, endpoints=(), interfaces=())
+    assert "not attached" in rules(make_host(1, waiting))
+    assert "not attached" not in rules(make_host(1, stopped(waiting)))
+
+
 def test_an_exposed_address_counts() -> None:
     host = make_host(1, DB)
     owned = {**host.owned, "weave:expose": frozenset({"10.32.0.5"})}
