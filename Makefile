@@ -8,7 +8,8 @@ VENV ?= .venv
 ENGINE ?= 20.10
 SECONDS ?= 600
 WORKERS ?= 4
-STEPS ?= 3000
+STEPS ?= 100000
+MINUTES ?= 60
 SEED ?= $(shell date +%j)
 PARSERS ?=
 ROWS ?=
@@ -66,9 +67,11 @@ sim: venv ## tests with many routers in one process
 	$(PYTEST) tests/sim
 
 .PHONY: night
-night: venv needs ## a thousand simulated runs of routers, then STEPS=3000 random steps on Docker hosts from SEED; root
+night: venv needs ## 1000 simulated runs, the whole combination matrix, MINUTES=60 of random steps from SEED; root
 	$(PYTEST) tests/sim/test_router_cores.py --sim-seeds 1000
-	WEAVE_LAB_STEPS=$(STEPS) WEAVE_LAB_SEED=$(SEED) $(PYTEST) tests/lab/test_random_steps.py --engine $(ENGINE)
+	WEAVE_LAB_COMBINATIONS=all $(PYTEST) tests/lab/test_combinations.py
+	WEAVE_LAB_STEPS=$(STEPS) WEAVE_LAB_MINUTES=$(MINUTES) WEAVE_LAB_SEED=$(SEED) \
+	    $(PYTEST) -s tests/lab/test_random_steps.py --engine $(ENGINE)
 
 .PHONY: pythons
 pythons: venv needs ## unit and surface tests on Python 3.11 to 3.14; root; ROWS='3.12-newest 3.11-oldest' chooses

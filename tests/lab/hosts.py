@@ -337,6 +337,10 @@ class Lab:
         """Give the host addresses of these IP versions only, until the test ends."""
         self.switch.set_families(host.number, host.unique_name, families)
 
+    def set_mtu(self, host: LabHost, mtu: int) -> None:
+        """Change the MTU of the host's link, until the test ends or the host reboots."""
+        self.switch.set_mtu(host.number, host.unique_name, mtu)
+
     def cut(self, host: LabHost) -> None:
         """Pull the host's network cable."""
         self.switch.cut(host.number)
@@ -371,6 +375,7 @@ class Lab:
             if problem := host.clean():
                 problems.append(problem)
             self.set_families(host, 4)
+            self.set_mtu(host, self.switch.mtu)
         return problems
 
     def close(self) -> None:

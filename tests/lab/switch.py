@@ -19,6 +19,7 @@ class Switch:
         self.mtu = mtu
         self._filtering = False
         self._families: dict[int, Collection[int]] = {}
+        self._mtus: dict[int, int] = {}
         subprocess.run(["ip", "netns", "add", self.namespace], check=True)
         self._batch(
             "link set lo up",
@@ -44,6 +45,13 @@ class Switch:
         gone = (f"addr del {self._cidr(number, one)} dev eth0" for one in before if one not in families)
         routes = ("route del ::/0" for one in before if one == 6 and one not in families)
         _batch(namespace, *routes, *gone, *self._configure(number, {*families} - {*before}))
+
+    def set_mtu(self, number: int, namespace: str, mtu: int) -> None:
+        """Change the MTU at both ends of the host's link."""
+        if self._mtus.get(number, self.mtu) != mtu:
+            self._batch(f"link set h{number} mtu {mtu}")
+            _batch(namespace, f"link set eth0 mtu {mtu}")
+            self._mtus[number] = mtu
 
     def _cidr(self, number: int, family: int) -> str:
         return f"{self.address(number)}/24" if family == 4 else f"{self.address6(number)}/64"

@@ -1,0 +1,138 @@
+"""Sets up a configuration of the combination matrix on lab hosts."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+from tests.lab.asking import at_once, meets, networks, write_password
+from tests.lab.checks import until
+from tests.lab.combinations import Configuration
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.isolation_probes import Namespace
+
+LOW_MTU: Final = 1280
+#: As in some clouds.
+LOW_UNDERLAY_MTU: Final = 1400
+NETWORK: Final = "shop"
+#: Docker 20.10 turns IPv6 off in containers, and any container can be started without that.
+_LINK_LOCAL: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
+
+
+class Address(NamedTuple):
+    device: str
+    ip: str
+    mtu: int
+
+    @property
+    def family(self) -> int:
+        return 6 if ":" in self.ip else 4
+
+    @property
+    def is_link_local(self) -> bool:
+        return self.ip.startswith("fe80:")
+
+
+def list_addresses(namespace: Namespace) -> list[Address]:
+    """The addresses in a network namespace, without those of the loopback device."""
+    output = subprocess.check_output(["nsenter", f"--net={namespace.path}", "ip", "-j", "address"])
+    return [
+        Address(link["ifname"], entry["local"], link["mtu"])
+        for link in json.loads(output)
+        for entry in link["addr_info"]
+        if link["ifname"] != "lo"
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    host: LabHost
+    name: str
+    namespace: Namespace
+
+    def weave_address(self, family: int) -> Address:
+        (address,) = (
+            address
+            for address in list_addresses(self.namespace)
+            if address.device.startswith("ethwe") and address.family == family and not address.is_link_local
+        )
+        return address
+
+
+class Deployment:
+    """A mesh with one container for each host and network, and a host that is not a member."""
+
+    def __init__(self, lab: Lab, config: Configuration) -> None:
+        self.lab = lab
+        self.config = config
+        self.members = lab.hosts(3 if config.encryption == "trusted" else 2)
+        self.outsider = lab.host(len(self.members) + 1)
+        self.container_families = (4, 6) if config.ipv6 else (4,)
+        self.shared: list[Container] = []
+        """The containers on the automatic network, in the order of `members`."""
+        self.isolated: list[Container] = []
+        for host in (*self.members, self.outsider):
+            lab.set_families(host, *config.families)
+            if config.mtu == "underlay":
+                lab.set_mtu(host, LOW_UNDERLAY_MTU)
+
+    def address(self, host: LabHost, family: int | None = None) -> str:
+        """The host's underlay address, by default in the family of the mesh."""
+        is_ipv6 = (family or self.config.mesh_family) == 6
+        return self.lab.switch.address6(host.number) if is_ipv6 else host.ip
+
+    def start(self) -> None:
+        first, *others = self.members
+        self._launch(first, "")
+        at_once(*(partial(self._launch, host, f"--wait {self.address(first)}") for host in others))
+        for host in self.members:
+            meets(host, len(others), timeout=60)
+        self.shared = at_once(*(partial(self._run_shared, host) for host in self.members))
+        if self.config.expose:
+            first.run("weave expose -h gateway.weave.local")
+        if self.config.network != "automatic":
+            options = "--internal " * (self.config.network == "internal") + "--ipv6 " * self.config.ipv6
+            first.run(f"weave network create {options}{NETWORK}")
+            self.isolated = at_once(*(partial(self._run_isolated, host) for host in self.members))
+
+    def run_bystander(self) -> Container:
+        """Start another container on the first host's automatic network, with link-local addresses."""
+        return self._run(self.members[0], "bystander", f"--net=weave {_LINK_LOCAL}")
+
+    def _launch(self, host: LabHost, peers: str) -> None:
+        config = self.config
+        options = ["--ipv6"] if config.ipv6 else []
+        if config.has_password:
+            options.append(write_password(host, "corr3ct-h0rse"))
+        if config.encryption == "trusted" and host in self.members[:2]:
+            bits = 128 if config.mesh_family == 6 else 32
+            subnets = ",".join(f"{self.address(trusted)}/{bits}" for trusted in self.members[:2])
+            options.append(f"--trusted-subnets {subnets}")
+        if config.bind == "address":
+            options.append(f"--host {self.address(host)}")
+        elif config.bind == "family":
+            options.append("--host ::" if config.mesh_family == 6 else "--host 0.0.0.0")
+        variables = f"WEAVE_MTU={LOW_MTU}" if config.mtu == "option" else ""
+        host.run(f"{variables} weave launch {' '.join(options)} {peers}", timeout=180)
+
+    def _run_shared(self, host: LabHost) -> Container:
+        name = f"web{host.number}"
+        if self.config.attach == "proxy":
+            return self._run(host, name, "")
+        if self.config.attach == "plugin":
+            return self._run(host, name, "--net=weave $(weave dns-args)")
+        container = self._run(host, name, f"-h {name}.weave.local $(weave dns-args)")
+        host.run(f"weave attach {name}")
+        return container
+
+    def _run_isolated(self, host: LabHost) -> Container:
+        until(lambda: NETWORK in networks(host), 30, f"{host.name} has network {NETWORK}")
+        return self._run(host, f"db{host.number}", f"--net={NETWORK} {_LINK_LOCAL} $(weave dns-args)")
+
+    def _run(self, host: LabHost, name: str, options: str) -> Container:
+        docker = "docker $(weave config)" if self.config.attach == "proxy" else "docker"
+        host.run(f"{docker} run -d --init --name {name} {options} busybox sleep 1d")
+        return Container(host, name, Namespace.of(host, name))

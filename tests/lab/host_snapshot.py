@@ -1,0 +1,31 @@
+"""What weave could leave behind on a host, to compare before the launch and after the reset."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tests.lab.hosts import LabHost
+
+_COMMANDS: Final = {
+    "link": "ip -o link | cut -d' ' -f2",
+    "address": "ip -o address show scope global | awk '{print $2, $4}'",
+    "route": "ip -4 route show table all; ip -6 route show table all | grep -vE 'fe80:|ff00:'",
+    "routing rule": "ip -4 rule; ip -6 rule",
+    "IPsec policy": "ip xfrm policy",
+    "iptables": "iptables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
+    "ip6tables": "ip6tables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
+    "listener": "ss -Hlntu | awk '{print $1, $5}'",
+    "sysctl": "cd /proc/sys/net; grep -rs . bridge ipv4/ip_* ipv[46]/conf/{all,default,eth0}; true",
+    # The lock file must stay: another command may be waiting for it.
+    "file": "find /etc /run /var/lib -path /var/lib/docker -prune"
+    " -o -ipath '*weave*' ! -type d ! -path /run/weave.lock -print",
+    "container": "docker ps -a --format '{{.Names}}'",
+    "network": "docker network ls --format '{{.Name}}'",
+    "volume": "docker volume ls -q",
+}
+
+
+def take_snapshot(host: LabHost) -> set[str]:
+    """One line for each thing, with its kind in front."""
+    script = "\n".join(f"{{ {command}; }} | sed 's/^/{kind}: /'" for kind, command in _COMMANDS.items())
+    return set(host.run(script).splitlines())

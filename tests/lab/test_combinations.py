@@ -1,0 +1,133 @@
+"""The same checks in each configuration of the combination matrix. WEAVE_LAB_COMBINATIONS=all runs all."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from functools import partial
+from itertools import permutations
+from typing import Final
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from tests.lab import security_checks
+from tests.lab.asking import at_once
+from tests.lab.checks import pings, until
+from tests.lab.combinations import ALL, QUICK, Configuration
+from tests.lab.deployment import LOW_MTU, LOW_UNDERLAY_MTU, Address, Container, Deployment
+from tests.lab.host_snapshot import take_snapshot
+from tests.lab.hosts import Lab, LabHost
+from tests.lab.shell import CommandFailed
+from tests.sealed_overlay import sealed_overlay
+
+_SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else QUICK
+#: Docker changes these for the first bridge with IPv6, and does not change them back.
+_OF_DOCKER: Final = re.compile(r"sysctl: ipv6/conf/\w+/(force_)?forwarding:|ip6tables: :FORWARD DROP")
+_PAGES: Final = ("", "targets", "connections", "peers", "dns", "ipam", "topology")
+_COMMANDS: Final = (*(f"status {page}" for page in _PAGES), "ps", "network ls", "report", "version")
+
+
+@pytest.mark.parametrize(
+    ("engine", "config"),
+    [pytest.param(config.engine, config, id=config.label) for config in _SELECTED],
+    indirect=["engine"],
+)
+def test_features_work_together(lab: Lab, config: Configuration) -> None:
+    deployment = Deployment(lab, config)
+    before = [take_snapshot(host) for host in deployment.members]
+    deployment.start()
+    failures = []
+    for check in (check_traffic, check_doctor, check_status, *security_checks.ALL):
+        try:
+            check(deployment)
+        except (AssertionError, CommandFailed) as error:
+            failures.append(error)
+    if failures:
+        raise ExceptionGroup("failed checks", failures)
+    at_once(*(partial(check_reset, *pair) for pair in zip(deployment.members, before, strict=True)))
+
+
+def check_traffic(deployment: Deployment) -> None:
+    """Containers reach each other by name, with the largest packets that their interfaces allow."""
+    pairs = [*permutations(deployment.shared, 2), *permutations(deployment.isolated, 2)]
+    for family in deployment.container_families:
+        at_once(*(partial(check_path, deployment, *pair, family) for pair in pairs))
+        if deployment.config.expose:
+            client = deployment.shared[1]
+            pings(client.host, client.name, f"-{family} gateway")
+            deployment.members[0].run(full_size_ping(client.weave_address(family)))
+
+
+def check_path(deployment: Deployment, client: Container, server: Container, family: int) -> None:
+    config, target = deployment.config, server.weave_address(family)
+    has_dns = config.network != "internal" or client in deployment.shared
+    pings(client.host, client.name, f"-{family} {server.name if has_dns else target.ip}")
+    if config.mtu == "option":
+        assert target.mtu == LOW_MTU
+    elif config.mtu == "underlay":
+        assert target.mtu < LOW_UNDERLAY_MTU
+    pid = client.host.run(f"docker inspect -f '{{{{.State.Pid}}}}' {client.name}")
+    client.host.run(f"nsenter -n -t {pid} {full_size_ping(target)}")
+
+
+def full_size_ping(target: Address) -> str:
+    headers = 28 if target.family == 4 else 48
+    return f"ping -c1 -w10 -M do -s {target.mtu - headers} {target.ip}"
+
+
+def check_doctor(deployment: Deployment) -> None:
+    """No failure, and no warning but those that are true of this machine."""
+    doctors = (partial(host.sh, "weave doctor -o json", timeout=180) for host in deployment.members)
+    problems = [
+        f"{host.name}: {finding}"
+        for host, result in zip(deployment.members, at_once(*doctors), strict=True)
+        for finding in json.loads(result.stdout)["data"]["findings"]
+        if finding["verdict"] in ("warning", "failure") and not is_true_warning(deployment.config, finding)
+    ]
+    assert not problems, "\n".join(problems)
+
+
+def is_true_warning(config: Configuration, finding: dict[str, str]) -> bool:
+    if finding["verdict"] != "warning":
+        return False
+    if finding["code"] == "gateway.ipv6":  # Docker 20.10 does not manage ip6tables
+        return config.ipv6 and 6 in config.families and config.engine == "20.10"
+    return config.has_password and sealed_overlay() == "sleeve" and "has no WireGuard" in finding["seen"]
+
+
+def check_status(deployment: Deployment) -> None:
+    """Every view responds, and shows the containers of all hosts."""
+    host = deployment.members[0]
+    addresses = [
+        container.weave_address(family).ip
+        for container in (*deployment.shared, *deployment.isolated)
+        for family in deployment.container_families
+    ]
+    for command in _COMMANDS:
+        host.run(f"weave {command}")
+        assert json.loads(host.run(f"weave {command} -o json"))["data"], command
+    names = host.run("weave status dns")
+    overview = host.run("curl -sf 127.0.0.1:6784/overview")
+    assert json.loads(overview)
+    for address in addresses:
+        assert address in names and address in overview
+    metrics = text_string_to_metric_families(host.run("curl -sf 127.0.0.1:6784/metrics") + "\n")
+    (connections,) = (metric for metric in metrics if metric.name == "weave_connections")
+    established = [sample.value for sample in connections.samples if sample.labels["state"] == "established"]
+    assert sum(established) == len(deployment.members) - 1
+
+
+def check_reset(host: LabHost, before: set[str]) -> None:
+    host.run("docker rm -f $(docker ps -aq --filter ancestor=busybox); rm -f /run/weave-password")
+    host.run("weave reset", timeout=180)
+    # Docker creates this network for the first container of any plugin, and keeps it.
+    host.sh("docker network rm docker_gwbridge")
+
+    def is_as_before() -> bool:
+        changes = sorted(line for line in take_snapshot(host) ^ before if not _OF_DOCKER.match(line))
+        assert not changes, [f"{'-' if line in before else '+'} {line}" for line in changes]
+        return True
+
+    until(is_as_before, 10, f"{host.name} is as it was")

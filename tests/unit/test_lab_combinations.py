@@ -1,0 +1,19 @@
+"""The combination matrix covers what it claims to."""
+
+from __future__ import annotations
+
+from itertools import combinations, product
+from typing import get_args, get_type_hints
+
+from tests.lab.combinations import ALL, Configuration
+
+
+def test_every_pair_of_settings_occurs() -> None:
+    values = {name: get_args(hint) or (False, True) for name, hint in get_type_hints(Configuration).items()}
+    missing = [
+        {first: left, second: right}
+        for first, second in combinations(values, 2)
+        for left, right in product(values[first], values[second])
+        if not any((getattr(row, first), getattr(row, second)) == (left, right) for row in ALL)
+    ]
+    assert missing == []
