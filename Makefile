@@ -7,7 +7,7 @@ PYTHON ?= python3
 VENV ?= .venv
 ENGINE ?= 20.10
 SECONDS ?= 600
-WORKERS ?= 4
+WORKERS ?= 3
 STEPS ?= 100000
 MINUTES ?= 60
 SEED ?= $(shell date +%j)
@@ -91,15 +91,14 @@ machines: venv needs ## tests on whole machines, each minutes: ROWS=5.10-none ch
 interop: venv needs ## tests beside the Go router WEAVER=/path/to/weaver; root
 	WEAVER=$(WEAVER) $(PYTEST) tests/interop
 
-# Tests that compute run beside the kernel's, which mostly wait.
+# One after the other: tests with real timeouts fail when the machine is overloaded.
 .PHONY: test
 test: needs check ## everything that must hold before a change goes in; root
 	$(RUN) -m compileall -q weave_cli
-	log=$$(mktemp); status=0; \
-	env --default-signal $(PYTEST) tests/unit tests/surface tests/sim >$$log 2>&1 & computing=$$!; \
-	trap 'rm $$log' EXIT; \
+	status=0; \
+	$(PYTEST) -n auto tests/unit tests/surface tests/sim || status=$$?; \
 	$(PYTEST) -n $(WORKERS) --maxschedchunk 1 tests/kernel tests/lab --engine $(ENGINE) || status=$$?; \
-	wait $$computing || status=$$?; cat $$log; exit $$status
+	exit $$status
 
 .PHONY: demo
 demo: $(RUNNABLE) ## two Docker hosts, the example of README.md, and its ping; root

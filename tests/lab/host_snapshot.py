@@ -9,7 +9,7 @@ from tests.lab.hosts import LabHost
 _COMMANDS: Final = {
     "link": "ip -o link | cut -d' ' -f2",
     "address": "ip -o address show scope global | awk '{print $2, $4}'",
-    "route": "ip -4 route show table all; ip -6 route show table all | grep -vE 'fe80:|ff00:'",
+    "route": "ip -4 route show table all; ip -6 route show table all | grep -vE 'fe80:|ff00:|^anycast'",
     "routing rule": "ip -4 rule; ip -6 rule",
     "IPsec policy": "ip xfrm policy",
     "iptables": "iptables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
