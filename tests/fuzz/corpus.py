@@ -23,6 +23,7 @@ PARSERS: Final = (
     "sleeve",
     "carrier",
     "inquiry",
+    "rejections",
     "networks",
 )
 

@@ -16,7 +16,7 @@ with atheris.instrument_imports(include=["weave_cli"]):
 def main() -> None:
     """Never comes back: libFuzzer ends the process."""
     logging.disable()
-    atheris.InitialRing([sys.argv[0], *sys.argv[2:]], _PARSER.check)
+    atheris.Setup([sys.argv[0], *sys.argv[2:]], _PARSER.check)
     atheris.Fuzz()
 
 
