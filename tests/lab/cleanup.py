@@ -11,7 +11,7 @@ from docker.errors import APIError, DockerException
 if TYPE_CHECKING:
     from tests.lab.hosts import LabHost
 
-_OURS: Final = {"/weave", "/weaveplugin"}
+_OURS: Final = {"/weave", "/weaveplugin", "/weaveproxy"}
 #: Prints nothing on a clean host.
 _OUTSIDE_OF_DOCKER: Final = """
 ip -o link | grep -E ': v?weave'; iptables-save | grep -i weave

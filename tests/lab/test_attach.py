@@ -58,7 +58,7 @@ def test_containers_of_two_hosts_meet_at_addresses_of_all_flavours(two_hosts: Tw
     assert "ethwe" not in one.run("docker exec aa ip link")
     until(lambda: not [e for e in names(two) if e["Hostname"].startswith("aa.")], 5, "the names are gone")
     plain(one, "cc")
-    assert one.run("weave attach net:10.2.8.0/24 cc") == "10.2.8.2", "what was given back comes last"
+    assert one.run("weave attach net:10.2.8.0/24 cc") == "10.2.8.1", "a detached address is free at once"
 
     # A container that Docker has put into the default subnet stays there with its only interface.
     there = start(one, "docked")
