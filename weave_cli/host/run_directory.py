@@ -14,6 +14,7 @@ from typing import Final
 from weave_cli.contracts.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY, control_socket
 from weave_cli.contracts.firewall_lock import share_lock
 from weave_cli.contracts.host_files import on_host
+from weave_cli.host.unix_sockets import has_listener
 from weave_cli.names import IPTABLES_LOCK
 
 _TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
@@ -51,18 +52,16 @@ async def keep_router_linked(http_address: str, root: Path) -> None:
 
 
 def list_files() -> list[str]:
-    """What `remove_files` removes, apart from links and locks."""
+    """What `remove_files` removes, apart from locks and stale sockets."""
     return [path for path in (_TMPFILES, SAVED_NAMES) if on_host(path).exists()]
 
 
 def remove_files() -> None:
     """Call it after the router has stopped. The directories stay, as containers may have them mounted."""
-    with suppress(OSError):
-        for link in on_host(RUN_DIRECTORY).glob("router*.sock"):
-            if not link.exists():
-                link.unlink()
-        for lock in on_host(ROUTER_DIRECTORY).glob("*.lock"):
-            lock.unlink()
+    for file in (*on_host(RUN_DIRECTORY).glob("*.sock"), *on_host(ROUTER_DIRECTORY).glob("*")):
+        with suppress(OSError):
+            if not has_listener(file):
+                file.unlink()
     for path in list_files():
         with suppress(OSError):
             on_host(path).unlink()

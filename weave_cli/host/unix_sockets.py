@@ -12,13 +12,20 @@ from typing import Final
 _CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
 
 
+def has_listener(path: str | Path) -> bool:
+    """False for a missing or stale socket. Raises OSError if that cannot be determined."""
+    with suppress(ConnectionRefusedError, FileNotFoundError), socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(1.0)
+        client.connect(str(path))
+        return True
+    return False
+
+
 def bind_unix_socket(path: str | Path, *, mode: int) -> socket.socket:
     """Bind a socket, replacing one without listener; creates its directory. Raises OSError if in use."""
     place = str(path)
     Path(place).parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    with suppress(ConnectionRefusedError, FileNotFoundError), socket.socket(socket.AF_UNIX) as tried:
-        tried.settimeout(1.0)
-        tried.connect(place)
+    if has_listener(place):
         raise FileExistsError(None, "another program listens there")
     Path(place).unlink(missing_ok=True)
     opened = socket.socket(socket.AF_UNIX)
