@@ -38,7 +38,7 @@ from weave_cli.host.interfaces import find_dns_address
 from weave_cli.host.run_directory import prepare_run_directory
 from weave_cli.images.builder import build_image, find_image, restore_image
 from weave_cli.interrupts import uninterruptible
-from weave_cli.names import BRIDGE, DOCKER_BRIDGE, PLUGIN_STATE
+from weave_cli.names import BRIDGE, DOCKER_BRIDGE, PLUGIN_STATE, WAIT_VOLUME
 from weave_cli.operations import services
 from weave_cli.operations.bridge import tear_down
 from weave_cli.operations.plugin_fallback import install_failfast_spec
@@ -163,9 +163,10 @@ class Containers(Supervisor):
             ensure_image(self._client, self._reporter)
 
     def make_undo(self, component: Component) -> Callable[[], None]:
-        """With the router go volume and bridge, unless they were there before."""
-        client, volume = self._client, self._settings.state_volume
-        makes_volume = component == "router" and not own_containers.has_volume(client, volume)
+        """Also removes the daemon's volume and the router's bridge, unless they were there before."""
+        client = self._client
+        volume = WAIT_VOLUME if component == "proxy" else self._settings.state_volume
+        makes_volume = component != "plugin" and not own_containers.has_volume(client, volume)
         # `read_bridge` is slow to import, and a launch that succeeds does without it.
         had_device = any(name == BRIDGE for _, name in socket.if_nameindex())
 
@@ -177,7 +178,9 @@ class Containers(Supervisor):
                 end_plugin(client, made)
             else:
                 own_containers.end_container(client, made.id)
-            if makes_volume:
+            if makes_volume and component == "proxy":  # a client may have created a container already
+                own_containers.remove_unused_volume(client, volume)
+            elif makes_volume:
                 own_containers.remove_volume(client, volume)
             if component == "router" and not (had_device and read_bridge()):
                 tear_down(self._reporter)
