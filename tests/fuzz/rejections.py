@@ -12,7 +12,7 @@ _SENDER = PeerName(2)
 
 
 def seeds() -> list[bytes]:
-    lists = (
+    lists: tuple[dict[str, object], ...] = (
         {},
         {"7a:00:00:00:00:03": "clock skew"},
         {"7a:00:00:00:00:03": "\x1b[2J\ud800" * 200, "::4": ""},

@@ -206,7 +206,7 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(8, _run("--net weave ")),
     Kind(6, _run_fixed),
     Kind(2, _run("")),
-    Kind(4, _run(f"--label {PROXIED} ", "docker $(weave config)")),
+    Kind(4, _run(f"--label {PROXIED} ", "docker -H unix:///run/weave/weave.sock")),
     Kind(6, _about("docker stop -t 1", _is_running)),
     Kind(8, _about("docker start", _is_stopped)),
     Kind(3, _about("docker restart -t 1", _is_any)),

@@ -164,6 +164,8 @@ def test_every_word_acts_on_the_host_that_docker_is_on(behind_tls: tuple[LabHost
 
 def _proxy_is_reached(one: LabHost, two: LabHost, there: str) -> None:
     """At a port, with the certificates of Docker itself; a proxy at a socket only is no use from here."""
+    assert two.run(f"{there} weave config") == f"-H=tcp://{one.ip}:12375"
+    two.run(f"{there} weave stop-proxy")
     for word, status in (("env", 0), ("config", 1)):
         absent = two.sh(f"{there} weave {word}")
         assert (absent.status, absent.stdout) == (status, "")
