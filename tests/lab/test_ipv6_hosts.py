@@ -136,8 +136,9 @@ def test_a_name_with_both_records_takes_ipv6_only_if_ipv4_fails(lab: Lab, two_ho
         lab.set_families(host, 4, 6)
     two.run("cp /etc/hosts /run/hosts; printf '%s first\\n' $HOST1_IPV6 $HOST1 >>/etc/hosts")
     try:
-        two.run("weave launch first", timeout=120)
+        # In this order: a router that starts between the attempts in the two families is reached by IPv6.
         one.run("weave launch", timeout=120)
+        two.run("weave launch first", timeout=120)
         connects(two, (4, "vxlan"))
         assert two.run("cat /sys/class/net/weave/mtu") == "1450"
         assert "weave-vxlan6" not in two.run("ip link")
