@@ -157,6 +157,8 @@ class Runner:
 
     def _copy(self, host: LabHost) -> None:
         """Boot the host and a copy of it; the copy joins under a name of its own, and is removed."""
+        # The copy's containers have the same `--ip`, so they take over the reservations of stopped ones.
+        fixed = {address for one in self.seen[host.number - 1].containers for address in one.wanted}
         host.power_off()
         copy = copy_host(self._lab, host, len(self._hosts) + 1)
         try:
@@ -171,6 +173,7 @@ class Runner:
             until(lambda: _is_consistent(observers), _DISRUPTED_S, f"{copy.name} has addresses of its own")
             copy.run("docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
             copy.run("weave reset", timeout=_DISRUPTED_S)
+            self._observers[host.number - 1].forget_taken(dict.fromkeys(fixed, "the copy's container"))
         finally:
             copy.replace()  # it has the machine ID of the other one
 
