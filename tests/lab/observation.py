@@ -20,6 +20,7 @@ from weave_cli.contracts.plugin_sockets import follow
 from weave_cli.errors import HostProblem
 from weave_cli.host.interfaces import dump_interfaces, read_mtu
 from weave_cli.host.netns import call_in_opened
+from weave_cli.host.unix_sockets import has_listener
 from weave_cli.names import BRIDGE, GUEST_LINK
 
 T = TypeVar("T")
@@ -85,6 +86,8 @@ class Observer:
         for driver in _DRIVERS:  # a plugin that was killed takes a second to listen again
             link = self._host.outside(f"/run/docker/plugins/{driver}.sock")
             os.stat(follow(link, str(self._host.outside("/proc"))))
+        if not has_listener(self._host.outside("/run/weave/weave.sock")):
+            raise NotReadable(f"{self._host.name}: the proxy does not listen")
         docker = _UnixConnection(str(self._host.outside("/run/docker.sock")))
         router = _UnixConnection(str(self._host.outside("/run/weave/router/router.sock")))
         try:

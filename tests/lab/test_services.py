@@ -65,7 +65,7 @@ def test_no_container_is_left_down(booting: LabHost) -> None:
     # Services: they are up before Docker is.
     before = host.run("weave report -f '{{.Router.Name}}'")
     host.run("weave install-service", timeout=120)
-    assert running(host) == {"always", "kept"}
+    assert running(host) == {"weaveproxy", "always", "kept"}
     assert host.run("weave report -f '{{.Router.Name}} {{.Router.NickName}}'") == f"{before} boots"
     host.restart_engine()
     comes_up(host)
@@ -97,7 +97,7 @@ def test_commands_act_on_services(booting: LabHost) -> None:
     failed = host.sh("weave install-service", timeout=120)
     assert failed.status == 1 and "weave-plugin.service" in failed.stderr
     host.run(f"rm -r {override}")
-    assert running(host) == {"weave", "weaveplugin", "always", "kept"}
+    assert running(host) == {"weave", "weaveplugin", "weaveproxy", "always", "kept"}
     assert host.sh(f"ls {_UNITS} /var/lib/weave-service").stdout == ""
     # What a power failure cuts off is brought to its end by the next one.
     host.sh("weave install-service >/dev/null 2>&1 &")
@@ -106,7 +106,7 @@ def test_commands_act_on_services(booting: LabHost) -> None:
     host.boot()
     host.run("weave install-service", timeout=120)
     comes_up(host)
-    assert running(host) == {"always", "kept"}
+    assert running(host) == {"weaveproxy", "always", "kept"}
     assert "weavedb" not in host.run("docker volume ls")
     host.run("weave install-service", timeout=120)  # once more is as good
     assert host.sh(f"systemd-analyze verify --man=no {_UNITS}").stderr == ""
