@@ -117,4 +117,4 @@ def _launch_begins_first(host: LabHost, command: str) -> Result:
 
 def _is_whole(host: LabHost) -> bool:
     names = host.run("docker ps --format '{{.Names}}'").split()
-    return sorted(names) == ["weave", "weaveplugin"]
+    return sorted(names) == ["weave", "weaveplugin", "weaveproxy"]
