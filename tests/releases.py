@@ -15,8 +15,8 @@ RELEASES: Final = ("1ecd1d5", "aa0c403", "6a8932c")
 
 
 def read_git(*arguments: str) -> bytes:
-    """The output of a git command. Skips the test in a source archive or a shallow clone."""
-    if not (_ROOT / ".git").exists() or _run_git("rev-parse", "--is-shallow-repository").strip() == b"true":
+    """The output of a git command. Skips the test in a source archive or a clone without the history."""
+    if not (_ROOT / ".git").exists() or not _run_git("rev-list", "--ignore-missing", "-n1", RELEASES[0]):
         pytest.skip("needs a clone with the whole history")
     return _run_git(*arguments)
 
