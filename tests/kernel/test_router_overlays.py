@@ -119,7 +119,7 @@ def test_heartbeats_to_a_few_neighbours_go_out_together(router: Launch) -> None:
     eventually(lambda: overlays(one) == ["vxlan"] * 2, one.log)
     time.sleep(6)
     sent_at: list[tuple[float, bytes]] = []
-    with packet_socket(one.host.namespace, "weave-vxlan") as seen:
+    with packet_socket(one.host.namespace, "weave-vxlan", timeout=30) as seen:
         begun = time.monotonic()
         while time.monotonic() < begun + 10:
             frame, (_, _, direction, *_) = seen.recvfrom(100)

@@ -154,9 +154,16 @@ def test_reordered_addresses_are_no_change(node: MeshNode) -> None:
 def test_ipv6_address_of_a_name_is_dialled_shortly_after_its_ipv4_address(node: MeshNode) -> None:
     node.connect([DirectTarget("host2", "10.0.0.2", others=("[2001:db8::2]",))], replace=False, now=1)
     assert dials(node, 1) == ["10.0.0.2:6783"]
-    assert dials(node, 1.2) == []
-    assert dials(node, 1.4) == ["[2001:db8::2]:6783"]
+    assert dials(node, 1.4) == dials(node, 3.9) == [], "the other router may just be busy"
+    assert dials(node, 4.1) == ["[2001:db8::2]:6783"]
     assert [target.address for target in node.targets()] == ["10.0.0.2:6783"], "one host is listed once"
+
+
+def test_ipv6_address_of_a_name_is_dialled_sooner_when_ipv4_fails(node: MeshNode) -> None:
+    node.connect([DirectTarget("host2", "10.0.0.2", others=("[2001:db8::2]",))], replace=False, now=1)
+    dials(node, 1)
+    node.dial_failed("10.0.0.2:6783", "no route to host", 1)
+    assert dials(node, 1.4) == ["[2001:db8::2]:6783"]
 
 
 def test_ipv6_address_of_a_name_is_not_dialled_when_ipv4_answers(node: MeshNode) -> None:

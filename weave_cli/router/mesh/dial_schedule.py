@@ -29,8 +29,11 @@ INTERVAL_GROWTH: Final = 1.5
 #: Longest interval for a host that refused us because of the password: somebody is changing it.
 LONGEST_PASSWORD_INTERVAL_S: Final = 10.0
 
-#: Head start of the preferred family; the "Connection Attempt Delay" of RFC 8305.
+#: Head start of the preferred family if its attempt has failed; the "Connection Attempt Delay" of RFC 8305.
 FALLBACK_DELAY_S: Final = 0.25
+#: The head start while that attempt is pending. A busy router needs longer for an introduction, and a single
+#: connection by IPv6 lowers the MTU of the whole mesh.
+PENDING_FALLBACK_DELAY_S: Final = 3.0
 
 #: After discovery, the peer with the lower name waits one to two times as long before dialling.
 DEFERRAL_S: Final = 2.0
@@ -189,7 +192,9 @@ class Targets:
         }
         for fallback, first in self._fallbacks.items():
             if fallback in tries and first.tried_at > fallback.tried_at:
-                tries[fallback] = first.tried_at + FALLBACK_DELAY_S
+                is_pending = first.state is _State.ATTEMPTING
+                delay_s = PENDING_FALLBACK_DELAY_S if is_pending else FALLBACK_DELAY_S
+                tries[fallback] = first.tried_at + delay_s
             else:
                 tries.pop(fallback, None)
         return self._begin_attempts(tries, now)
