@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tests.lab.consistency import PROXIED, Container, Host
+from tests.lab.consistency import PROXIED, Container, Host, find_faults
 
 #: Network `weave` is small: freed addresses are soon given out again, and hosts ask each other for more.
 LAUNCH_OPTIONS: Final = "--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet 10.32.0.0/26"
@@ -295,4 +295,6 @@ def is_refusal_right(step: Step, before: Sequence[Host], after: Sequence[Host]) 
     others = [one for one in containers if one.name != step.container]
     held = {address for one in others for address in one.addresses | one.wanted | one.kept}
     held |= {address for host in (*before, *after) for address in host.exposed}
+    # A crash can leave an address allocated for a while. The rule "leftover address" limits that time.
+    held |= {fault.about for fault in find_faults(before) if fault.rule == "leftover address"}
     return bool(wanted & held)
