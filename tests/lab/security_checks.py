@@ -183,7 +183,10 @@ ALL: Final = (
 
 
 def _has_settled(*containers: Container) -> bool:
-    return not any("tentative" in one.host.run(f"docker exec {one.name} ip -6 address") for one in containers)
+    return not any(
+        "tentative" in container.host.run(f"docker exec {container.name} ip -6 address")
+        for container in containers
+    )
 
 
 def _addresses_of(host: LabHost) -> list[str]:

@@ -158,7 +158,9 @@ class Runner:
     def _copy(self, host: LabHost) -> None:
         """Boot the host and a copy of it; the copy joins under a name of its own, and is removed."""
         # The copy's containers have the same `--ip`, so they take over the reservations of stopped ones.
-        fixed = {address for one in self.seen[host.number - 1].containers for address in one.wanted}
+        fixed = {
+            address for container in self.seen[host.number - 1].containers for address in container.wanted
+        }
         host.power_off()
         copy = copy_host(self._lab, host, len(self._hosts) + 1)
         try:

@@ -32,7 +32,11 @@ def form_mesh(network: FakeNetwork, caller: int, called: int) -> None:
 
 def find_connection(network: FakeNetwork, caller: int, called: int) -> LocalConnection:
     assert network.is_full_mesh()
-    return next(one for one in network.stations[caller].node.connections() if one.remote == peer_name(called))
+    return next(
+        connection
+        for connection in network.stations[caller].node.connections()
+        if connection.remote == peer_name(called)
+    )
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -92,7 +96,11 @@ def test_named_address_that_carries_no_frames_does_not_replace_a_working_connect
     network.blocked = {f"{network.stations[2].ip}:{PORT}"}
     network.cut(1, 2)
     network.run_for(30)
-    (discovered,) = (one for one in network.stations[1].node.connections() if one.remote == peer_name(2))
+    (discovered,) = (
+        connection
+        for connection in network.stations[1].node.connections()
+        if connection.remote == peer_name(2)
+    )
     network.blocked = set()
     network.run_for(300)
     assert discovered in network.stations[1].node.connections()

@@ -178,7 +178,7 @@ def test_space_agrees_with_a_plain_set(free: list[Range], taken: list[int], want
             if reuse_last:
                 released.append(address)
     for address in (
-        *(one for one in sorted(model) if one in wanted and one not in released),
+        *(address for address in sorted(model) if address in wanted and address not in released),
         *(one for one in released if one in wanted),
     ):
         assert space.next_free(wanted) == address

@@ -36,7 +36,7 @@ class Detector(StartDetector):
         self.asked.update(self.names[one] for one in containers)
         if self.stopping.id in containers:
             self.stopping.is_running = False
-        return frozenset(one for one in containers if self.names[one] in late)
+        return frozenset(container for container in containers if self.names[container] in late)
 
     names: dict[str, str]
     asked: set[str]

@@ -149,8 +149,8 @@ def parse_extra_options(variable: str, text: str) -> ExtraOptions:
         key, read = _OPTIONS[option]
         try:
             given = read(value)
-        except (ValueError, OverflowError) as problem:
-            raise _bad(variable, f"{option}={value}", str(problem)) from problem
+        except (ValueError, OverflowError) as error:
+            raise _bad(variable, f"{option}={value}", str(error)) from error
         found[key] = [*found.get(key, ()), *given] if isinstance(given, list) else given
     environment, labels = _pairs(found.pop("environment", ())), _pairs(found.pop("labels", ()))
     driver, log_options = found.pop("log driver", None), _pairs(found.pop("log options", ()))

@@ -128,7 +128,7 @@ def list_hosts(report: Report) -> list[Host]:
     router = report["Router"]
     found = _list_peers(report)
     _add_addresses(router, found)
-    hosts = [_assess(one, router) for one in found]
+    hosts = [_assess(host, router) for host in found]
     refusing = next((host for host in hosts if host.state is HostState.REFUSED and host.owned), None)
     if refusing and len(router["Peers"]) <= 1:
         hosts = [_assess_behind(host, refusing) for host in hosts]

@@ -227,8 +227,8 @@ class IpamDriver:
             return None
         try:
             return await self._acquire(request._replace(address=last.address, is_optional=True))
-        except (RouterProblem, UsageProblem) as problem:
-            log.info("a container does not get its last address %s again: %s", last, describe_error(problem))
+        except (RouterProblem, UsageProblem) as error:
+            log.info("a container does not get its last address %s again: %s", last, describe_error(error))
             return None
 
     async def _claim(self, request: AddressRequest, address: int) -> Cidr:

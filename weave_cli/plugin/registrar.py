@@ -160,7 +160,7 @@ def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubn
 
 def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
     if is_host_only(row):
-        return tuple(parse_any_cidr(one).subnet for one in list_subnets(row))
+        return tuple(parse_any_cidr(text).subnet for text in list_subnets(row))
     subnets = list_uncoordinated_subnets(row)
     return Uncoordinated(subnets) if subnets else None
 
@@ -170,6 +170,10 @@ def _find_local_subnet(address: int, scope: LocalSubnets, *, is_fixed: bool) -> 
     if scope is None:
         return None
     if isinstance(scope, Uncoordinated):
-        return None if is_fixed else next((one for one in scope.subnets if address in one.network), None)
+        return (
+            None
+            if is_fixed
+            else next((subnet for subnet in scope.subnets if address in subnet.network), None)
+        )
     alone = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
-    return next((one for one in scope if address in one.network), alone)
+    return next((subnet for subnet in scope if address in subnet.network), alone)

@@ -44,7 +44,7 @@ _TRIES: Final = 8
 _PROBES: Final = 3
 _PAUSE_S: Final = 0.15
 #: More are not asked about: each question costs Docker a little.
-_MOST_CANDIDATES: Final = 64
+_MAX_CANDIDATES: Final = 64
 #: While more containers wait for us to start them, Docker is not asked.
 _BULK_START_THRESHOLD: Final = 32
 
@@ -121,7 +121,7 @@ class StartDetector:
         """The ID of the starting container, for engines that do not send its name."""
         expected = [entry for entry in candidates if entry.container == self._expected]
         # With few, all have failed before we are up. Of hundreds, most would lose their addresses now.
-        defers = self._defers and len(candidates) >= _MOST_CANDIDATES
+        defers = self._defers and len(candidates) >= _MAX_CANDIDATES
         if not expected and await self._is_docker_starting(_ANSWER_AT_BOOT_S if defers else _ANSWER_S):
             if defers:
                 raise UsageProblem(STARTS_LATER)
@@ -169,7 +169,7 @@ class StartDetector:
         kept = {entry.address: entry.serial for entry in self._journal.list_kept()}
         candidates = self._list_candidates(pool)
         candidates.sort(key=lambda entry: (entry.container == self._expected, kept.get(entry.address, 0)))
-        return candidates[-_MOST_CANDIDATES:]
+        return candidates[-_MAX_CANDIDATES:]
 
     async def _find_starting(self, pool: Pool, stopped: Set[str], tries: int = _TRIES) -> str | None:
         unconnected = await self._docker.call(list_unconnected, str(pool.subnet), self._drivers)

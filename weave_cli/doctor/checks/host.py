@@ -113,7 +113,7 @@ def check_ranges(around: Circumstances) -> Iterable[Finding]:
 
 
 def _find_overlaps(around: Circumstances, wanted: Cidr) -> Iterator[Finding]:
-    routes = [(_THIS_HOST, *one) for one in list_routes()]
+    routes = [(_THIS_HOST, *route) for route in list_routes()]
     routes += ((peer.nickname, *one) for peer in around.peers for one in peer.overlaps)
     for host, route, device in routes:
         if route.network.overlaps(wanted.network):

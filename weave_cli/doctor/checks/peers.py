@@ -19,7 +19,7 @@ _NOTICED_S: Final = 5.0
 def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> Iterator[Finding]:
     silent = {one["Name"] for one in report["Router"].get("SilentPeers", ())} if report else set()
     peers = list(peers)
-    skews = [one.skew_s for one in peers if one.skew_s is not None]
+    skews = [peer.skew_s for peer in peers if peer.skew_s is not None]
     others_agree = len(skews) > 1 and max(skews) - min(skews) <= _NOTICED_S
     is_ours_wrong = others_agree and min(map(abs, skews)) > _NOTICED_S
     if is_ours_wrong:

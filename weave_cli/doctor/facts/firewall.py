@@ -103,7 +103,9 @@ def _find_blocking_zone(trial: PortTrial | None) -> str:
 
 def _list_peers(around: Circumstances, *, ipv6: bool) -> list[str]:
     """Addresses of hosts that we are, or shall be, connected to."""
-    found = (split_host_port(one["Address"])[0] for one in around.connections if not is_ourself(one["Info"]))
+    found = (
+        split_host_port(entry["Address"])[0] for entry in around.connections if not is_ourself(entry["Info"])
+    )
     return [ip for ip in found if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
 
 

@@ -218,7 +218,9 @@ def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
 
 def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
     """Add the IPv6 addresses that the router gave the bridge; commands know exposures by IPv4 only."""
-    present = [one.cidr for one in list_ipv6_addresses() if one.device == BRIDGE and not one.is_link_local]
+    present = [
+        entry.cidr for entry in list_ipv6_addresses() if entry.device == BRIDGE and not entry.is_link_local
+    ]
     derived = (
         exposure._replace(cidr=cidr)
         for exposure in facts.exposures

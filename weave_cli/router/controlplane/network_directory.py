@@ -107,7 +107,7 @@ class NetworkDirectory:
 
     def has_ipv6(self) -> bool:
         """Whether any network gives IPv6 addresses to containers."""
-        return any(IPV6_OPTION in dict(one.options) for one in self._living())
+        return any(IPV6_OPTION in dict(network.options) for network in self._living())
 
     async def create(
         self, name: str, subnet: Cidr | None, options: Mapping[str, str], *, is_internal: bool

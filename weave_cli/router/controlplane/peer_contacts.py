@@ -180,7 +180,9 @@ class PeerContacts:
     def list_refused(self) -> list[RefusedHost]:
         now = self.clock()
         refused = {
-            one.ip: (one.reason, now - one.first_at) for one in self.rejections(now).values() if one.ip
+            rejection.ip: (rejection.reason, now - rejection.first_at)
+            for rejection in self.rejections(now).values()
+            if rejection.ip
         }
         for name, contact in self._contacts.items():
             if self.is_known(name):  # the host may have been reset, and have joined under another name

@@ -155,7 +155,9 @@ class Operations:
         self.allocations = [one for one in self.allocations if one.request != request]
 
     def drop_claim(self, ident: str, address: int) -> None:
-        self.claims = [one for one in self.claims if (one.ident, one.cidr.address) != (ident, address)]
+        self.claims = [
+            claim for claim in self.claims if (claim.ident, claim.cidr.address) != (ident, address)
+        ]
 
     def refuse(self, request: int, reason: str) -> None:
         self._events.append(Refused(request, reason))
@@ -182,7 +184,7 @@ class Operations:
         """Called every few seconds: ask again those who did not answer, and those who had no space."""
         if not self.is_paused:
             self.allocations = [
-                one for one in self.allocations if not self._use_free(one, takes_reserved=True)
+                pending for pending in self.allocations if not self._use_free(pending, takes_reserved=True)
             ]
         self._forget_questions()
         for claim in self.claims:
