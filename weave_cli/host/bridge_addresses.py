@@ -5,6 +5,7 @@ Unlike the databases of router and plugin, this cannot be lost or out of date wh
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
@@ -13,6 +14,8 @@ from weave_cli.addresses import Cidr
 from weave_cli.contracts.networks import find_network
 from weave_cli.host.container_links import read_addresses_behind, read_container_addresses
 from weave_cli.host.netlink import dump_addresses, dump_links
+
+log = logging.getLogger(__name__)
 
 
 class BridgeAddress(NamedTuple):
@@ -31,6 +34,15 @@ class BridgeAddress(NamedTuple):
 def list_bridge_addresses() -> list[BridgeAddress]:
     """Addresses on the automatic network and on isolated ones. Raises OSError."""
     return list(_read())
+
+
+def list_addresses_or_warn() -> list[BridgeAddress]:
+    """Like `list_bridge_addresses`, for daemons that must keep running: logs an error and returns none."""
+    try:
+        return list_bridge_addresses()
+    except OSError as error:
+        log.warning("cannot check which addresses are in use: %s", error)
+        return []
 
 
 def _read() -> Iterator[BridgeAddress]:

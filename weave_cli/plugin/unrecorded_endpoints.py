@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import logging
-
 from weave_cli.addresses import Cidr, is_address6
-from weave_cli.host.bridge_addresses import BridgeAddress, list_bridge_addresses
+from weave_cli.host.bridge_addresses import list_addresses_or_warn
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import host_link
-
-log = logging.getLogger(__name__)
 
 
 class UnrecordedEndpoints:
@@ -20,7 +16,7 @@ class UnrecordedEndpoints:
         recorded = {host_link(endpoint_id) for endpoint_id in journal.list_endpoints(is_gone=False)}
         self._entries = {
             entry.cidr.address: entry
-            for entry in _list_in_use()
+            for entry in list_addresses_or_warn()
             if entry.port.startswith(host_link("")) and entry.port not in recorded
         }
         for address, entry in self._entries.items():
@@ -38,11 +34,3 @@ class UnrecordedEndpoints:
         if entry is not None and not entry.is_on_container():
             del self._entries[address]
         return address in self._entries
-
-
-def _list_in_use() -> list[BridgeAddress]:
-    try:
-        return list_bridge_addresses()
-    except OSError as error:
-        log.warning("cannot check which addresses are in use: %s", error)
-        return []

@@ -20,7 +20,7 @@ from weave_cli.containers.lookup import list_running
 from weave_cli.contracts.address_use import RECOVERED_OWNER
 from weave_cli.daemons.tasks import in_thread
 from weave_cli.errors import RouterProblem
-from weave_cli.host.bridge_addresses import BridgeAddress, list_bridge_addresses
+from weave_cli.host.bridge_addresses import BridgeAddress, list_addresses_or_warn
 from weave_cli.names import BRIDGE, HOST_LINK_PREFIX
 
 log = logging.getLogger(__name__)
@@ -62,11 +62,7 @@ async def claim_attached(docker: AsyncDockerClient, router: AsyncRouterClient) -
 
 
 def _list_in_use() -> list[BridgeAddress]:
-    try:
-        entries = list_bridge_addresses()
-    except OSError as error:
-        log.warning("cannot check which addresses are in use: %s", error)
-        return []
+    entries = list_addresses_or_warn()
     return [entry for entry in entries if entry.bridge == BRIDGE and not is_address6(entry.cidr.address)]
 
 

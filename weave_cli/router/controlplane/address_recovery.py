@@ -17,7 +17,7 @@ from weave_cli.addresses import format_address
 from weave_cli.contracts.address_use import RECOVERED_OWNER
 from weave_cli.contracts.networks import AUTOMATIC
 from weave_cli.errors import HostProblem, StoreProblem
-from weave_cli.host.bridge_addresses import BridgeAddress, list_bridge_addresses
+from weave_cli.host.bridge_addresses import BridgeAddress, list_addresses_or_warn
 from weave_cli.host.fdb import read_fdb
 from weave_cli.names import BRIDGE, EXPOSE_OWNER
 from weave_cli.router.ipam.allocator import Allocator
@@ -122,11 +122,7 @@ class AddressRecovery:
 
 def _list_in_use() -> list[BridgeAddress]:
     """Only the automatic network: the kernel does not show which isolated ones use the allocator."""
-    try:
-        return [entry for entry in list_bridge_addresses() if entry.bridge == BRIDGE]
-    except OSError as error:
-        log.warning("cannot check which addresses are in use: %s", error)
-        return []
+    return [entry for entry in list_addresses_or_warn() if entry.bridge == BRIDGE]
 
 
 def _had_peers() -> bool:
