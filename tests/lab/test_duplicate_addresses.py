@@ -23,7 +23,8 @@ def test_an_address_from_docker_is_not_used_on_two_hosts(two_hosts: tuple[LabHos
     launch_joined(two_hosts)
     for host in two_hosts:
         for options in (
-            "-d weavemesh shop",
+            # Without --subnet, the engine's choice depends on the networks that earlier tests created.
+            "-d weavemesh --subnet 172.28.0.0/24 shop",
             "-d weave -o works.weave.network=mall --subnet 172.29.0.0/24 mall",
             f"-d weavemesh --subnet 172.30.0.0/16 --ip-range 172.30.{host.number}.0/24 divided",
             f"-d weavemesh --subnet 172.31.{host.number}.0/24 --ipv6 --subnet fd00:5::/64 six",
