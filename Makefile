@@ -18,7 +18,7 @@ WEAVER ?=
 AUDIT_FLAGS ?=
 REVISION ?= 1
 MAINTAINER ?= unknown
-WRAPPER_DIRECTORY ?= weave_cli/proxy/entrypoint
+WRAPPER_DIRECTORY ?= weave_cli/proxy/wrapper
 WRAPPER_FLAGS ?=
 
 RUN := $(VENV)/bin/python
@@ -133,7 +133,7 @@ fuzz: venv ## feeds malformed bytes to every parser for SECONDS=600 each; PARSER
 
 .PHONY: completions
 completions: venv ## writes the scripts in completions/ anew
-	$(RUN) -m weave_cli.commands.completion completions
+	$(RUN) -m weave_cli.cli.completion completions
 
 .PHONY: wrapper
 wrapper: ## builds the proxy's entrypoint wrapper for both processors; needs Debian 12's compilers (make needs)
@@ -141,7 +141,7 @@ wrapper: ## builds the proxy's entrypoint wrapper for both processors; needs Deb
 	    $$machine-linux-gnu-gcc -Os -Wall -Wextra -Werror -ffreestanding -nostdlib -static -fno-pie -s \
 	        -fno-stack-protector -fno-asynchronous-unwind-tables -fno-unwind-tables -fno-ident \
 	        -Wl,--build-id=none,-z,noexecstack,-z,noseparate-code $(WRAPPER_FLAGS) \
-	        -o $(WRAPPER_DIRECTORY)/wrapper.$$machine weave_cli/proxy/entrypoint/wrapper.c; done
+	        -o $(WRAPPER_DIRECTORY)/wrapper.$$machine weave_cli/proxy/wrapper/wrapper.c; done
 
 .PHONY: reference
 reference: venv ## writes docs/commands.md and docs/output.md anew

@@ -15,20 +15,20 @@ def main() -> None:
     """Run a command, or answer a shell that completes one, and exit with its status."""
     gc.set_threshold(_OBJECTS_BETWEEN_COLLECTIONS)
     try:
-        from weave_cli.commands.root import run
-        from weave_cli.settings import is_completing
+        from weave_cli.base.settings import is_completing
+        from weave_cli.cli.root import run
     except KeyboardInterrupt:
         sys.stderr.write("interrupted\n")
         sys.exit(_INTERRUPTED)
     if is_completing():
-        from weave_cli.commands.completion import complete
+        from weave_cli.cli.completion import complete
 
         complete()
     try:
         sys.exit(run(sys.argv[1:]))
     finally:
         # The command is done: an interrupt from here on would be reported as if it were not.
-        from weave_cli.interrupts import ignore_signals
+        from weave_cli.base.interrupts import ignore_signals
 
         ignore_signals()
         gc.freeze()  # or Python would search all modules for garbage at exit

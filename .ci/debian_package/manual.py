@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 import click
 
 from weave_cli import __version__
-from weave_cli.commands.examples import EXAMPLES
-from weave_cli.commands.registry import COMMANDS
-from weave_cli.commands.root import weave
-from weave_cli.error_codes import ExitStatus
+from weave_cli.base.error_codes import ExitStatus
+from weave_cli.cli.framework.examples import EXAMPLES
+from weave_cli.cli.registry import COMMANDS
+from weave_cli.cli.root import weave
 
 
 def render_manual() -> str:

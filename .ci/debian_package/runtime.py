@@ -15,7 +15,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Final
 
-from weave_cli.images.libraries import find_libraries
+from weave_cli.deploy.image.libraries import find_libraries
 
 #: Also in the maintainer scripts.
 PREFIX: Final = Path("/usr/lib/weave")

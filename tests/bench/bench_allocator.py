@@ -23,8 +23,8 @@ from aiohttp import web
 
 from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_alone, spread
 from tests.bench.routers import Node, nodes
-from weave_cli.daemons.sqlite_wal import reserve_log
-from weave_cli.names import HTTP_ADDRESS
+from weave_cli.base.names import HTTP_ADDRESS
+from weave_cli.daemon.sqlite_wal import reserve_log
 
 _RUNS: Final = 5
 _REQUESTS: Final = 1000

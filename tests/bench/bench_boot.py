@@ -28,7 +28,7 @@ from tests.lab.box import BoxBroken
 from tests.lab.hosts import EngineSilent, Lab, LabHost
 from tests.lab.shell import CommandFailed
 from tests.lab.systemd import bring_systemd
-from weave_cli.names import image_name
+from weave_cli.base.names import image_name
 
 _COUNT: Final = 2
 _PATIENCE_S: Final = 90.0

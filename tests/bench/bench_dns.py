@@ -25,10 +25,10 @@ from pathlib import Path
 
 from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_alone, spread
 from tests.fakes.directory import Everybody, NoNeighbours
-from weave_cli.names import PeerName
-from weave_cli.router.dns.server import DnsServer
-from weave_cli.router.nameserver.answers import Answerer, Ready
-from weave_cli.router.nameserver.registry import NameRegistry
+from weave_cli.base.names import PeerName
+from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.server.answers import Answerer, Ready
+from weave_cli.router.dns.server.server import DnsServer
 
 _DOMAIN = "weave.local."
 _US = PeerName(0x7A0000000001)

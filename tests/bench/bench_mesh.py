@@ -30,8 +30,8 @@ from tests.bench.measure import BenchProblem, prepare_process
 from tests.bench.routers import GoNode, Node, nodes
 from tests.interop.go_version import WEAVER
 from tests.kernel.namespaces import udp_socket
-from weave_cli.addresses import parse_address
-from weave_cli.api import endpoints
+from weave_cli.net.addresses import parse_address
+from weave_cli.router_api import endpoints
 
 _SIZES: Final = (5, 20, 50)
 _STARTS_AT_ONCE: Final = 4

@@ -16,8 +16,8 @@ from typing import Final
 
 from tests.bench.measure import Row, run_alone
 from tests.fakes.directory import Everybody, NoNeighbours
-from weave_cli.names import PeerName
-from weave_cli.router.nameserver.registry import NameRegistry
+from weave_cli.base.names import PeerName
+from weave_cli.router.dns.registry.registry import NameRegistry
 
 _COUNTS: Final = (100, 1000, 10_000)
 _RUNS: Final = 5

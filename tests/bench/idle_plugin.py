@@ -20,9 +20,9 @@ import threading
 from contextlib import suppress
 from typing import Any, BinaryIO
 
-from weave_cli.addresses import format_address, parse_subnet
-from weave_cli.host.veth import create_endpoint_veth, delete_link
-from weave_cli.names import PLUGIN_SOCKET_DIRECTORY
+from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY
+from weave_cli.host.devices.veth import create_endpoint_veth, delete_link
+from weave_cli.net.addresses import format_address, parse_subnet
 
 Answer = dict[str, Any]
 

@@ -20,9 +20,9 @@ from typing import Final, TypeVar
 from tests.bench.measure import BenchProblem
 from tests.interop.go_version import ENVIRONMENT, WEAVER
 from tests.kernel.namespaces import call_in
-from weave_cli.api.endpoints import Call
-from weave_cli.api.sync import RouterClient, RouterUnreachable
-from weave_cli.names import HTTP_ADDRESS
+from weave_cli.base.names import HTTP_ADDRESS
+from weave_cli.router_api.endpoints import Call
+from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
 T = TypeVar("T")
 

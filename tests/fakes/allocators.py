@@ -13,9 +13,9 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from weave_cli.addresses import Cidr, Range, parse_cidr
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import ANONYMOUS_OWNER, PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
+from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.address_pool import OwnedAddresses
 from weave_cli.router.ipam.allocator import Allocator, InitialRing, SavedState
 from weave_cli.router.ipam.operations import Answered, Cancelled, Refused

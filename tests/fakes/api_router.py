@@ -15,33 +15,33 @@ from typing import Any, Final, cast
 import aiohttp
 from yarl import URL
 
-from weave_cli.addresses import parse_cidr
-from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.contracts.ipv6 import Ipv6Subnets
-from weave_cli.contracts.networks import Network
-from weave_cli.contracts.rejoin import Rejoined
-from weave_cli.contracts.reports import Report
-from weave_cli.errors import UsageProblem, WeaveError
+from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import Exposure
-from weave_cli.names import PeerName
-from weave_cli.router.controlplane.allocator_service import AllocatorService
-from weave_cli.router.controlplane.configured_peers import resolve_targets
-from weave_cli.router.controlplane.name_service import NameRecordService
-from weave_cli.router.controlplane.network_directory import NetworkDirectory
-from weave_cli.router.controlplane.reporting import ReportSources, make_report
-from weave_cli.router.dataplane.exposures import ExposureManager
-from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.ipv6 import Ipv6Subnets
+from weave_cli.net.networks import Network
+from weave_cli.router.datapath.exposures import ExposureManager
+from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
+from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import Allocator, InitialRing
+from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.nameserver.registry import NameRegistry
 from weave_cli.router.networks.channel import NetworkChannel
+from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.options import parse_options
-from weave_cli.router.overlay.tap_fdb import TapFdb
+from weave_cli.router.peers.configured_peers import resolve_targets
+from weave_cli.router.reporting import ReportSources, make_report
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
+from weave_cli.router_api.rejoin_contract import Rejoined
+from weave_cli.router_api.report.reports import Report
 
 US: Final = PeerName(0x7A0000000001)
 THEM: Final = PeerName(0x7A0000000002)

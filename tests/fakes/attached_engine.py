@@ -10,11 +10,11 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 import requests
 from docker.errors import APIError, NotFound
 
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.client import Docker
-from weave_cli.containers.events import Event
-from weave_cli.errors import DockerProblem
-from weave_cli.settings import read_settings
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.settings import read_settings
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.client import Docker
+from weave_cli.engine.events import Event
 
 P = ParamSpec("P")
 T = TypeVar("T")

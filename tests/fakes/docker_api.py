@@ -13,7 +13,7 @@ from pathlib import Path
 from socketserver import ThreadingMixIn, UnixStreamServer
 from typing import Any, Final
 
-from weave_cli.settings import Settings, read_settings
+from weave_cli.base.settings import Settings, read_settings
 
 
 @dataclass(slots=True)

@@ -13,9 +13,9 @@ import requests
 from docker.errors import APIError, ImageNotFound, NotFound
 
 from weave_cli import __version__
-from weave_cli.containers.client import Docker
-from weave_cli.images.recipe import content_id
-from weave_cli.names import CONTENT_LABEL, LABEL
+from weave_cli.base.names import CONTENT_LABEL, LABEL
+from weave_cli.deploy.image.recipe import content_id
+from weave_cli.engine.client import Docker
 
 
 def refusal(explanation: str, status: int = 500) -> APIError:

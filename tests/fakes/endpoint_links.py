@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from weave_cli.errors import HostProblem
+from weave_cli.base.errors import HostProblem
 from weave_cli.plugin.protocol import host_link
 from weave_cli.plugin.veth_pairs import VethPairs
 

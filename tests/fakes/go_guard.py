@@ -6,9 +6,9 @@ alone raises its version or gives it away, but for takeovers, of which the guard
 
 from __future__ import annotations
 
-from weave_cli.names import PeerName, format_peer_name
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.ipam.messages import CHANNEL, UnicastKind, decode_range, decode_state
-from weave_cli.router.nameserver.gossip import decode_message
 from weave_cli.router.wire.messages import Tag, decode_gossip, decode_unicast
 
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from weave_cli.addresses import Cidr
-from weave_cli.host.interfaces import Interface
+from weave_cli.host.netlink.interfaces import Interface
+from weave_cli.net.addresses import Cidr
 
 
 @dataclass

@@ -17,13 +17,13 @@ from typing import Any, Final, cast
 
 from tests.fakes.gossip import FakeWordChannel, words
 from tests.fakes.until import until
-from weave_cli.names import PeerName
-from weave_cli.router.controlplane.mesh_runner import MeshRunner
-from weave_cli.router.controlplane.transport import Introduction, PeerLink, Transport
+from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.control_messages import ControlCodec
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology import topology_features
-from weave_cli.router.overlay.control_messages import ControlCodec
+from weave_cli.router.peers.mesh_runner import MeshRunner
+from weave_cli.router.peers.transport import Introduction, PeerLink, Transport
 from weave_cli.router.wire.intro import LOWEST_VERSION, Features
 from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
 

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from weave_cli.contracts.reports import NO_VERSION_CHECK, ROUND_TRIP, LocalConnection, Peer, Report, RingEntry
+from weave_cli.router_api.report.reports import (
+    NO_VERSION_CHECK,
+    ROUND_TRIP,
+    LocalConnection,
+    Peer,
+    Report,
+    RingEntry,
+)
 
 Pair = tuple[int, int]
 

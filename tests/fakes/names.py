@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from weave_cli.router.nameserver.reachability import Subnets
+from weave_cli.router.dns.registry.reachability import Subnets
 
 
 @dataclass

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.fakes.gossip import FakeWordChannel
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten
 from weave_cli.router.mesh.gossip import Channel

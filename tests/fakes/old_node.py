@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Applied
 from weave_cli.router.mesh.topology import CHANNEL, TopologyData, TopologyUpdates

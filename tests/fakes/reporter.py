@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from weave_cli.error_codes import NoticeCode
+from weave_cli.base.error_codes import NoticeCode
 
 
 @dataclass

@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 
 from aiohttp import web
 
-from weave_cli.addresses import Cidr, format_address, parse_address, parse_cidr
-from weave_cli.api.endpoints import INSTANCE_HEADER
+from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
+from weave_cli.router_api.endpoints import INSTANCE_HEADER
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

@@ -15,14 +15,14 @@ from dataclasses import dataclass, field
 from tests.fakes.go_guard import GoGuard
 from tests.fakes.network import End, FakeNetwork, Station, peer_name
 from tests.fakes.router_disk import DiskCopy, RouterDisk
-from weave_cli.addresses import Cidr, parse_cidr
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.router.dns.registry.registry import CHANNEL as NAMES
+from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.ipam.allocator import Allocator, InitialRing
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
 from weave_cli.router.ipam.operations import Answered, Cancelled, Refused
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.nameserver.registry import CHANNEL as NAMES
-from weave_cli.router.nameserver.registry import NameRegistry
 
 #: Why nodes end connections when all is well.
 _HARMLESS = ("Multiple connections to", "cannot connect to ourself", "Found unknown remote name")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from weave_cli.addresses import Cidr
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.store.database import RingOnDisk

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName, pack_peer_name, unpack_peer_name
-from weave_cli.router.overlay.sleeve_packets import FRAME_HEADER_LEN
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.router.datapath.forwarder.sleeve_packets import FRAME_HEADER_LEN
 
 
 @dataclass(frozen=True, slots=True)

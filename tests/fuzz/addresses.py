@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.fakes.allocators import FakeAllocatorMesh
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.addresses import parse_cidr
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.messages import decode_state
 
 _THEIRS = PeerName(0x7A0000000002)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.fuzz import sleeve
-from tests.unit.test_sleeve_forwarder import ADDRESS_A, KEY, A, B, C, Host
-from weave_cli.names import pack_peer_name
-from weave_cli.router.overlay.sleeve_packets import ETHERNET_HEADER_LEN
+from tests.unit.router.datapath.forwarder.test_sleeve_forwarder import ADDRESS_A, KEY, A, B, C, Host
+from weave_cli.base.names import pack_peer_name
+from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN
 
 _MOST_PAYLOAD = 65507
 

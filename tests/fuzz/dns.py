@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.router.nameserver.answers import Answerer, Ready, server_failure
-from weave_cli.router.nameserver.queries import HEADER_LENGTH, parse_query
-from weave_cli.router.nameserver.reachability import Subnets
+from weave_cli.router.dns.registry.reachability import Subnets
+from weave_cli.router.dns.server.answers import Answerer, Ready, server_failure
+from weave_cli.router.dns.server.queries import HEADER_LENGTH, parse_query
 
 
 class _Names:

@@ -7,8 +7,8 @@ import random
 from tests.fakes.gossip import FakeWordChannel
 from tests.fakes.network import features_of
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.wire.messages import (
     Gossip,

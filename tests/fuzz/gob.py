@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.fuzz.seeds import recorded, with_choice
-from tests.unit.test_wire_gob import INNER, KEY, SAMPLE
+from tests.unit.router.wire.test_gob import INNER, KEY, SAMPLE
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BYTES, STRING, UINT, GobError, GobType, MapOf, SliceOf

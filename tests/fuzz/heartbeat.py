@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import random
 
-from weave_cli.names import PeerName
-from weave_cli.router.overlay.heartbeat import (
+from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.overlay.interface import Neighbour
+from weave_cli.router.datapath.vxlan.connection import VxlanConnection
+from weave_cli.router.datapath.vxlan.heartbeat import (
     Heartbeat,
     HeartbeatKind,
     decode_heartbeat,
     encode_acknowledgement,
     encode_heartbeat,
 )
-from weave_cli.router.overlay.interface import Neighbour
-from weave_cli.router.overlay.vxlan import VxlanConnection
 
 _US, _THEM = PeerName(1), PeerName(2)
 

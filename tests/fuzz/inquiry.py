@@ -9,10 +9,10 @@ import random
 from collections.abc import Mapping
 from typing import Any
 
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
-from weave_cli.router.controlplane.inquiries import InquiryService
-from weave_cli.router.inquiry.messages import FACTS, Answer, Question, decode_message, encode_message
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.peers.inquiries import InquiryService
+from weave_cli.router.peers.inquiry_messages import FACTS, Answer, Question, decode_message, encode_message
 
 _THEM = PeerName(2)
 _NUMBER = 42

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 
 from tests.fuzz.seeds import recorded
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
 from weave_cli.router.wire.intro import HEADER_SIZE, Features, negotiate_version
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from tests.fakes.directory import Everybody, NoNeighbours
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
-from weave_cli.router.nameserver.entries import Entry, wire_order
-from weave_cli.router.nameserver.gossip import decode_message, encode_message
-from weave_cli.router.nameserver.known_states import KnownStates
-from weave_cli.router.nameserver.registry import NameRegistry
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.dns.registry.entries import Entry, wire_order
+from weave_cli.router.dns.registry.gossip import decode_message, encode_message
+from weave_cli.router.dns.registry.known_states import KnownStates
+from weave_cli.router.dns.registry.registry import NameRegistry
 
 _US = PeerName(0x7A0000000001)
 _NOW = 1_450_000_000.0

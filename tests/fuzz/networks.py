@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from tests.fakes.directory import Everybody
 from tests.fuzz.seeds import with_choice
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import LARGEST_VERSION, Definition

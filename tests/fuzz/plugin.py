@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final
 
-from weave_cli.errors import WeaveError
+from weave_cli.base.errors import WeaveError
 from weave_cli.plugin import protocol
 
 _READERS: Final[tuple[Callable[[Mapping[str, Any]], object], ...]] = (

@@ -6,20 +6,24 @@ from typing import Final
 
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.contracts.checksum import internet_checksum
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
-from weave_cli.router.overlay.fragmentation import fragment_frame, fragmentation_needed, ip_header_length
-from weave_cli.router.overlay.frame_switch import FrameSwitch
-from weave_cli.router.overlay.interface import Neighbour
-from weave_cli.router.overlay.sleeve import SleeveConnection
-from weave_cli.router.overlay.sleeve_packets import (
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.net.checksum import internet_checksum
+from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer
+from weave_cli.router.datapath.forwarder.fragmentation import (
+    fragment_frame,
+    fragmentation_needed,
+    ip_header_length,
+)
+from weave_cli.router.datapath.forwarder.frame_switch import FrameSwitch
+from weave_cli.router.datapath.forwarder.sleeve_packets import (
     ETHERNET_HEADER_LEN,
     encode_heartbeat,
     is_special,
     zero_frame,
 )
-from weave_cli.router.overlay.sleeve_sealing import PacketOpener, PacketSealer
+from weave_cli.router.datapath.overlay.interface import Neighbour
+from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 
 _US, _THEM, _BEHIND = PeerName(1), PeerName(2), PeerName(3)
 _KEY: Final = bytes(range(32))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.fuzz.seeds import recorded
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.peers import Link, Peer, PeerTable
 from weave_cli.router.mesh.topology_codec import (
     _LINKS,

@@ -16,7 +16,7 @@ from typing import Final
 from tests.interop.peers import Peer
 from tests.kernel.namespaces import call_in
 from tests.kernel.programs import eventually
-from weave_cli.host.veth import create_endpoint_veth
+from weave_cli.host.devices.veth import create_endpoint_veth
 
 _SIOCETHTOOL: Final = 0x8946
 _ETHTOOL_SET_TX_CHECKSUM: Final = 0x17

@@ -8,7 +8,7 @@ import os
 import socket
 
 from tests.kernel.namespaces import call_in
-from weave_cli.router.overlay.vni_header import VXLAN_HEADER
+from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
 
 _ETHERTYPE = 0x88B6
 

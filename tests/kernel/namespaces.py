@@ -203,7 +203,7 @@ class Host:
 
     def container(self, bridge: str = "weave") -> str:
         """A namespace attached to the bridge; its address is 10.32.HOST.NUMBER/16, device `eth0`."""
-        from weave_cli.host.veth import create_endpoint_veth
+        from weave_cli.host.devices.veth import create_endpoint_veth
 
         self._containers += 1
         number = self._containers

@@ -11,11 +11,11 @@ import random
 import sys
 from typing import Any
 
-from weave_cli.errors import HostProblem
-from weave_cli.logs import start_logging
-from weave_cli.names import PeerName
-from weave_cli.router.dataplane.dataplane import DataPlane
-from weave_cli.router.dataplane.settings import DataPlaneSettings
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.logs import start_logging
+from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.settings import DataPlaneSettings
 from weave_cli.router.wire.intro import Features
 
 #: Seconds; short, as tests wait for it.

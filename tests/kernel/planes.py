@@ -11,7 +11,7 @@ from typing import Any
 
 from tests.kernel.namespaces import Host
 from tests.kernel.plane_process import LINGER_S
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.routes import find_routes
 
 #: What the router's container has for the network, and nothing else.

@@ -18,13 +18,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from tests.kernel.namespaces import Host, call_in
-from weave_cli.host.tap import open_tap
-from weave_cli.names import PeerName, format_peer_name
-from weave_cli.router.mesh.routes import find_routes
-from weave_cli.router.overlay.interface import ControlReady, Established, Failed, Neighbour, VxlanMode
-from weave_cli.router.overlay.sleeve import LinkChanged, SleeveConnection, SpecialReady
-from weave_cli.router.sleeve.message_codec import decode_message, encode_message
-from weave_cli.router.sleeve.messages import (
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.host.devices.tap import open_tap
+from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
+from weave_cli.router.datapath.forwarder.messages import (
     LARGEST_MESSAGE,
     BroadcastWanted,
     ForgetNeighbour,
@@ -38,6 +35,15 @@ from weave_cli.router.sleeve.messages import (
     ToProcess,
     ToRouter,
 )
+from weave_cli.router.datapath.overlay.interface import (
+    ControlReady,
+    Established,
+    Failed,
+    Neighbour,
+    VxlanMode,
+)
+from weave_cli.router.datapath.sleeve.connection import LinkChanged, SleeveConnection, SpecialReady
+from weave_cli.router.mesh.routes import find_routes
 
 PORT = 6783
 #: As for other programs of the router's container; the process needs even less.
@@ -124,7 +130,13 @@ class SleeveMesh:
         host.run("bridge link set dev weave-tap learning off flood on")
         udp = call_in(host.namespace, _udp)
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        program = [sys.executable, "-m", "weave_cli.router.sleeve", "--name", format_peer_name(name)]
+        program = [
+            sys.executable,
+            "-m",
+            "weave_cli.router.datapath.forwarder",
+            "--name",
+            format_peer_name(name),
+        ]
         program += ["--tap", str(tap), "--udp", str(udp.fileno()), "--control", str(theirs.fileno())]
         process = subprocess.Popen(
             ["ip", "netns", "exec", host.namespace, *_NO_PRIVILEGE, *program],

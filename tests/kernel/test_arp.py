@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.addresses import parse_address
-from weave_cli.host.arp import announce_endpoint
-from weave_cli.host.bridge import ensure_bridge
+from weave_cli.host.devices.arp import announce_endpoint
+from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.net.addresses import parse_address
 
 MAC = "02:00:00:00:00:07"
 OLD_MAC = "02:00:00:00:00:01"

@@ -14,9 +14,9 @@ import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.planes import Plane, join
-from weave_cli.host.bridge_ports import find_port_mtu
-from weave_cli.host.guest_mtu import find_larger_mtus, lower_mtu
-from weave_cli.host.tap import open_tap
+from weave_cli.host.devices.bridge_ports import find_port_mtu
+from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
+from weave_cli.host.devices.tap import open_tap
 
 Launch = Callable[..., Plane]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.kernel.namespaces import Underlay, call_in
-from weave_cli.host.container_links import (
+from weave_cli.host.devices.container_links import (
     ContainerLink,
     is_index_present,
     list_container_links,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
 from tests.kernel.plane_process import LINGER_S
 from tests.kernel.planes import Plane, join, part
-from weave_cli.router.overlay.heartbeat import ETHERTYPE
+from weave_cli.router.datapath.vxlan.heartbeat import ETHERTYPE
 
 Launch = Callable[..., Plane]
 

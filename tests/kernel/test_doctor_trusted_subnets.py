@@ -6,14 +6,14 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.addresses import parse_trusted_subnets
-from weave_cli.doctor.checks.firewall import check_firewall
-from weave_cli.doctor.facts.circumstances import Circumstances
-from weave_cli.doctor.facts.firewall import read_firewall
-from weave_cli.doctor.findings import Verdict
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.doctor.checks.firewall import check_firewall
+from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.host.firewall.iptables import ensure_rules
 from weave_cli.host.firewall.rules import FirewallFacts
-from weave_cli.settings import read_settings
+from weave_cli.net.addresses import parse_trusted_subnets
 
 pytestmark = pytest.mark.kernel
 

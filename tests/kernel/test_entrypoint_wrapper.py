@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.namespaces import Underlay
-from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
-from weave_cli.names import WAIT_LIMIT_S
-from weave_cli.proxy.entrypoint import WRAPPERS
+from weave_cli.base.names import WAIT_LIMIT_S
+from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
+from weave_cli.proxy.wrapper import WRAPPERS
 
 Started = Callable[..., subprocess.Popen[str]]
 

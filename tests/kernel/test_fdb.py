@@ -9,9 +9,8 @@ from contextlib import ExitStack
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from weave_cli.contracts.overlays import FLOOD_MAC, FdbEntry, Forwarding
-from weave_cli.host.bridge import ensure_bridge
-from weave_cli.host.fdb import (
+from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.devices.fdb import (
     RemovedEntry,
     forget_hosts,
     forget_learned,
@@ -20,7 +19,8 @@ from weave_cli.host.fdb import (
     read_removed,
     reconcile_fdb,
 )
-from weave_cli.host.interfaces import is_running
+from weave_cli.host.netlink.interfaces import is_running
+from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding
 
 MAC = bytes.fromhex("020000000007")
 OTHER_MAC = bytes.fromhex("020000000008")

@@ -8,8 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from weave_cli.addresses import parse_cidr
-from weave_cli.host.bridge import read_exposed
+from weave_cli.host.devices.bridge import read_exposed
 from weave_cli.host.firewall.iptables import (
     DEFAULT,
     LEGACY,
@@ -22,6 +21,7 @@ from weave_cli.host.firewall.iptables import (
 )
 from weave_cli.host.firewall.rules import NAT, RAW, Exposure, FirewallFacts
 from weave_cli.host.network import HostNetworkConfig, ensure_network
+from weave_cli.net.addresses import parse_cidr
 
 CONFIG = HostNetworkConfig(
     bridge_mac="7a:00:00:00:00:01",

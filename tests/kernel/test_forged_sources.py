@@ -14,11 +14,11 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
 from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user, send_as_user
-from weave_cli.addresses import parse_any_cidr
+from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.iptables import LEGACY, NFT, ensure_rules_without_router, for_ipv6, make_rules
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import tear_down
-from weave_cli.names import PeerName, pack_peer_name
+from weave_cli.net.addresses import parse_any_cidr
 
 _ETHERTYPE = 0x88B5
 

@@ -12,12 +12,12 @@ from typing import TypeVar
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.addresses import Cidr, parse_cidr
-from weave_cli.errors import HostProblem
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
 from weave_cli.host.firewall.rules import FirewallFacts
-from weave_cli.host.guest import attach_guest, detach_guest, read_guest, restore_guest
-from weave_cli.host.netns import call_in_namespace, is_in_our_namespace
+from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace
 from weave_cli.host.network import prepare_bridge
+from weave_cli.net.addresses import Cidr, parse_cidr
 
 T = TypeVar("T")
 

@@ -14,10 +14,17 @@ from pyroute2.netlink.rtnl import RTMGRP_LINK
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from weave_cli.contracts.networks import derive_isolated_network
-from weave_cli.errors import HostProblem
-from weave_cli.host import veth
-from weave_cli.host.bridge import ensure_bridge
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.devices import veth
+from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.devices.veth import (
+    create_endpoint_veth,
+    delete_link,
+    encode_pair,
+    join_bridges,
+    list_links,
+)
+from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.iptables import DEFAULT, list_rules
 from weave_cli.host.firewall.rules import NAT, FirewallFacts
 from weave_cli.host.network import (
@@ -28,8 +35,7 @@ from weave_cli.host.network import (
     release_ports,
     tear_down,
 )
-from weave_cli.host.veth import create_endpoint_veth, delete_link, encode_pair, join_bridges, list_links
-from weave_cli.host.wireguard import TunnelSettings
+from weave_cli.net.networks import derive_isolated_network
 
 CONFIG = HostNetworkConfig(
     bridge_mac="7a:00:00:00:00:01",
@@ -245,7 +251,7 @@ def test_links_are_deleted_once(host: Host) -> None:
 
 
 def test_refused_sysctls_are_told(host: Host, tmp_path: Path) -> None:
-    from weave_cli.host.sysctls import ensure_sysctls
+    from weave_cli.host.system.sysctls import ensure_sysctls
 
     sysctl = tmp_path / "ipv6/conf/weave/accept_ra"
     sysctl.mkdir(parents=True)  # reading a directory is refused, whoever asks

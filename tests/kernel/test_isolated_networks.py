@@ -17,11 +17,11 @@ from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
-from weave_cli.contracts.networks import Network, derive_isolated_network
-from weave_cli.host.veth import is_link_present
-from weave_cli.names import PeerName
-from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
-from weave_cli.router.overlay.vni_header import VXLAN_HEADER, mark_frame, mark_of
+from weave_cli.base.names import PeerName
+from weave_cli.host.devices.veth import is_link_present
+from weave_cli.net.networks import Network, derive_isolated_network
+from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER, mark_frame, mark_of
 
 RED, BLUE = derive_isolated_network("red"), derive_isolated_network("blue")
 _ALL_PROTOCOLS = 3

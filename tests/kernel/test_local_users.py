@@ -40,7 +40,7 @@ def test_only_root_of_the_host_may_be_a_peer_there(underlay: Underlay, tmp_path:
 
 _LOOK_OUTSIDE = """
 import os
-from weave_cli.host.privileges import isolate_from_other_processes
+from weave_cli.host.system.privileges import isolate_from_other_processes
 print(os.path.isdir(f"/proc/{os.getppid()}/root/run"))
 isolate_from_other_processes()
 print(os.path.isdir(f"/proc/{os.getppid()}/root/run"))

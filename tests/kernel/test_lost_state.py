@@ -13,11 +13,11 @@ import pytest
 from tests.kernel.namespaces import call_in
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from weave_cli.addresses import parse_cidr
-from weave_cli.contracts.address_use import RECOVERED_OWNER
-from weave_cli.host.veth import create_endpoint_veth
+from weave_cli.host.devices.veth import create_endpoint_veth
+from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.unrecorded_endpoints import UnrecordedEndpoints
+from weave_cli.plugin.recovery.unrecorded_endpoints import UnrecordedEndpoints
+from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 Make = Callable[..., Router]
 

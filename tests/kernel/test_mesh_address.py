@@ -9,11 +9,11 @@ import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.kernel.test_firewall import BACKENDS, CONFIG, add_docker_rules
-from weave_cli.addresses import parse_trusted_subnets
 from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, list_our_chains
 from weave_cli.host.firewall.rules import FirewallFacts
-from weave_cli.host.ip_sockets import family_of
+from weave_cli.host.netlink.ip_sockets import family_of
 from weave_cli.host.network import ensure_network
+from weave_cli.net.addresses import parse_trusted_subnets
 
 _ADDRESSES = ("10.205.1.1", "10.205.1.2", "2001:db8::1", "2001:db8::2")
 

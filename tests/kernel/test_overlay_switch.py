@@ -17,8 +17,8 @@ import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.planes import Plane, join
-from weave_cli.contracts.overlays import FLOOD_MAC
-from weave_cli.router.overlay.vxlan import PROOF_TIMEOUT_S
+from weave_cli.net.overlays import FLOOD_MAC
+from weave_cli.router.datapath.vxlan.connection import PROOF_TIMEOUT_S
 
 #: After so long without heartbeats a path is held, between hosts with few neighbours.
 SILENCE_TIMEOUT_S = 8

@@ -19,12 +19,12 @@ from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay
-from weave_cli.errors import HostProblem
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.iptables import ensure_rules_without_router
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_network, tear_down
-from weave_cli.names import PeerName, pack_peer_name
-from weave_cli.router.dataplane.settings import DataPlaneSettings, make_network_config
+from weave_cli.router.datapath.settings import DataPlaneSettings, make_network_config
 
 PASSWORD = "correct horse"
 _ALL_PROTOCOLS = 3

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.kernel.namespaces import Underlay, call_in
-from weave_cli.router.dataplane.vxlan_paths import PathProbe
+from weave_cli.router.datapath.vxlan.paths import PathProbe
 
 
 def test_probe_survives_the_loss_of_its_route(underlay: Underlay) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.errors import StoreProblem
+from weave_cli.base.errors import StoreProblem
 from weave_cli.plugin.journal import Journal
 
 _ADDRESSES = list(range(1, 50))

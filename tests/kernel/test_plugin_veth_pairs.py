@@ -11,14 +11,14 @@ import pytest
 
 from tests.fakes.until import until
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.api.sync import RouterUnreachable
-from weave_cli.contracts.networks import derive_isolated_network
-from weave_cli.errors import HostProblem
-from weave_cli.host.interfaces import dump_interfaces
+from weave_cli.attach.registrar.router_monitor import StartupGrace
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.netlink.interfaces import dump_interfaces
+from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.registration.router_monitor import StartupGrace
+from weave_cli.router_api.sync import RouterUnreachable
 
 pytestmark = pytest.mark.kernel
 

@@ -24,12 +24,12 @@ from tests.lab.isolation_probes import (
     probe_vxlan_from_container,
     send_as_user,
 )
-from weave_cli.contracts.networks import derive_isolated_network
-from weave_cli.host.bridge import ensure_bridge
+from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.devices.veth import join_bridges
 from weave_cli.host.firewall.iptables import ensure_rules
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_ports, tear_down
-from weave_cli.host.veth import join_bridges
+from weave_cli.net.networks import derive_isolated_network
 
 _MAC = "7a:00:00:00:00:01"
 
@@ -82,7 +82,9 @@ def test_new_ports_are_guarded_without_a_router(underlay: Underlay) -> None:
 
 
 def test_the_host_is_closed_on_a_kernel_without_the_filter(underlay: Underlay, mocker: MockerFixture) -> None:
-    mocker.patch("weave_cli.host.port_guard.add_filter", side_effect=OSError(errno.ENOENT, "no classifier"))
+    mocker.patch(
+        "weave_cli.host.devices.port_guard.add_filter", side_effect=OSError(errno.ENOENT, "no classifier")
+    )
     host = underlay.host()
     call_in(host.namespace, lambda: ensure_bridge(_MAC, 1450))
     container = host.container()

@@ -16,19 +16,19 @@ from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from tests.kernel.namespaces import Underlay
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.events import ContainerEvent
-from weave_cli.daemons.tasks import cancel
-from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
-from weave_cli.proxy.exchange import Headers, Refusal, Request, parse_target
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.daemon.tasks import cancel
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.events import ContainerEvent
+from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
+from weave_cli.proxy.http.exchange import Headers, Refusal, Request, parse_target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attaching import Attacher, NotAttached
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Exec
 from weave_cli.proxy.rewriting.proxied import read_proxied
-from weave_cli.registration.router_monitor import RouterMonitor
+from weave_cli.router_api.aio import AsyncRouterClient
 
 _ID = "d" * 64
 

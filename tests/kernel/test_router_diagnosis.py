@@ -12,11 +12,11 @@ import pytest
 
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from weave_cli.contracts.host_states import HostState, list_hosts
-from weave_cli.contracts.reports import Report
-from weave_cli.doctor.checks.daemons import check_daemons
-from weave_cli.doctor.facts.circumstances import Circumstances
-from weave_cli.settings import read_settings
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.doctor.checks.daemons import check_daemons
+from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.reports import Report
 
 pytestmark = pytest.mark.kernel
 

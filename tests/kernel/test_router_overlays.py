@@ -18,7 +18,7 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_overlay_switch import exchange, stream
 from tests.kernel.test_sleeve import ETHERTYPE, frames_of_ours, mac_of
-from weave_cli.router.overlay import heartbeat
+from weave_cli.router.datapath.vxlan import heartbeat
 
 Launch = Callable[..., Router]
 

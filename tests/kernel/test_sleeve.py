@@ -15,8 +15,8 @@ from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.namespaces import Underlay, call_in, packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.sleeve_hosts import PORT, SleeveHost, SleeveMesh
-from weave_cli.names import pack_peer_name
-from weave_cli.router.sleeve.messages import MacLearned
+from weave_cli.base.names import pack_peer_name
+from weave_cli.router.datapath.forwarder.messages import MacLearned
 
 pytestmark = pytest.mark.kernel
 

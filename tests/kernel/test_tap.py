@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.errors import HostProblem
-from weave_cli.host.bridge import ensure_bridge, get_bridge
-from weave_cli.host.fdb import TapEntries
-from weave_cli.host.netlink import Link
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.devices.bridge import ensure_bridge, get_bridge
+from weave_cli.host.devices.fdb import TapEntries
+from weave_cli.host.devices.tap import ensure_tap_port, is_tun_present, open_tap
+from weave_cli.host.netlink.messages import Link
 from weave_cli.host.network import tear_down
-from weave_cli.host.tap import ensure_tap_port, is_tun_present, open_tap
 
 MACS = [bytes.fromhex(f"0a000000000{number}") for number in range(3)]
 
@@ -62,7 +62,7 @@ def test_device_that_is_closed_while_it_is_set_up_counts_as_absent(
         os.close(descriptor)
         return get_bridge(name)
 
-    monkeypatch.setattr("weave_cli.host.tap.get_bridge", close_first)
+    monkeypatch.setattr("weave_cli.host.devices.tap.get_bridge", close_first)
     assert call_in(host.namespace, lambda: ensure_tap_port(1450)) is None
 
 

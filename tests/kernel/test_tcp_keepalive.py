@@ -6,7 +6,7 @@ import socket
 
 from tests.kernel.namespaces import Underlay, call_in
 from tests.kernel.programs import eventually
-from weave_cli.host.tcp_info import Silence, enable_keepalive, read_silence
+from weave_cli.host.system.tcp_info import Silence, enable_keepalive, read_silence
 
 
 def test_a_host_is_silent_while_it_is_gone_and_keeps_its_connection(underlay: Underlay) -> None:

@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from weave_cli.connectivity.echo_server import echoing
-from weave_cli.connectivity.probes import Prober
-from weave_cli.host.trial import try_kernel
+from weave_cli.cli.doctor.connectivity.echo_server import echoing
+from weave_cli.cli.doctor.connectivity.probes import Prober
+from weave_cli.host.bridge_probe import try_kernel
 
 pytestmark = pytest.mark.kernel
 

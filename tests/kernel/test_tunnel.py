@@ -17,8 +17,8 @@ from tests.kernel.namespaces import Underlay, packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
-from weave_cli.names import PeerName
-from weave_cli.router.overlay.wireguard import tunnel_address
+from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 
 
 class TunnelRouter(Router):

@@ -13,10 +13,10 @@ import runpy
 from collections.abc import Mapping
 from pathlib import Path
 
-from weave_cli.contracts.overlays import TunnelPeer
-from weave_cli.host import wireguard
-from weave_cli.host.netlink import get_link, open_netlink
-from weave_cli.names import TUNNEL_DEVICE
+from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.host.devices import wireguard
+from weave_cli.host.netlink.messages import get_link, open_netlink
+from weave_cli.net.overlays import TunnelPeer
 
 #: Of neighbour entries that nobody has to ask for.
 _NUD_PERMANENT = 0x80

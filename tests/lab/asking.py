@@ -9,7 +9,7 @@ from typing import TypeVar, cast
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
-from weave_cli.contracts.reports import DnsEntry, LocalConnection, Report
+from weave_cli.router_api.report.reports import DnsEntry, LocalConnection, Report
 
 T = TypeVar("T")
 

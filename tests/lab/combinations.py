@@ -1,7 +1,7 @@
 """The combination matrix: configurations in which every pair of settings occurs at least once.
 
 To add an option, add a field to `Configuration`, apply it in deployment.py, and extend the table until
-tests/unit/test_lab_combinations.py finds no missing pair.
+tests/unit/lab/test_combinations.py finds no missing pair.
 """
 
 from __future__ import annotations

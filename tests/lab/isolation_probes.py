@@ -19,9 +19,9 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 from tests.lab.hosts import LabHost
-from weave_cli.contracts.networks import SHARED_VNI
-from weave_cli.host.netlink import dump_addresses, dump_links
-from weave_cli.host.netns import call_in_opened
+from weave_cli.host.netlink.messages import dump_addresses, dump_links
+from weave_cli.host.netlink.netns import call_in_opened
+from weave_cli.net.networks import SHARED_VNI
 
 T = TypeVar("T")
 

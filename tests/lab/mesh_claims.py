@@ -14,7 +14,7 @@ import time
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.names import MESH_PORT, parse_peer_name
+from weave_cli.base.names import MESH_PORT, parse_peer_name
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BYTES
 from weave_cli.router.wire.intro import PROTOCOL_MAGIC, Features

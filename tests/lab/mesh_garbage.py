@@ -17,13 +17,13 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.names import MESH_PORT, PeerName, pack_peer_name, parse_peer_name
+from weave_cli.base.names import MESH_PORT, PeerName, pack_peer_name, parse_peer_name
+from weave_cli.router.datapath.overlay.device_macs import overlay_mac
+from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
+from weave_cli.router.datapath.vxlan.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, encode_heartbeat
+from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.mesh.topology import CHANNEL as TOPOLOGY_CHANNEL
-from weave_cli.router.nameserver.registry import CHANNEL as NAME_CHANNEL
-from weave_cli.router.overlay.device_macs import overlay_mac
-from weave_cli.router.overlay.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, encode_heartbeat
-from weave_cli.router.overlay.vni_header import VXLAN_HEADER
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.intro import HIGHEST_VERSION, PROTOCOL_MAGIC, Features
 from weave_cli.router.wire.messages import Gossip, Tag, Unicast, encode_gossip, encode_unicast

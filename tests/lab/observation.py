@@ -15,13 +15,13 @@ from typing import Any, Final, TypeVar
 
 from tests.lab.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
 from tests.lab.hosts import LabHost
-from weave_cli.addresses import format_address
-from weave_cli.contracts.plugin_sockets import follow
-from weave_cli.errors import HostProblem
-from weave_cli.host.interfaces import dump_interfaces, read_mtu
-from weave_cli.host.netns import call_in_opened
-from weave_cli.host.unix_sockets import has_listener
-from weave_cli.names import BRIDGE, GUEST_LINK
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import BRIDGE, GUEST_LINK
+from weave_cli.base.plugin_sockets import follow
+from weave_cli.host.netlink.interfaces import dump_interfaces, read_mtu
+from weave_cli.host.netlink.netns import call_in_opened
+from weave_cli.host.system.unix_sockets import has_listener
+from weave_cli.net.addresses import format_address
 
 T = TypeVar("T")
 

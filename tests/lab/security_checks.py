@@ -29,7 +29,7 @@ from tests.lab.isolation_probes import (
     probe_router_advertisement,
     probe_vxlan_from_container,
 )
-from weave_cli.router.overlay.vni_header import VXLAN_HEADER
+from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
 
 _AS_NOBODY: Final = f"setpriv --reuid={NOBODY} --regid={NOBODY} --clear-groups"
 _IP_FREEBIND: Final = 15

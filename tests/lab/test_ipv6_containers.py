@@ -155,7 +155,7 @@ def test_networks_with_ipv6_are_isolated(two_hosts: TwoHosts) -> None:
     python_in(
         two,
         "thief",
-        "from ipaddress import ip_address; from weave_cli.host.arp import announce\n"
+        "from ipaddress import ip_address; from weave_cli.host.devices.arp import announce\n"
         f"announce('ethwe0', '02:de:ad:be:ef:01', [int(ip_address('{clerk}'))])",
     )
     assert not ping(two, "thief", f"-6 {till}")

@@ -8,7 +8,7 @@ from tests.lab.asking import connections, report, start, write_password
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.hosts import Lab, LabHost
 from tests.sealed_overlay import sealed_overlay
-from weave_cli.contracts.host_states import list_hosts
+from weave_cli.router_api.report.host_states import list_hosts
 
 TwoHosts = tuple[LabHost, LabHost]
 ThreeHosts = tuple[LabHost, LabHost, LabHost]

@@ -47,7 +47,7 @@ def test_who_carries_frames_is_nobody(two_hosts: tuple[LabHost, LabHost]) -> Non
     for host in two_hosts:
         write_password(host, "corr3ct-h0rse")
     launch_joined(two_hosts, "--password-file /run/weave-password")
-    process = one.run("pgrep -f weave_cli.router.sleeve")
+    process = one.run("pgrep -f weave_cli.router.datapath.forwarder")
     status = one.run(f"grep -E '^(Uid|CapEff|NoNewPrivs)' /proc/{process}/status").split()
     assert status == [*("Uid:", *["65528"] * 4), "CapEff:", "0" * 16, "NoNewPrivs:", "1"]
     for host, name in ((one, "c1"), (two, "c2")):

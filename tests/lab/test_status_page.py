@@ -15,7 +15,7 @@ from tests.kernel.namespaces import Underlay, call_in
 from tests.lab.asking import at_once, start
 from tests.lab.browser import Page, open_page
 from tests.lab.hosts import Lab, LabHost
-from weave_cli.contracts.reports import Report
+from weave_cli.router_api.report.reports import Report
 
 _MARKUP: Final = "<img src=x>"
 

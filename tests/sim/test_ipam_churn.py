@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
-from weave_cli.addresses import Cidr
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr
 from weave_cli.router.ipam.allocator import InitialRing
 
 pytestmark = pytest.mark.sim

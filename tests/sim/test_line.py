@@ -13,14 +13,14 @@ import pytest
 from tests.fakes.allocators import FakeJournal
 from tests.fakes.gossip import words
 from tests.fakes.network import FakeNetwork, Station, peer_name
-from weave_cli.addresses import parse_cidr
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
+from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.ipam.allocator import Allocator, InitialRing, SavedState
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.ipam.operations import Answered, Refused
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.nameserver.registry import CHANNEL as NAME_CHANNEL
-from weave_cli.router.nameserver.registry import NameRegistry
 
 pytestmark = pytest.mark.sim
 

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from tests.fakes.network import FakeNetwork, Station, peer_name
+from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.nameserver.registry import CHANNEL, NameRegistry
 
 pytestmark = pytest.mark.sim
 

@@ -14,14 +14,21 @@ from typing import Any
 
 import pytest
 
-from weave_cli.contracts.overlays import VXLAN_OVERHEAD
-from weave_cli.names import PeerName
-from weave_cli.router.overlay.heartbeat import decode_heartbeat
-from weave_cli.router.overlay.interface import BlackHole, ControlReady, Established, Failed, Held, Neighbour
-from weave_cli.router.overlay.sleeve import SLEEVE, SleeveConnection, SpecialReady
-from weave_cli.router.overlay.sleeve_packets import path_overhead
-from weave_cli.router.overlay.switch import BestChanged, OverlaySwitch
-from weave_cli.router.overlay.vxlan import VXLAN, HeartbeatReady, VxlanConnection
+from weave_cli.base.names import PeerName
+from weave_cli.net.overlays import VXLAN_OVERHEAD
+from weave_cli.router.datapath.forwarder.sleeve_packets import path_overhead
+from weave_cli.router.datapath.overlay.interface import (
+    BlackHole,
+    ControlReady,
+    Established,
+    Failed,
+    Held,
+    Neighbour,
+)
+from weave_cli.router.datapath.overlay.switch import BestChanged, OverlaySwitch
+from weave_cli.router.datapath.sleeve.connection import SLEEVE, SleeveConnection, SpecialReady
+from weave_cli.router.datapath.vxlan.connection import VXLAN, HeartbeatReady, VxlanConnection
+from weave_cli.router.datapath.vxlan.heartbeat import decode_heartbeat
 
 MTU = 1450
 #: What the links of both hosts carry, which is all that the kernels know.

@@ -10,10 +10,10 @@ from typing import Any, Final
 import click
 
 from tests.documents import SCHEMAS
-from weave_cli.commands.examples import EXAMPLES
-from weave_cli.commands.registry import COMMANDS, GROUPS, HIDDEN
-from weave_cli.commands.root import weave
-from weave_cli.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.cli.framework.examples import EXAMPLES
+from weave_cli.cli.registry import COMMANDS, GROUPS, HIDDEN
+from weave_cli.cli.root import weave
 
 _DOCS: Final = Path(__file__).parents[2] / "docs"
 
@@ -103,7 +103,7 @@ _ENVELOPE: Final = "envelope"
 _OUTPUT_HEAD: Final = """\
 # Output for programs
 
-Made by `make reference` out of `docs/output-v1/` and `weave_cli/error_codes.py`; do not edit it.
+Made by `make reference` out of `docs/output-v1/` and `weave_cli/base/error_codes.py`; do not edit it.
 
     weave -o json status            # before a command, for all of them
     weave status -o json            # or behind it; --output=json is the same

@@ -15,10 +15,10 @@ import pytest
 
 from tests.documents import read_document
 from tests.fakes.router_http import FakeRouterApi
-from weave_cli.commands import root
-from weave_cli.commands.registry import COMMANDS, HIDDEN
-from weave_cli.commands.root import weave
-from weave_cli.containers import fast_lookup
+from weave_cli.cli import root
+from weave_cli.cli.registry import COMMANDS, HIDDEN
+from weave_cli.cli.root import weave
+from weave_cli.engine import fast_lookup
 
 Written = pytest.CaptureFixture[str]
 

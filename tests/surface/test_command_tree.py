@@ -13,10 +13,10 @@ import click
 import pytest
 
 from tests.surface.reference import render_commands
-from weave_cli.commands.completion import SHELLS, render
-from weave_cli.commands.examples import EXAMPLES
-from weave_cli.commands.registry import COMMANDS, HIDDEN
-from weave_cli.commands.root import run, weave
+from weave_cli.cli.completion import SHELLS, render
+from weave_cli.cli.framework.examples import EXAMPLES
+from weave_cli.cli.registry import COMMANDS, HIDDEN
+from weave_cli.cli.root import run, weave
 
 _ROOT = Path(__file__).parents[2]
 
@@ -88,7 +88,7 @@ def test_every_option_has_help(command: click.Command) -> None:
 
 
 def test_every_command_has_an_example() -> None:
-    assert list(EXAMPLES) == list(COMMANDS), "see weave_cli/commands/examples.py"
+    assert list(EXAMPLES) == list(COMMANDS), "see weave_cli/cli/framework/examples.py"
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_reference_is_current() -> None:
 @pytest.mark.parametrize("shell", SHELLS)
 def test_completions_are_current(shell: str, capsys: pytest.CaptureFixture[str]) -> None:
     written = (_ROOT / "completions" / f"weave.{shell}").read_text()
-    assert written == render(shell), "run: python -m weave_cli.commands.completion"
+    assert written == render(shell), "run: python -m weave_cli.cli.completion"
     assert run(["completion", shell]) == 0
     assert capsys.readouterr().out == written
 
@@ -141,7 +141,7 @@ def test_completions_are_current(shell: str, capsys: pytest.CaptureFixture[str])
 def test_fast_commands_import_no_slow_modules(arguments: list[str]) -> None:
     code = (
         "import sys\n"
-        "from weave_cli.commands.root import run\n"
+        "from weave_cli.cli.root import run\n"
         f"run({arguments!r})\n"
         f"print([name for name in {_HEAVY!r} if name in sys.modules])\n"
     )
@@ -156,7 +156,7 @@ def test_fast_commands_import_no_slow_modules(arguments: list[str]) -> None:
 def test_help_of_commands_imports_neither_libraries_nor_code_for_linux() -> None:
     code = (
         "import sys\n"
-        "from weave_cli.commands.root import run\n"
+        "from weave_cli.cli.root import run\n"
         f"for name in {[*COMMANDS, *HIDDEN]!r}: run(['help', name])\n"
         f"print([name for name in {(*_HEAVY, 'http.client', 'weave_cli.host')!r} if name in sys.modules])\n"
     )

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 import pytest
 
-from weave_cli.commands.root import weave
+from weave_cli.cli.root import weave
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]

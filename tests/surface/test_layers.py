@@ -16,100 +16,139 @@ import weave_cli
 
 _ROOT = Path(weave_cli.__file__).parent
 
-#: Folders below weave_cli, lowest layer first. Each imports from lower layers only, not from its neighbours.
+#: Folders below weave_cli, lowest layer first. Each imports only from lower layers.
 LAYERS = (
-    ("weave_cli",),  # with contracts
-    ("daemons", "output"),
-    ("host", "containers", "api"),
-    ("images",),
-    ("operations", "registration"),
-    ("doctor", "connectivity"),
-    ("commands", "router", "plugin", "proxy"),
+    ("weave_cli",),
+    ("base",),
+    ("net", "daemon"),
+    ("host", "engine", "router_api"),
+    ("deploy",),
+    ("attach",),
+    ("cli", "router", "plugin", "proxy"),
     ("__main__",),
 )
-#: The same below weave_cli/router.
+#: The same for the folders below weave_cli/router.
 ROUTER_LAYERS = (
     ("wire",),
-    ("mesh", "overlay", "options"),
-    ("ipam", "nameserver", "networks", "inquiry"),
-    ("store", "sleeve"),
-    ("dataplane", "dns"),
-    ("controlplane",),
+    ("mesh", "options", "store", "pump"),
+    ("datapath", "ipam", "dns", "echo"),
+    ("networks", "peers"),
+    ("reporting",),
     ("http",),
     ("weave_cli.router",),
 )
 
 #: Importers, what they must not import although it is in a lower layer, and why.
 BANS = (
-    ("router", "containers images operations registration", "the router does not use Docker"),
-    ("plugin", "operations", "they are the commands' steps"),
-    ("router plugin proxy", "doctor connectivity", "they are commands"),
-    ("host containers api images operations registration router plugin proxy", "output", "commands print"),
-    ("images", "host api", "adapters do not use each other"),
-    ("router.sleeve", "router.wire router.mesh", "a program of its own that starts fast"),
-    ("router.ipam router.nameserver", "router.overlay", "they know nothing of frames"),
+    ("router", "engine deploy attach", "the router does not use Docker"),
+    ("deploy.image", "host router_api", "building the image needs only Docker"),
+    ("router.datapath.forwarder", "router.wire router.mesh", "a separate process that must start quickly"),
 )
 
 #: Library -> the only packages that may import it.
 LIBRARIES: Mapping[str, tuple[str, ...]] = {
-    "docker": ("weave_cli.containers", "weave_cli.images.builder"),
-    "requests": ("weave_cli.containers.client", "weave_cli.containers.sdk", "weave_cli.images.builder"),
-    "jeepney": ("weave_cli.host.system_bus",),
+    "docker": ("weave_cli.engine", "weave_cli.deploy", "weave_cli.deploy.image.builder"),
+    "requests": ("weave_cli.engine.client", "weave_cli.engine.sdk", "weave_cli.deploy.image.builder"),
+    "jeepney": ("weave_cli.host.system.system_bus",),
     "pyroute2": ("weave_cli.host",),
     "subprocess": (
-        "weave_cli.host.binaries",
-        "weave_cli.containers.docker_command",
-        "weave_cli.containers.ssh_transport",
+        "weave_cli.host.system.binaries",
+        "weave_cli.cli.commands.docker_command",
+        "weave_cli.engine.ssh_transport",
     ),
-    "aiohttp": ("weave_cli.api.aio", "weave_cli.router.http", "weave_cli.plugin.server"),
+    "aiohttp": ("weave_cli.router_api.aio", "weave_cli.router.http", "weave_cli.plugin.server"),
     "dns": (),
     "prometheus_client": ("weave_cli.router.http.metrics",),
-    "nacl": ("weave_cli.router.wire.session_keys", "weave_cli.router.overlay.sleeve_sealing"),
-    "rich": ("weave_cli.output",),
-    "click": ("weave_cli.commands",),
-    "sqlite3": ("weave_cli.router.store.database", "weave_cli.plugin", "weave_cli.daemons.sqlite_wal"),
+    "nacl": ("weave_cli.router.wire.session_keys", "weave_cli.router.datapath.forwarder.encryption"),
+    "rich": ("weave_cli.cli",),
+    "click": ("weave_cli.cli",),
+    "sqlite3": ("weave_cli.router.store.database", "weave_cli.plugin", "weave_cli.daemon.sqlite_wal"),
 }
 
 #: Packages without I/O: time and randomness are arguments.
 PURE = (
-    "weave_cli.router.wire",
-    "weave_cli.router.mesh",
-    "weave_cli.router.ipam",
-    "weave_cli.router.nameserver",
-    "weave_cli.router.overlay",
-    "weave_cli.router.sleeve.messages",
-    "weave_cli.router.inquiry",
-    "weave_cli.containers.specs",
-    "weave_cli.containers.facts",
-    "weave_cli.containers.helper_request",
-    "weave_cli.containers.managed_spec",
-    "weave_cli.containers.extra_options",
-    "weave_cli.api.answers",
-    "weave_cli.api.endpoints",
-    "weave_cli.contracts.launch_options",
+    "weave_cli.base.durations",
+    "weave_cli.base.error_codes",
+    "weave_cli.base.names",
+    "weave_cli.cli.doctor.connectivity.hosts",
+    "weave_cli.cli.doctor.connectivity.results",
+    "weave_cli.cli.doctor.findings",
+    "weave_cli.cli.output.drawing",
+    "weave_cli.cli.status.topology",
+    "weave_cli.cli.status.topology_layout",
+    "weave_cli.cli.status.topology_picture",
+    "weave_cli.cli.status.topology_text",
+    "weave_cli.deploy.extra_options",
+    "weave_cli.deploy.helper_request",
+    "weave_cli.deploy.launch_options",
+    "weave_cli.deploy.specs",
+    "weave_cli.engine.facts",
+    "weave_cli.engine.managed_spec",
+    "weave_cli.net.addresses",
+    "weave_cli.net.proxy_listeners",
+    "weave_cli.proxy.http.exchange",
     "weave_cli.proxy.options",
     "weave_cli.proxy.rewriting.creation",
     "weave_cli.proxy.rewriting.documents",
-    "weave_cli.proxy.rewriting.hostname",
     "weave_cli.proxy.rewriting.entrypoint",
+    "weave_cli.proxy.rewriting.hostname",
     "weave_cli.proxy.rewriting.proxied",
-    "weave_cli.proxy.exchange",
-    "weave_cli.doctor.findings",
-    "weave_cli.connectivity.hosts",
-    "weave_cli.connectivity.results",
-    "weave_cli.addresses",
-    "weave_cli.names",
-    "weave_cli.contracts.reports",
-    "weave_cli.contracts.leaks",
-    "weave_cli.contracts.report_states",
-    "weave_cli.contracts.proxy_listeners",
-    "weave_cli.error_codes",
-    "weave_cli.output.topology",
-    "weave_cli.durations",
-    "weave_cli.output.drawing",
-    "weave_cli.output.topology_layout",
-    "weave_cli.output.topology_text",
-    "weave_cli.output.topology_picture",
+    "weave_cli.router.datapath.control_messages",
+    "weave_cli.router.datapath.forwarder.checksum_offload",
+    "weave_cli.router.datapath.forwarder.encryption",
+    "weave_cli.router.datapath.forwarder.fragmentation",
+    "weave_cli.router.datapath.forwarder.frame_switch",
+    "weave_cli.router.datapath.forwarder.mac_table",
+    "weave_cli.router.datapath.forwarder.messages",
+    "weave_cli.router.datapath.forwarder.sleeve_packets",
+    "weave_cli.router.datapath.forwarder.tcp_segments",
+    "weave_cli.router.datapath.overlay.device_macs",
+    "weave_cli.router.datapath.overlay.heartbeat_pace",
+    "weave_cli.router.datapath.overlay.interface",
+    "weave_cli.router.datapath.overlay.switch",
+    "weave_cli.router.datapath.overlay.trusted_subnets",
+    "weave_cli.router.datapath.overlay.vni_header",
+    "weave_cli.router.datapath.sleeve.connection",
+    "weave_cli.router.datapath.sleeve.path_mtu",
+    "weave_cli.router.datapath.sleeve.tap_fdb",
+    "weave_cli.router.datapath.vxlan.connection",
+    "weave_cli.router.datapath.vxlan.forwarding",
+    "weave_cli.router.datapath.vxlan.heartbeat",
+    "weave_cli.router.datapath.vxlan.path_mtu",
+    "weave_cli.router.datapath.vxlan.requirements",
+    "weave_cli.router.datapath.vxlan.wireguard",
+    "weave_cli.router.dns.registry.ambiguity",
+    "weave_cli.router.dns.registry.entries",
+    "weave_cli.router.dns.registry.gossip",
+    "weave_cli.router.dns.registry.known_states",
+    "weave_cli.router.dns.registry.local_names",
+    "weave_cli.router.dns.registry.pending_entries",
+    "weave_cli.router.dns.registry.reachability",
+    "weave_cli.router.dns.registry.recovery",
+    "weave_cli.router.dns.registry.registry",
+    "weave_cli.router.dns.server.answers",
+    "weave_cli.router.dns.server.edns",
+    "weave_cli.router.dns.server.queries",
+    "weave_cli.router.dns.server.upstream_order",
+    "weave_cli.router.echo.echo_host",
+    "weave_cli.router.echo.echo_host6",
+    "weave_cli.router.ipam.address_pool",
+    "weave_cli.router.ipam.allocator",
+    "weave_cli.router.ipam.election",
+    "weave_cli.router.ipam.free_space",
+    "weave_cli.router.ipam.messages",
+    "weave_cli.router.ipam.nicknames",
+    "weave_cli.router.ipam.operations",
+    "weave_cli.router.ipam.ring",
+    "weave_cli.router.ipam.views",
+    "weave_cli.router.mesh",
+    "weave_cli.router.peers.inquiry_messages",
+    "weave_cli.router.wire",
+    "weave_cli.router_api.endpoints",
+    "weave_cli.router_api.report.leaks",
+    "weave_cli.router_api.report.report_states",
+    "weave_cli.router_api.report.reports",
+    "weave_cli.router_api.responses",
 )
 _IMPURE = ("asyncio", "socket", "select", "selectors", "threading", "time", "os", "subprocess", "http", "ssl")
 
@@ -118,7 +157,7 @@ _IMPURE = ("asyncio", "socket", "select", "selectors", "threading", "time", "os"
 def test_imports_go_to_lower_layers(top: str, layers: tuple[tuple[str, ...], ...]) -> None:
     level = {name: number for number, names in enumerate(layers) for name in names}
     directory = _ROOT.parent.joinpath(*top.split("."))
-    assert {path.parent.name for path in directory.glob("*/__init__.py")} - {"contracts"} <= set(level)
+    assert {path.parent.name for path in directory.glob("*/__init__.py")} <= set(level)
 
     def folder(module: str) -> str:
         name = module.removeprefix(f"{top}.").partition(".")[0]
@@ -184,7 +223,7 @@ def test_environment_is_read_by_settings_alone() -> None:
         and isinstance(node.value, ast.Name)
         and node.value.id == "os"
     }
-    assert readers == {"weave_cli.settings"}
+    assert readers == {"weave_cli.base.settings"}
 
 
 def test_no_package_is_a_catch_all() -> None:

@@ -15,11 +15,11 @@ from typing import Final, NamedTuple
 import click
 import pytest
 
-from weave_cli.commands import root
-from weave_cli.commands.command import WeaveCommand
-from weave_cli.commands.location import Needs
-from weave_cli.commands.root import weave
-from weave_cli.errors import WeaveError
+from weave_cli.base.errors import WeaveError
+from weave_cli.cli import root
+from weave_cli.cli.framework.command import WeaveCommand
+from weave_cli.cli.framework.location import Needs
+from weave_cli.cli.root import weave
 
 _TABLE: Final = Path(__file__).with_name("old-words.txt")
 _PAGE: Final = Path(__file__).parents[2] / "docs" / "compat-reference.md"

@@ -14,9 +14,9 @@ import pytest
 import weave_cli
 from tests.documents import SCHEMAS, list_kinds
 from tests.surface.reference import list_promises, render_output
-from weave_cli.commands.registry import COMMANDS, HIDDEN
-from weave_cli.commands.root import weave
-from weave_cli.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.cli.registry import COMMANDS, HIDDEN
+from weave_cli.cli.root import weave
 
 _ROOT = Path(__file__).parents[2]
 _PACKAGE = Path(weave_cli.__file__).parent

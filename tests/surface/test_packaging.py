@@ -10,7 +10,7 @@ import pytest
 from debian_package.__main__ import main
 from debian_package.manual import render_manual
 from tests.lab.needs import PACKAGES
-from weave_cli.commands.registry import COMMANDS
+from weave_cli.cli.registry import COMMANDS
 
 ROOT = Path(__file__).parents[2]
 

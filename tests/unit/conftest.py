@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.router_http import FakeRouterApi, serving
-from weave_cli import interrupts
+from weave_cli.base import interrupts
 
 
 @pytest.fixture(autouse=True)

@@ -15,11 +15,11 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.networks import AUTOMATIC
+from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
-from weave_cli.host.netlink_socket import LARGEST_DATAGRAM, list_objects, open_events
-from weave_cli.names import BRIDGE, TUNNEL_DEVICE
+from weave_cli.host.netlink.netlink_socket import LARGEST_DATAGRAM, list_objects, open_events
+from weave_cli.net.networks import AUTOMATIC
 
 _DEVICES: Final = Path("/sys/class/net")
 _TABLES: Final = Path("/proc/thread-self/net")

@@ -11,9 +11,40 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.addresses import Cidr, Cidr6, is_ipv6
-from weave_cli.contracts.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
-from weave_cli.contracts.networks import (
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import (
+    BRIDGE,
+    TAP_DEVICE,
+    TUNNEL_DEVICE,
+    VXLAN6_DEVICE,
+    VXLAN_DEVICE,
+    format_peer_name,
+)
+from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_other_ipv6
+from weave_cli.host.devices.bridge_ports import find_port_mtu
+from weave_cli.host.devices.port_guard import release_docker_ports
+from weave_cli.host.devices.tap import ensure_tap_port
+from weave_cli.host.devices.underlay import read_underlay_mtu
+from weave_cli.host.devices.veth import is_link_present
+from weave_cli.host.devices.vxlan import ensure_vxlan, remove_vxlan_devices
+from weave_cli.host.devices.wireguard import (
+    Tunnel,
+    TunnelSettings,
+    ensure_tunnel,
+    read_tunnel_port,
+    remove_tunnel,
+)
+from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
+from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.firewall.vxlan_guard import ensure_guard, remove_guard
+from weave_cli.host.netlink.ip_sockets import has_ipv6
+from weave_cli.host.netlink.messages import Link, find_link, get_link, list_links, remove_link
+from weave_cli.host.system.identity import choose_peer_name
+from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
+from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
+from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
+from weave_cli.net.networks import (
     AUTOMATIC,
     BRIDGE_PREFIX,
     TAP_PREFIX,
@@ -22,25 +53,7 @@ from weave_cli.contracts.networks import (
     Network,
     find_network,
 )
-from weave_cli.contracts.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
-from weave_cli.error_codes import Code
-from weave_cli.errors import HostProblem
-from weave_cli.host.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_other_ipv6
-from weave_cli.host.bridge_ports import find_port_mtu
-from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
-from weave_cli.host.firewall.rules import FirewallFacts
-from weave_cli.host.identity import choose_peer_name
-from weave_cli.host.ip_sockets import has_ipv6
-from weave_cli.host.netlink import Link, find_link, get_link, list_links, remove_link
-from weave_cli.host.port_guard import release_docker_ports
-from weave_cli.host.sysctls import ensure_sysctls, read_sysctl, set_sysctls
-from weave_cli.host.tap import ensure_tap_port
-from weave_cli.host.underlay import read_underlay_mtu
-from weave_cli.host.veth import is_link_present
-from weave_cli.host.vxlan import ensure_vxlan, remove_vxlan_devices
-from weave_cli.host.vxlan_guard import ensure_guard, remove_guard
-from weave_cli.host.wireguard import Tunnel, TunnelSettings, ensure_tunnel, read_tunnel_port, remove_tunnel
-from weave_cli.names import BRIDGE, TAP_DEVICE, TUNNEL_DEVICE, VXLAN6_DEVICE, VXLAN_DEVICE, format_peer_name
+from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 log = logging.getLogger(__name__)
 

@@ -11,14 +11,8 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.attachments import DockerNetwork, list_driver_networks
-from weave_cli.containers.networks import create_network, remove_network
-from weave_cli.containers.recovery import list_disconnected, reconnect
-from weave_cli.errors import DockerProblem, RouterProblem
-from weave_cli.host.ip_sockets import has_ipv6
-from weave_cli.names import (
+from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.names import (
     GLOBAL_DRIVER,
     IPV6_OPTION,
     MESH_DRIVER,
@@ -26,6 +20,12 @@ from weave_cli.names import (
     SHARED_KEY_OPTION,
     SHARED_LABEL,
 )
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import DockerNetwork, list_driver_networks
+from weave_cli.engine.networks import create_network, remove_network
+from weave_cli.engine.recovery import list_disconnected, reconnect
+from weave_cli.host.netlink.ip_sockets import has_ipv6
+from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
 

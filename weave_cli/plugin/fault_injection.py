@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal
 
-from weave_cli.settings import plugin_fault_file
+from weave_cli.base.settings import plugin_fault_file
 
 #: Exit status that a shell reports for SIGKILL.
 _KILLED: Final = 137

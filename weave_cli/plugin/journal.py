@@ -15,10 +15,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import format_address, is_address6, parse_address6
-from weave_cli.daemons.sqlite_wal import reserve_log
-from weave_cli.errors import StoreProblem
-from weave_cli.names import PLUGIN_STATE
+from weave_cli.base.errors import StoreProblem
+from weave_cli.base.names import PLUGIN_STATE
+from weave_cli.daemon.sqlite_wal import reserve_log
+from weave_cli.net.addresses import format_address, is_address6, parse_address6
 from weave_cli.plugin.network_config import NetworkConfig
 
 log = logging.getLogger(__name__)

@@ -18,10 +18,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from weave_cli.contracts.plugin_sockets import follow, link_to
-from weave_cli.errors import HostProblem
-from weave_cli.host.unix_sockets import bind_unix_socket
-from weave_cli.names import HOST_PROCESSES, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import HOST_PROCESSES, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
+from weave_cli.base.plugin_sockets import follow, link_to
+from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 BACKLOG: Final = 128
 #: A path that nobody else can have: the next process with our PID may be that of any container.

@@ -13,10 +13,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from weave_cli.contracts.network_scope import FALSE_VALUES
-from weave_cli.contracts.networks import derive_isolated_network
-from weave_cli.errors import UsageProblem
-from weave_cli.names import (
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import (
     GLOBAL_DRIVER,
     IPV6_OPTION,
     ISOLATED_OPTION,
@@ -25,6 +23,8 @@ from weave_cli.names import (
     SHARED_KEY_OPTION,
     SWARM_DRIVER,
 )
+from weave_cli.net.network_scope import FALSE_VALUES
+from weave_cli.net.networks import derive_isolated_network
 
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 

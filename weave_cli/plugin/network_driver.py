@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from weave_cli.addresses import parse_cidr
-from weave_cli.contracts.networks import AUTOMATIC, derive_isolated_network
-from weave_cli.errors import StoreProblem, UsageProblem, WeaveError
+from weave_cli.base.errors import StoreProblem, UsageProblem, WeaveError
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin import protocol
-from weave_cli.plugin.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.conflicts import ConflictDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply

@@ -5,9 +5,10 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from weave_cli import __version__, names
-from weave_cli.logs import LEVELS
-from weave_cli.settings import Settings
+from weave_cli import __version__
+from weave_cli.base import names
+from weave_cli.base.logs import LEVELS
+from weave_cli.base.settings import Settings
 
 
 class PluginOptions(argparse.Namespace):

@@ -10,11 +10,11 @@ from contextlib import ExitStack
 from functools import partial
 
 from weave_cli import __version__
-from weave_cli.daemons.program import run_daemon
-from weave_cli.daemons.socket_activation import take_handed_sockets
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.program import run_daemon
+from weave_cli.daemon.socket_activation import take_handed_sockets
 from weave_cli.plugin.listener import DriverSocket, listen
 from weave_cli.plugin.options import PluginOptions, read_options
-from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import (
+from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.engine.endpoint_options import INTERFACE_NAME_OPTION, MAC_OPTION
+from weave_cli.net.addresses import (
     Cidr,
     Cidr6,
     format_address,
@@ -21,9 +23,7 @@ from weave_cli.addresses import (
     parse_cidr,
     parse_subnet,
 )
-from weave_cli.contracts.endpoint_options import INTERFACE_NAME_OPTION, MAC_OPTION
-from weave_cli.contracts.ipv6 import parse_subnet6
-from weave_cli.errors import UsageProblem, WeaveError
+from weave_cli.net.ipv6 import parse_subnet6
 
 Body = Mapping[str, Any]
 Reply = dict[str, Any]

@@ -12,25 +12,25 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Any, Final
 
-from weave_cli.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.attachments import list_subnets
-from weave_cli.containers.client import Docker
-from weave_cli.containers.events import Event, NetworkEvent
-from weave_cli.containers.facts import NetworkEndpoint, RunningContainer
-from weave_cli.containers.networks import list_rows
-from weave_cli.contracts.ipv6 import list_derived
-from weave_cli.contracts.network_scope import is_host_only, list_uncoordinated_subnets
-from weave_cli.errors import StoreProblem
-from weave_cli.host.container_links import read_addresses_behind
-from weave_cli.host.veth import is_link_present
-from weave_cli.names import HOST_LINK_PREFIX
+from weave_cli.attach.registrar.dns_names import DnsName, make_names
+from weave_cli.attach.registrar.registrar import Registrar
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.base.errors import StoreProblem
+from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import list_subnets
+from weave_cli.engine.client import Docker
+from weave_cli.engine.events import Event, NetworkEvent
+from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
+from weave_cli.engine.networks import list_rows
+from weave_cli.host.devices.container_links import read_addresses_behind
+from weave_cli.host.devices.veth import is_link_present
+from weave_cli.net.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.net.ipv6 import list_derived
+from weave_cli.net.network_scope import is_host_only, list_uncoordinated_subnets
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import host_link
-from weave_cli.registration.dns_names import DnsName, make_names
-from weave_cli.registration.registrar import Registrar
-from weave_cli.registration.router_monitor import RouterMonitor
+from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
 

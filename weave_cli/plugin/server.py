@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from weave_cli.daemons.socket_keeper import keep_socket
-from weave_cli.errors import WeaveError
+from weave_cli.base.errors import WeaveError
+from weave_cli.daemon.socket_keeper import keep_socket
 from weave_cli.plugin.fault_injection import inject_fault
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequest

@@ -17,13 +17,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.engine_http import call
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import DockerProblem, StoreProblem
-from weave_cli.names import HOST_PROCESSES
+from weave_cli.base.errors import DockerProblem, StoreProblem
+from weave_cli.base.names import HOST_PROCESSES
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.tasks import in_thread
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.engine_http import call
 from weave_cli.plugin.journal import Journal
-from weave_cli.settings import Settings
 
 log = logging.getLogger(__name__)
 

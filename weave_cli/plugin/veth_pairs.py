@@ -13,15 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from weave_cli.addresses import format_address, is_address6
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.api.sync import RouterUnreachable
-from weave_cli.contracts.ipv6 import check_ipv6_mtu
-from weave_cli.contracts.networks import AUTOMATIC, derive_isolated_network
-from weave_cli.errors import HostProblem, StoreProblem
-from weave_cli.host.arp import announce_endpoint
-from weave_cli.host.bridge import BridgeAbsent
-from weave_cli.host.veth import (
+from weave_cli.attach.registrar.router_monitor import StartupGrace
+from weave_cli.base.errors import HostProblem, StoreProblem
+from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, MTU_OPTION
+from weave_cli.host.devices.arp import announce_endpoint
+from weave_cli.host.devices.bridge import BridgeAbsent
+from weave_cli.host.devices.veth import (
     VethInfo,
     create_endpoint_veth,
     delete_link,
@@ -29,10 +26,13 @@ from weave_cli.host.veth import (
     list_links,
     mark_guest,
 )
-from weave_cli.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, MTU_OPTION
+from weave_cli.net.addresses import format_address, is_address6
+from weave_cli.net.ipv6 import check_ipv6_mtu
+from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
-from weave_cli.registration.router_monitor import StartupGrace
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
 

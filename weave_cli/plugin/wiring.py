@@ -10,42 +10,42 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.api.presence import tell_router
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.attachments import has_endpoint
-from weave_cli.containers.client import read_engine_facts
-from weave_cli.containers.events import Event
-from weave_cli.contracts.firewall_lock import keep_lock_shared
-from weave_cli.contracts.host_files import HOST_FILES
-from weave_cli.contracts.host_names import keep_copies
-from weave_cli.daemons.program import supervise
-from weave_cli.daemons.tasks import cancel
-from weave_cli.errors import DockerProblem, RouterProblem, UsageProblem, describe_error
-from weave_cli.host.run_directory import keep_router_linked
-from weave_cli.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
-from weave_cli.plugin.address_keeper import AddressKeeper
-from weave_cli.plugin.allocations import ReleaseQueue
-from weave_cli.plugin.conflicts import ConflictDetector
-from weave_cli.plugin.container_restarter import ContainerRestarter
+from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
+from weave_cli.base.errors import DockerProblem, RouterProblem, UsageProblem, describe_error
+from weave_cli.base.host_files import HOST_FILES
+from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.settings import Settings, plugin_look_s
+from weave_cli.daemon.program import supervise
+from weave_cli.daemon.tasks import cancel
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import has_endpoint
+from weave_cli.engine.client import read_engine_facts
+from weave_cli.engine.events import Event
+from weave_cli.host.system.firewall_lock import keep_lock_shared
+from weave_cli.host.system.host_names import keep_copies
+from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
-from weave_cli.plugin.ipam_driver import IpamDriver
+from weave_cli.plugin.ipam.address_keeper import AddressKeeper
+from weave_cli.plugin.ipam.allocations import ReleaseQueue
+from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.ipam_driver import IpamDriver
+from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
+from weave_cli.plugin.ipam.start_detection import StartDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import NetworkDriver
 from weave_cli.plugin.options import PluginOptions
-from weave_cli.plugin.orphans import LeakCounter
 from weave_cli.plugin.protocol import has_body
-from weave_cli.plugin.reconciler import RECONCILE_INTERVAL_S, Reconciler
+from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
+from weave_cli.plugin.recovery.orphans import LeakCounter
+from weave_cli.plugin.recovery.reconciler import RECONCILE_INTERVAL_S, Reconciler
+from weave_cli.plugin.recovery.unrecorded_endpoints import UnrecordedEndpoints
 from weave_cli.plugin.registrar import PluginRegistrar
-from weave_cli.plugin.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
-from weave_cli.plugin.start_detection import StartDetector
-from weave_cli.plugin.unrecorded_endpoints import UnrecordedEndpoints
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.registration.router_monitor import RouterMonitor, StartupGrace
-from weave_cli.settings import Settings, plugin_look_s
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.presence import tell_router
 
 log = logging.getLogger(__name__)
 

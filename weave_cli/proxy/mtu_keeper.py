@@ -11,11 +11,11 @@ import asyncio
 import logging
 from typing import Final
 
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import WeaveError
-from weave_cli.host.bridge_ports import open_device_events, read_changed
+from weave_cli.base.errors import WeaveError
+from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.changes import receive_event, receive_waiting
-from weave_cli.host.guest_mtu import find_larger_mtus, lower_mtu
+from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
+from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
 
 log = logging.getLogger(__name__)
 

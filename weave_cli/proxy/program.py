@@ -12,21 +12,21 @@ from contextlib import AsyncExitStack, closing, suppress
 from functools import partial
 
 from weave_cli import __version__
-from weave_cli.api.presence import tell_router
-from weave_cli.contracts.host_files import on_host
-from weave_cli.contracts.proxy_listeners import parse_place
-from weave_cli.daemons.program import run_daemon, supervise
-from weave_cli.daemons.tasks import cancel, in_thread
-from weave_cli.host.run_directory import keep_router_linked
-from weave_cli.logs import LEVELS
-from weave_cli.proxy.entrypoint import install_wrapper
-from weave_cli.proxy.exchange import Rewriter
-from weave_cli.proxy.listening import announce, open_beacon, open_listener
+from weave_cli.base.host_files import on_host
+from weave_cli.base.logs import LEVELS
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.program import run_daemon, supervise
+from weave_cli.daemon.tasks import cancel, in_thread
+from weave_cli.host.system.run_directory import keep_router_linked
+from weave_cli.net.proxy_listeners import parse_place
+from weave_cli.proxy.http.exchange import Rewriter
+from weave_cli.proxy.http.listening import announce, open_beacon, open_listener
+from weave_cli.proxy.http.server import ProxyServer, make_context
 from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.proxy.options import Options, RewritingOptions, TlsOptions
 from weave_cli.proxy.rewriting.hostname import HostnameRule
-from weave_cli.proxy.server import ProxyServer, make_context
-from weave_cli.settings import Settings
+from weave_cli.proxy.wrapper import install_wrapper
+from weave_cli.router_api.presence import tell_router
 
 log = logging.getLogger(__name__)
 

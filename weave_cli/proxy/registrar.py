@@ -6,16 +6,16 @@ import asyncio
 from collections.abc import Collection, Mapping, Set
 from typing import Final
 
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.events import Event
-from weave_cli.containers.facts import RunningContainer
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.daemons.timeouts import wait_for_event
-from weave_cli.host.guest import read_guest
-from weave_cli.registration.dns_names import DnsName, make_names
-from weave_cli.registration.registrar import Registrar
-from weave_cli.registration.router_monitor import RouterMonitor
+from weave_cli.attach.registrar.dns_names import DnsName, make_names
+from weave_cli.attach.registrar.registrar import Registrar
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.daemon.tasks import in_thread
+from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.events import Event
+from weave_cli.engine.facts import RunningContainer
+from weave_cli.host.devices.guest import read_guest
+from weave_cli.router_api.aio import AsyncRouterClient
 
 #: A restarted container waits at most so long for the removal of its former names.
 _QUEUE_LIMIT_S: Final = 2.0

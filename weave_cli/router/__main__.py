@@ -4,8 +4,8 @@ import gc
 import logging
 import sys
 
-from weave_cli.host.privileges import Capability, isolate_from_other_processes, limit_privileges
-from weave_cli.router.dns.early_sockets import hold_sockets
+from weave_cli.host.system.privileges import Capability, isolate_from_other_processes, limit_privileges
+from weave_cli.router.dns.server.early_sockets import hold_sockets
 
 #: For the network, and to start and end the sleeve process. As a service, the router may have to read an
 #: installation that only root can read; where Docker maps user ids, its volume belongs to another user.

@@ -15,45 +15,41 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.addresses import is_in_subnets
-from weave_cli.contracts.duplicate_addresses import IN_USE
-from weave_cli.contracts.host_names import renew_copies
-from weave_cli.contracts.ipv6 import Ipv6Subnets
-from weave_cli.contracts.peer_targets import split_target
-from weave_cli.contracts.rejoin import Rejoined
-from weave_cli.contracts.reports import Report
-from weave_cli.daemons.tasks import unless
-from weave_cli.errors import UsageProblem
-from weave_cli.names import PeerName, format_peer_name
-from weave_cli.router.controlplane.address_families import make_ipv6_notice, tell_other_address
-from weave_cli.router.controlplane.address_inquiry import report_in_use
-from weave_cli.router.controlplane.allocator_service import AllocatorService
-from weave_cli.router.controlplane.configured_peers import ConfiguredPeers
-from weave_cli.router.controlplane.inquiries import InquiryService, tell_facts
-from weave_cli.router.controlplane.mesh_runner import MeshRunner
-from weave_cli.router.controlplane.name_guard import NameGuard
-from weave_cli.router.controlplane.name_history import replace_name
-from weave_cli.router.controlplane.neighbour_monitor import NeighbourMonitor
-from weave_cli.router.controlplane.peer_contacts import PeerContacts
-from weave_cli.router.controlplane.pump import Pump
-from weave_cli.router.controlplane.reporting import ReportSources, make_report
-from weave_cli.router.controlplane.responder import Responder
-from weave_cli.router.controlplane.shared_range import keep_shared_range
-from weave_cli.router.controlplane.subnet_survey import FREE_BLOCKS, survey_blocks, tell_free_blocks
-from weave_cli.router.controlplane.transport import Transport
-from weave_cli.router.dataplane.dataplane import DataPlane
-from weave_cli.router.dataplane.exposures import ExposureManager
-from weave_cli.router.dataplane.mac_withdrawal import MacWithdrawal
-from weave_cli.router.dataplane.settings import DataPlaneSettings
-from weave_cli.router.dns.early_sockets import SENTINEL
-from weave_cli.router.inquiry.messages import CHANNEL as INQUIRY_CHANNEL
-from weave_cli.router.inquiry.messages import FACTS, RESPONDER, SEEN
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.tasks import unless
+from weave_cli.host.system.host_names import renew_copies
+from weave_cli.net.addresses import is_in_subnets
+from weave_cli.net.ipv6 import Ipv6Subnets
+from weave_cli.net.peer_targets import split_target
+from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.exposures import ExposureManager
+from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
+from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.datapath.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
+from weave_cli.router.dns.server.early_sockets import SENTINEL
+from weave_cli.router.echo.responder import Responder
+from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.ipv6_notice import CHANNEL as IPV6_CHANNEL
 from weave_cli.router.mesh.name_conflicts import CHANNEL as CONFLICT_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.network_setup import make_networks
-from weave_cli.router.networks.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
+from weave_cli.router.networks.subnet_survey import FREE_BLOCKS, survey_blocks, tell_free_blocks
 from weave_cli.router.options import Options
+from weave_cli.router.peers.address_families import make_ipv6_notice, tell_other_address
+from weave_cli.router.peers.address_inquiry import report_in_use
+from weave_cli.router.peers.configured_peers import ConfiguredPeers
+from weave_cli.router.peers.inquiries import InquiryService, tell_facts
+from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRY_CHANNEL
+from weave_cli.router.peers.inquiry_messages import FACTS, RESPONDER, SEEN
+from weave_cli.router.peers.mesh_runner import MeshRunner
+from weave_cli.router.peers.name_guard import NameGuard
+from weave_cli.router.peers.name_history import replace_name
+from weave_cli.router.peers.neighbour_monitor import NeighbourMonitor
+from weave_cli.router.peers.peer_contacts import PeerContacts
+from weave_cli.router.peers.transport import Transport
+from weave_cli.router.pump import Pump
+from weave_cli.router.reporting import ReportSources, make_report
 from weave_cli.router.services import (
     choose_name,
     make_allocator,
@@ -63,8 +59,12 @@ from weave_cli.router.services import (
     make_registry,
     name_responder,
 )
+from weave_cli.router.shared_range import keep_shared_range
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
+from weave_cli.router_api.rejoin_contract import Rejoined
+from weave_cli.router_api.report.duplicate_addresses import IN_USE
+from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)
 

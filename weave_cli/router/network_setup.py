@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from weave_cli.names import PeerName
-from weave_cli.router.controlplane.network_directory import NetworkDirectory
-from weave_cli.router.controlplane.pump import Pump
-from weave_cli.router.dataplane.dataplane import DataPlane
+from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.nameserver.registry import NameRegistry
 from weave_cli.router.networks.channel import CHANNEL, NetworkChannel
+from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router.options import Options
+from weave_cli.router.pump import Pump
 from weave_cli.router.store.database import Store
 
 

@@ -11,13 +11,10 @@ from dataclasses import dataclass, field, fields
 from typing import Any, NoReturn
 
 from weave_cli import __version__
-from weave_cli.addresses import Cidr, Cidr6, parse_subnet, parse_trusted_subnets
-from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.contracts.ipam_init import IpamInit, choose_ipam_init
-from weave_cli.contracts.ipv6 import parse_subnet6
-from weave_cli.errors import UsageProblem
-from weave_cli.logs import LEVELS
-from weave_cli.names import (
+from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.logs import LEVELS
+from weave_cli.base.names import (
     DEFAULT_DOMAIN,
     DEFAULT_RANGE,
     DOCKER_BRIDGE,
@@ -27,6 +24,9 @@ from weave_cli.names import (
     PeerName,
     parse_peer_name,
 )
+from weave_cli.net.addresses import Cidr, Cidr6, parse_subnet, parse_trusted_subnets
+from weave_cli.net.ipam_init import IpamInit, choose_ipam_init
+from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.router.wire.intro import HIGHEST_VERSION, LOWEST_VERSION
 
 

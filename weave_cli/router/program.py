@@ -9,8 +9,8 @@ import sys
 from collections.abc import Sequence
 
 from weave_cli import __version__
-from weave_cli.errors import WeaveError
-from weave_cli.logs import log_fatal, start_logging
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.logs import log_fatal, start_logging
 from weave_cli.router.assembly import Router
 from weave_cli.router.options import Options, parse_options
 

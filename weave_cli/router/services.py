@@ -9,28 +9,28 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
-from weave_cli.contracts.control_socket import RUN_DIRECTORY, TcpChanges, control_socket
-from weave_cli.contracts.host_files import HOST_FILES
-from weave_cli.contracts.password_file import read_password_file, split_passwords
-from weave_cli.names import PeerName, format_peer_name
-from weave_cli.router.controlplane.former_names import save_former_names, take_former_names
-from weave_cli.router.controlplane.kept_names import KeptNames
-from weave_cli.router.controlplane.name_history import find_replacement, joins_existing_mesh
-from weave_cli.router.controlplane.name_service import NameRecordService
-from weave_cli.router.controlplane.transport import Introduction
-from weave_cli.router.dns.address import DnsAddressFollower
-from weave_cli.router.dns.recursion import RecursionPolicy
-from weave_cli.router.dns.server import DnsServer
+from weave_cli.base.control_socket import RUN_DIRECTORY, TcpChanges, control_socket
+from weave_cli.base.host_files import HOST_FILES
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.password_file import read_password_file, split_passwords
+from weave_cli.router.dns.registry.former_names import save_former_names, take_former_names
+from weave_cli.router.dns.registry.kept_names import KeptNames
+from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
+from weave_cli.router.dns.registry.registry import CHANNEL6, NameRegistry
+from weave_cli.router.dns.server.address import DnsAddressFollower
+from weave_cli.router.dns.server.recursion import RecursionPolicy
+from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import Allocator, InitialRing
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.nameserver.recovery import RecoveringNames
-from weave_cli.router.nameserver.registry import CHANNEL as NAME_CHANNEL
-from weave_cli.router.nameserver.registry import CHANNEL6, NameRegistry
 from weave_cli.router.options import Options
+from weave_cli.router.peers.name_history import find_replacement, joins_existing_mesh
+from weave_cli.router.peers.transport import Introduction
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 
@@ -42,7 +42,7 @@ def choose_name(options: Options, store: Store, uid: int) -> PeerName:
     """
     name = options.name or store.peer_name()
     if not name:
-        from weave_cli.host.identity import choose_peer_name
+        from weave_cli.host.system.identity import choose_peer_name
 
         name = choose_peer_name(random.Random(uid), root=HOST_FILES if HOST_FILES.is_dir() else Path("/"))
     return find_replacement(store, name)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from tests.kernel.forged_frames import is_delivered, socket_of
 from tests.machines.wireguard.hosts import Conversation, Host, report, run, three_hosts, wait
-from weave_cli.names import PeerName
-from weave_cli.router.overlay.wireguard import tunnel_address
+from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 
 
 def start_another_vpn(one: Host, two: Host) -> None:

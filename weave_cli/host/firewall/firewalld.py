@@ -13,13 +13,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.contracts.host_files import on_host
-from weave_cli.contracts.networks import BRIDGE_PREFIX
-from weave_cli.error_codes import Code
-from weave_cli.errors import HostProblem
-from weave_cli.host.sysctls import read_sysctl
-from weave_cli.host.system_bus import BusError, open_object
-from weave_cli.names import BRIDGE, TUNNEL_DEVICE
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.host_files import on_host
+from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
+from weave_cli.host.system.sysctls import read_sysctl
+from weave_cli.host.system.system_bus import BusError, open_object
+from weave_cli.net.networks import BRIDGE_PREFIX
 
 #: The weave bridge, those of isolated networks whenever they are made (`+` stands for the rest of a name),
 #: and the tunnel to hosts with our password.

@@ -16,12 +16,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.firewall_lock import share_lock
-from weave_cli.contracts.host_files import on_host
-from weave_cli.contracts.ipv6 import list_derived
-from weave_cli.error_codes import Code
-from weave_cli.errors import HostProblem
-from weave_cli.host.binaries import run_program
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.host_files import on_host
+from weave_cli.base.names import BRIDGE, JOINT_PREFIX, find_network_id
 from weave_cli.host.firewall.nftables import has_docker_table, list_docker_bridges
 from weave_cli.host.firewall.rules import (
     FILTER,
@@ -33,9 +31,11 @@ from weave_cli.host.firewall.rules import (
     wanted_chains,
     with_router_facts,
 )
-from weave_cli.host.netlink import NEEDS_ROOT
-from weave_cli.host.own_addresses import list_ipv6_addresses
-from weave_cli.names import BRIDGE, JOINT_PREFIX, find_network_id
+from weave_cli.host.netlink.messages import NEEDS_ROOT
+from weave_cli.host.system.binaries import run_program
+from weave_cli.host.system.firewall_lock import share_lock
+from weave_cli.host.system.own_addresses import list_ipv6_addresses
+from weave_cli.net.ipv6 import list_derived
 
 log = logging.getLogger(__name__)
 

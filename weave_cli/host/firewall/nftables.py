@@ -10,16 +10,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import is_ipv6
-from weave_cli.contracts.firewall_trials import Dropper, is_of_iptables
-from weave_cli.host.ip_sockets import pack_ip
-from weave_cli.host.netlink_socket import (
+from weave_cli.host.firewall.probe_results import Dropper, is_of_iptables
+from weave_cli.host.netlink.ip_sockets import pack_ip
+from weave_cli.host.netlink.netlink_socket import (
     LARGEST_DATAGRAM,
     open_events,
     read_attributes,
     read_text,
     split_messages,
 )
+from weave_cli.net.addresses import is_ipv6
 
 #: Of `enum nf_inet_hooks`
 PREROUTING, INPUT, FORWARD = 0, 1, 2

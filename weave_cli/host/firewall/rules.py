@@ -20,9 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from weave_cli.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
-from weave_cli.contracts.kernel_ports import choose_ports, list_closed_ports
-from weave_cli.names import (
+from weave_cli.base.names import (
     BRIDGE,
     DOCKER_BRIDGE,
     DOCKER_GATEWAY_BRIDGE,
@@ -30,6 +28,8 @@ from weave_cli.names import (
     MESH_PORT,
     TUNNEL_DEVICE,
 )
+from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
+from weave_cli.net.kernel_ports import choose_ports, list_closed_ports
 
 DNS_PORT: Final = 53
 FILTER, NAT, RAW = "filter", "nat", "raw"

@@ -20,22 +20,22 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.api.sync import RouterUnreachable
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.own_containers import kill_container
-from weave_cli.daemons.tasks import cancel, in_thread
-from weave_cli.daemons.timeouts import wait_for_event
-from weave_cli.error_codes import Code
-from weave_cli.errors import DockerProblem, HostProblem, RouterProblem, WeaveError
-from weave_cli.host.guest import is_entrypoint_released, release_entrypoint
-from weave_cli.proxy.exchange import describe
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem, WeaveError
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.tasks import cancel, in_thread
+from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.deploy.own_containers import kill_container
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
+from weave_cli.proxy.http.exchange import describe
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attachment import attach_now, obtain_addresses
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.proxied import LeftAlone, ProxiedContainer, explain_exit
-from weave_cli.settings import Settings
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
 

@@ -7,19 +7,19 @@ import logging
 from functools import partial
 from typing import Final
 
-from weave_cli.addresses import Fixed
-from weave_cli.api.aio import ABSENT, AsyncRouterClient
-from weave_cli.api.sync import RouterUnreachable
-from weave_cli.containers.client import Docker
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.error_codes import Code, NoticeCode
-from weave_cli.errors import RouterProblem
-from weave_cli.host.interfaces import find_interface_address
-from weave_cli.operations.attach import AttachOptions, attach
-from weave_cli.operations.router_call import explain_unreachable
+from weave_cli.attach.container import AttachOptions, attach
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import RouterProblem
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.tasks import in_thread
+from weave_cli.deploy.router_call import explain_unreachable
+from weave_cli.engine.client import Docker
+from weave_cli.host.netlink.interfaces import find_interface_address
+from weave_cli.net.addresses import Fixed
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting.proxied import Member, ProxiedContainer, read_extra_hosts
-from weave_cli.settings import Settings
+from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
 

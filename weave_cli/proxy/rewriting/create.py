@@ -6,9 +6,9 @@ import logging
 from dataclasses import replace
 from typing import Final
 
-from weave_cli.errors import DockerProblem, UsageProblem, WeaveError
-from weave_cli.names import GLOBAL_DRIVER, MESH_DRIVER
-from weave_cli.proxy.exchange import Answer, Exchange, Refusal, Request, describe
+from weave_cli.base.errors import DockerProblem, UsageProblem, WeaveError
+from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
+from weave_cli.proxy.http.exchange import Answer, Exchange, Refusal, Request, describe
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.creation import Creation, Naming, add_warnings

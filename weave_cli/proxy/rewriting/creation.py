@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from weave_cli.containers.facts import is_wrapped, is_wrapper
-from weave_cli.names import WAIT_PROGRAM
+from weave_cli.base.names import WAIT_PROGRAM
+from weave_cli.engine.facts import is_wrapped, is_wrapper
 from weave_cli.proxy.rewriting.documents import (
     Document,
     get_field,

@@ -6,18 +6,18 @@ import logging
 from typing import Any, Final
 from urllib.parse import quote
 
-from weave_cli.api.sync import RouterClient, RouterUnreachable
-from weave_cli.containers.engine_http import call
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import DockerProblem, HostProblem, RouterProblem
-from weave_cli.names import DEFAULT_DOMAIN
-from weave_cli.operations.dns import get_dns_address
+from weave_cli.attach.dns import get_dns_address
+from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem
+from weave_cli.base.names import DEFAULT_DOMAIN
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.tasks import in_thread
+from weave_cli.engine.engine_http import call
 from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.creation import ImageFacts, Resolver, read_image
 from weave_cli.proxy.rewriting.entrypoint import has_wrapper_in_row
 from weave_cli.proxy.rewriting.platforms import Platform
 from weave_cli.proxy.rewriting.proxied import ProxiedContainer, read_proxied
-from weave_cli.settings import Settings
+from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
 log = logging.getLogger(__name__)
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from weave_cli.containers.facts import is_wrapped, is_wrapper
-from weave_cli.names import WAIT_MOUNTS, WAIT_VOLUME
+from weave_cli.base.names import WAIT_MOUNTS, WAIT_VOLUME
+from weave_cli.engine.facts import is_wrapped, is_wrapper
 from weave_cli.proxy.rewriting.documents import (
     Document,
     get_field,

@@ -9,11 +9,12 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import unquote
 
-from weave_cli.addresses import format_address
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import WeaveError
-from weave_cli.host.netns import is_in_our_namespace, read_interfaces
-from weave_cli.proxy.exchange import Answer, Exchange, Refusal, Request, describe
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.settings import DOCKER_SOCKET
+from weave_cli.daemon.tasks import in_thread
+from weave_cli.host.netlink.netns import is_in_our_namespace, read_interfaces
+from weave_cli.net.addresses import format_address
+from weave_cli.proxy.http.exchange import Answer, Exchange, Refusal, Request, describe
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting import documents
 from weave_cli.proxy.rewriting.attaching import Attacher, NotAttached
@@ -28,7 +29,6 @@ from weave_cli.proxy.rewriting.entrypoint import (
     show_network,
 )
 from weave_cli.proxy.rewriting.proxied import ProxiedContainer, uses_other_namespace
-from weave_cli.settings import DOCKER_SOCKET
 
 log = logging.getLogger(__name__)
 

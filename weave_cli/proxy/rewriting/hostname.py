@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from weave_cli.errors import UsageProblem
+from weave_cli.base.errors import UsageProblem
 
 #: The kernel's limit.
 LONGEST: Final = 64

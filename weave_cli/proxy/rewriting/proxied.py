@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from weave_cli.addresses import AddressSpec, check_assignable, split_address_specs
-from weave_cli.containers.hosts_file import ExtraHost
-from weave_cli.error_codes import Code
-from weave_cli.errors import UsageProblem
+from weave_cli.attach.hosts_file import ExtraHost
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import UsageProblem
+from weave_cli.net.addresses import AddressSpec, check_assignable, split_address_specs
 from weave_cli.proxy.rewriting.documents import Document, find_variable, get_object, get_text, get_texts
 from weave_cli.proxy.rewriting.entrypoint import has_wrapper
 

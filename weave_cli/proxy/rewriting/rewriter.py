@@ -7,13 +7,14 @@ import logging
 import re
 from typing import Final
 
-from weave_cli.api.aio import AsyncRouterClient
-from weave_cli.containers.async_client import AsyncDockerClient
-from weave_cli.containers.events import ContainerEvent, Event
-from weave_cli.daemons.tasks import in_thread
-from weave_cli.errors import WeaveError
-from weave_cli.host.netlink import open_netlink
-from weave_cli.proxy.exchange import Exchange, Rewriter, Target
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.tasks import in_thread
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.events import ContainerEvent, Event
+from weave_cli.host.netlink.messages import open_netlink
+from weave_cli.proxy.http.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attaching import Attacher
@@ -22,8 +23,7 @@ from weave_cli.proxy.rewriting.creation import Naming
 from weave_cli.proxy.rewriting.engine import Engine
 from weave_cli.proxy.rewriting.exchanges import Commit, Exec, Inspect, List, Start
 from weave_cli.proxy.rewriting.hostname import HostnameRule
-from weave_cli.registration.router_monitor import RouterMonitor
-from weave_cli.settings import Settings
+from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
 

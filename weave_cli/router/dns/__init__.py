@@ -1,1 +1,1 @@
-"""weaveDNS: sockets, and queries that go to other name servers. What it answers is in `nameserver`."""
+"""weaveDNS. See docs/protocol/names.md."""

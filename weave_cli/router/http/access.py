@@ -12,10 +12,10 @@ import socket
 from collections.abc import Mapping
 from typing import Final
 
-from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.errors import HostProblem
-from weave_cli.host.tcp_owner import find_tcp_owner
-from weave_cli.host.unix_sockets import bind_unix_socket
+from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.system.tcp_owner import find_tcp_owner
+from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 #: Asking peers for facts changes nothing; other inquiries make each of them open a port for a while.
 _READS: Final = re.compile(r"/inquiry/facts|(?!/inquiry/).*", re.DOTALL)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from weave_cli.contracts.reports import Report
-from weave_cli.router.http.daemon_calls import RunningDaemons
+from weave_cli.router.http.daemon_routes import RunningDaemons
 from weave_cli.router.http.refusals import Refusals
+from weave_cli.router_api.report.reports import Report
 
 
 class ApiClients:

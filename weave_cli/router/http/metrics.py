@@ -15,9 +15,9 @@ from prometheus_client import CollectorRegistry, ProcessCollector, generate_late
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from weave_cli.contracts.host_states import HostState, list_hosts
-from weave_cli.contracts.report_states import list_owners, living_names
-from weave_cli.contracts.reports import Dns, Ipam, Report, Router
+from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.report_states import list_owners, living_names
+from weave_cli.router_api.report.reports import Dns, Ipam, Report, Router
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from aiohttp import web
 from multidict import MultiDict, MultiMapping
 
-from weave_cli.errors import RouterProblem
+from weave_cli.base.errors import RouterProblem
 
 #: What a waiting call answers when we ended it ourselves: the container died, or we are leaving.
 CANCELLED: Final = "cancelled"

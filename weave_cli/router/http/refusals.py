@@ -12,9 +12,9 @@ from typing import Final
 
 from aiohttp import web
 
-from weave_cli.contracts.refusals import RefusedProgram, explain_ways_out
-from weave_cli.escaping import escape_line
-from weave_cli.host.tcp_owner import find_tcp_owner
+from weave_cli.base.escaping import escape_line
+from weave_cli.host.system.tcp_owner import find_tcp_owner
+from weave_cli.router_api.report.refusals import RefusedProgram, explain_ways_out
 
 log = logging.getLogger(__name__)
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
-from weave_cli.contracts.ipv6 import Ipv6Subnets
-from weave_cli.contracts.rejoin import Rejoined
-from weave_cli.contracts.reports import Report
-from weave_cli.router.controlplane.allocator_service import AllocatorService
-from weave_cli.router.controlplane.name_service import NameRecordService
-from weave_cli.router.controlplane.network_directory import NetworkDirectory
-from weave_cli.router.dataplane.exposures import ExposureManager
-from weave_cli.router.dataplane.isolated_networks import IsolatedNetworkManager
+from weave_cli.net.ipv6 import Ipv6Subnets
+from weave_cli.router.datapath.exposures import ExposureManager
+from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.dns.service import NameRecordService
+from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router_api.rejoin_contract import Rejoined
+from weave_cli.router_api.report.reports import Report
 
 
 class RouterService(Protocol):

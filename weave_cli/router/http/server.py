@@ -16,22 +16,22 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
-from weave_cli.addresses import is_loopback
-from weave_cli.contracts.control_socket import TcpChanges
-from weave_cli.daemons.socket_keeper import keep_socket
-from weave_cli.daemons.tasks import cancel
-from weave_cli.errors import HostProblem, WeaveError
-from weave_cli.host.listeners import find_listener
+from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.errors import HostProblem, WeaveError
+from weave_cli.daemon.socket_keeper import keep_socket
+from weave_cli.daemon.tasks import cancel
+from weave_cli.host.system.listeners import find_listener
+from weave_cli.net.addresses import is_loopback
 from weave_cli.router.http.access import Callers, explain_refusal, find_page, is_change, open_root_socket
-from weave_cli.router.http.address_calls import AddressCalls
+from weave_cli.router.http.address_routes import AddressCalls
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
-from weave_cli.router.http.name_calls import NameCalls
-from weave_cli.router.http.network_calls import ExposureCalls, Ipv6Calls, IsolatedNetworkCalls, NetworkCalls
+from weave_cli.router.http.name_routes import NameCalls
+from weave_cli.router.http.network_routes import ExposureCalls, Ipv6Calls, IsolatedNetworkCalls, NetworkCalls
 from weave_cli.router.http.parameters import text_answer
 from weave_cli.router.http.refusals import Refusals
 from weave_cli.router.http.roles import RouterService
-from weave_cli.router.http.router_calls import RouterCalls
+from weave_cli.router.http.router_routes import RouterCalls
 
 log = logging.getLogger(__name__)
 

@@ -12,15 +12,22 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from weave_cli.addresses import Address, Cidr, is_address6, parse_address, parse_any_address, parse_any_cidr
-from weave_cli.contracts.host_states import Host, list_hosts, list_local_problems, summarize
-from weave_cli.contracts.ipv6 import find_ipv4
-from weave_cli.contracts.mesh_lines import choose_lines
-from weave_cli.contracts.report_states import living_names
-from weave_cli.contracts.reports import Report
-from weave_cli.durations import describe_duration, format_milliseconds
-from weave_cli.errors import UsageProblem
-from weave_cli.names import IPV6_OPTION, MESH_NETWORK
+from weave_cli.base.durations import describe_duration, format_milliseconds
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK
+from weave_cli.net.addresses import (
+    Address,
+    Cidr,
+    is_address6,
+    parse_address,
+    parse_any_address,
+    parse_any_cidr,
+)
+from weave_cli.net.ipv6 import find_ipv4
+from weave_cli.router_api.report.host_states import Host, list_hosts, list_local_problems, summarize
+from weave_cli.router_api.report.mesh_lines import choose_lines
+from weave_cli.router_api.report.report_states import living_names
+from weave_cli.router_api.report.reports import Report
 
 
 @cache

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from weave_cli.contracts.report_states import (
+from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     RingState,
     describe_conflict,
@@ -16,8 +16,8 @@ from weave_cli.contracts.report_states import (
     list_owners,
     living_names,
 )
-from weave_cli.contracts.reports import ROUND_TRIP, Dns, Ipam, LocalConnection, Report, Router
-from weave_cli.contracts.storage import describe_storage
+from weave_cli.router_api.report.reports import ROUND_TRIP, Dns, Ipam, LocalConnection, Report, Router
+from weave_cli.router_api.report.storage import describe_storage
 
 
 class NoSuchPage(Exception):

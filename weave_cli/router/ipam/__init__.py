@@ -1,1 +1,1 @@
-"""IP address allocation. No I/O."""
+"""IP address allocation. See docs/protocol/addresses.md."""

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from weave_cli.addresses import Cidr, Range, format_address
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
+from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges
 from weave_cli.router.ipam.ring import Ring, as_cidr, merge_rings
 

@@ -13,9 +13,9 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from weave_cli.addresses import Cidr, Range, format_address
-from weave_cli.errors import RemoteProtocolError, RouterProblem
-from weave_cli.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.errors import RemoteProtocolError, RouterProblem
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import AddressPool, Journal, owner_name
 from weave_cli.router.ipam.address_pool import SavedState as SavedState
 from weave_cli.router.ipam.election import Election, NodeId

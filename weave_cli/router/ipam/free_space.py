@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from weave_cli.addresses import Range
+from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.ring import join_ranges
 
 #: Remember that many released addresses.

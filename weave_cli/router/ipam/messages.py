@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final, Self
 
-from weave_cli.addresses import Range
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.election import Claims, NodeId, ProposalId
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.wire.gob_decode import decode_stream

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from weave_cli.errors import UsageProblem
-from weave_cli.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
 
 class Nicknames:

@@ -12,9 +12,9 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.addresses import Cidr, Range, format_address, parse_address
-from weave_cli.errors import UsageProblem
-from weave_cli.names import ANONYMOUS_OWNER, PeerName, format_peer_name
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import ANONYMOUS_OWNER, PeerName, format_peer_name
+from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import AddressPool, owner_name
 from weave_cli.router.ipam.ring import as_cidr
 

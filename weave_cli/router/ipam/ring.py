@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.addresses import Cidr, Range, format_address
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName, format_peer_name
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.net.addresses import Cidr, Range, format_address
 
 #: Added to a version when a peer takes over an entry of another, so that it wins over all older updates.
 TAKEOVER_VERSION_JUMP: Final = 100

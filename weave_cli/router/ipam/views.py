@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from weave_cli.addresses import Cidr, Range
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.election import Election
 from weave_cli.router.ipam.nicknames import Nicknames

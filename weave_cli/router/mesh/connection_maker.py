@@ -12,12 +12,12 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from weave_cli.contracts.report_states import OURSELF
-from weave_cli.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets, TargetStatus
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
+from weave_cli.router_api.report.report_states import OURSELF
 
 #: Evaluating all connections of all peers is expensive, so there are at least this many seconds between two
 #: rounds.

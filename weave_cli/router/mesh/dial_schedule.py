@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_pace import DialPace
 
 FIRST_INTERVAL_S: Final = 2.0

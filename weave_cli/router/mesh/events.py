@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 
 #: The kernel sends probes after one and after two seconds of silence; the second one needs a moment, too.
 SILENCE_LIMIT_S: Final = 2.2

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol, Self
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 
 
 class GossipData(Protocol):

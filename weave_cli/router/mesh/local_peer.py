@@ -7,7 +7,7 @@ import random
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.mesh.peers import Link, Peer, PeerTable
 

@@ -13,10 +13,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
-from weave_cli.addresses import is_ipv6
-from weave_cli.errors import RemoteProtocolError, UsageProblem
-from weave_cli.escaping import escape_line
-from weave_cli.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.errors import RemoteProtocolError, UsageProblem
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.mesh.failure_detector import is_silent
 from weave_cli.router.mesh.gossip import Gossiper
 

@@ -13,12 +13,9 @@ import re
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 
-from weave_cli.addresses import split_host_port
-from weave_cli.contracts.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
-from weave_cli.contracts.connection_advice import is_incompatibility
-from weave_cli.contracts.report_states import OURSELF
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.net.addresses import split_host_port
 from weave_cli.router.mesh import rejections, topology
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.connection_maker import ConnectionMaker
@@ -46,6 +43,9 @@ from weave_cli.router.mesh.topology import (
     topology_features,
 )
 from weave_cli.router.wire.intro import Features
+from weave_cli.router_api.report.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
+from weave_cli.router_api.report.connection_advice import is_incompatibility
+from weave_cli.router_api.report.report_states import OURSELF
 
 _log = logging.getLogger(__name__)
 

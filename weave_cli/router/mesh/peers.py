@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName, format_peer_name
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName, format_peer_name
 
 #: Versions are 64-bit counters; a higher one cannot be sent.
 HIGHEST_VERSION: Final = 2**64 - 1

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
-from weave_cli.errors import RemoteProtocolError, UsageProblem
-from weave_cli.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.errors import RemoteProtocolError, UsageProblem
+from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import Gossiper
 
 CHANNEL: Final = "rejections"

@@ -11,7 +11,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 
-from weave_cli.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.peers import PeerTable
 
 #: Returns those of some peers that a peer has a link to, for one of the two kinds of links.

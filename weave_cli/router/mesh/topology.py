@@ -11,8 +11,8 @@ import random
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Self
 
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName, format_peer_name
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.local_peer import LocalPeer

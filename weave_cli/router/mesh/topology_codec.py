@@ -14,8 +14,8 @@ from collections.abc import Iterable
 from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.router.mesh.peers import Link, Peer
 from weave_cli.router.wire.gob_decode import MAX_ELEMENTS, GobDecoder
 from weave_cli.router.wire.gob_encode import GobEncoder, encode_uint

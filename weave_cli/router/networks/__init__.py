@@ -1,1 +1,1 @@
-"""Gossip about networks, and about MAC addresses that left a host. Go routers relay it unread."""
+"""Gossip about shared networks. Go routers relay it without reading it."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
-from weave_cli.names import PeerName
+from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 from weave_cli.router.networks.definitions import MOST_NETWORKS, Definition, merge_definitions, next_version
 from weave_cli.router.networks.news import NetworkNews, Presence, decode_news

@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
-from weave_cli.addresses import Cidr, parse_subnet
-from weave_cli.errors import UsageProblem
+from weave_cli.base.errors import UsageProblem
+from weave_cli.net.addresses import Cidr, parse_subnet
 
 LARGEST_VERSION: Final = (1 << 63) - 1
 #: Names that a router knows, and names in a message, removed ones included. Earlier releases end the

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from itertools import islice, zip_longest
 from typing import Any, Final, Self
 
-from weave_cli.errors import RemoteProtocolError, UsageProblem
-from weave_cli.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.errors import RemoteProtocolError, UsageProblem
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.networks.definitions import (
     LARGEST_VERSION,
     MOST_NETWORKS,

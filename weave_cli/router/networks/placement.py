@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from weave_cli.addresses import Cidr, Range, parse_cidr
+from weave_cli.net.addresses import Cidr, Range, parse_cidr
 
 #: Where private networks have most room. Docker takes its own subnets from the other private ranges.
 _PRIVATE: Final = parse_cidr("10.0.0.0/8")

@@ -8,7 +8,7 @@ from bisect import bisect, insort
 from collections.abc import Iterable
 from typing import Self
 
-from weave_cli.addresses import Cidr, Range
+from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.networks.definitions import Definition, read_subnet
 
 

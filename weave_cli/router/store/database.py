@@ -14,15 +14,15 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.addresses import Cidr, Range
-from weave_cli.contracts.storage import Storage
-from weave_cli.daemons.sqlite_wal import reserve_log
-from weave_cli.errors import StoreProblem
-from weave_cli.names import PeerName
+from weave_cli.base.errors import StoreProblem
+from weave_cli.base.names import PeerName
+from weave_cli.daemon.sqlite_wal import reserve_log
+from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
 from weave_cli.router.store.disk import find_storage_problem
 from weave_cli.router.store.share_copy import ShareCopy, read_copy, remove_copy, write_copy
+from weave_cli.router_api.report.storage import Storage
 
 log = logging.getLogger(__name__)
 

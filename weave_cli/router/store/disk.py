@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from weave_cli.contracts.storage import Storage
+from weave_cli.router_api.report.storage import Storage
 
 #: With less room, the next changes may fail: databases and their logs grow by some megabytes.
 _LITTLE_BYTES: Final = 10 << 20

@@ -14,9 +14,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from weave_cli.addresses import Range
-from weave_cli.errors import RemoteProtocolError
-from weave_cli.names import PeerName
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.ring import Entry, Ring
 
 log = logging.getLogger(__name__)

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.errors import LocalProtocolError, PasswordMismatch, RemoteProtocolError
+from weave_cli.base.errors import LocalProtocolError, PasswordMismatch, RemoteProtocolError
 from weave_cli.router.wire.frames import MAX_FEATURES, MAX_MESSAGE, MAX_PROOF, ReceiveBuffer, frame_message
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream

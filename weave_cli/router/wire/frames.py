@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from weave_cli.errors import RemoteProtocolError
+from weave_cli.base.errors import RemoteProtocolError
 
 #: Limit for messages in bytes (docs/protocol/mesh.md#introduction); version 1 has none of its own.
 MAX_MESSAGE: Final = 10 * 1024 * 1024

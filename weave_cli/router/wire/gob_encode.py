@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from weave_cli.errors import LocalProtocolError
+from weave_cli.base.errors import LocalProtocolError
 from weave_cli.router.wire.gob_types import FIRST_USER_ID, Basic, GobType, MapOf, SliceOf, StructOf
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
-from weave_cli.errors import RemoteProtocolError
+from weave_cli.base.errors import RemoteProtocolError
 
 
 class GobError(RemoteProtocolError):

@@ -6,7 +6,7 @@ others are prevented where these messages are made: nameserver.gossip, mesh.chan
 
 from __future__ import annotations
 
-from weave_cli.errors import LocalProtocolError
+from weave_cli.base.errors import LocalProtocolError
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
 

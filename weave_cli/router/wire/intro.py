@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.errors import PasswordMismatch, RemoteProtocolError, UsageProblem
-from weave_cli.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.errors import PasswordMismatch, RemoteProtocolError, UsageProblem
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import STRING, MapOf

@@ -14,7 +14,7 @@ from typing import Final
 from nacl import bindings
 from nacl.exceptions import CryptoError
 
-from weave_cli.errors import PasswordMismatch, RemoteProtocolError
+from weave_cli.base.errors import PasswordMismatch, RemoteProtocolError
 
 #: Size of private, public and session keys.
 KEY_SIZE: Final = bindings.crypto_scalarmult_SCALARBYTES

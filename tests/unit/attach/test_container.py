@@ -1,0 +1,397 @@
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+from tests.fakes import guests as fake_guests
+from tests.fakes.docker_client import FakeContainer, FakeEngine
+from tests.fakes.guests import FakeGuests
+from tests.fakes.reporter import FakeReporter
+from tests.fakes.router_http import FakeRouterApi, serving
+from weave_cli.attach import address_claims, address_use, router_restore
+from weave_cli.attach import container as operation_attach
+from weave_cli.attach.container import AttachOptions, OnFailure
+from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.names import EXPOSE_OWNER
+from weave_cli.base.settings import read_settings
+from weave_cli.deploy import preflight
+from weave_cli.engine.facts import NotRunning
+from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
+from weave_cli.router_api.sync import RouterClient
+
+_PID = 7
+
+
+@pytest.fixture
+def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
+    for module in (operation_attach, address_claims):
+        monkeypatch.setattr(module, "host_lock", lambda _: nullcontext())
+    monkeypatch.setattr(operation_attach, "owner_lock", lambda *_: nullcontext())
+    monkeypatch.setattr(preflight, "find_overlap", lambda *_: None)
+    monkeypatch.setattr(address_claims, "explain_unreachable", lambda problem, _: problem)
+    monkeypatch.setattr(address_claims, "is_router_down", lambda _: True)
+    return fake_guests.install(monkeypatch, operation_attach)
+
+
+@pytest.fixture
+def engine() -> FakeEngine:
+    made = FakeEngine()
+    made.add_container("box", status="running", pid=_PID, hostname="box.weave.local")
+    return made
+
+
+@pytest.fixture
+def box(engine: FakeEngine) -> FakeContainer:
+    return engine.containers["box"]
+
+
+@pytest.fixture
+def api(box: FakeContainer) -> Iterator[FakeRouterApi]:
+    answers = {
+        f"POST /ip/{box.id}": (200, "10.32.0.1/12"),
+        f"GET /ip/{box.id}": (200, "10.32.0.1/12"),
+        f"POST /ip/{box.id}/10.32.8.0/24": (200, "10.32.8.1/24"),
+        f"GET /ip/{box.id}/10.32.8.0/24": (200, "10.32.8.1/24"),
+        f"PUT /ip/{box.id}/10.2.1.1/24": (204, ""),
+        **{
+            f"{method} /name/{box.id}/{address}{query}": (204, "")
+            for address in ("10.32.0.1", "10.32.8.1", "10.2.1.1")
+            for method, query in (("PUT", ""), ("DELETE", ""), ("DELETE", "?fqdn=box.weave.local"))
+        },
+        **{f"DELETE /ip/{box.id}/{address}": (204, "") for address in ("10.32.0.1", "10.32.8.1", "10.2.1.1")},
+    }
+    with serving(answers) as served:
+        yield served
+
+
+def attach(
+    engine: FakeEngine, address: str, words: str = "box", options: AttachOptions | None = None
+) -> tuple[Cidr, ...]:
+    specs, (name,) = split_address_specs(words.split())
+    settings = read_settings({"WEAVE_HTTP_ADDR": address})
+    return operation_attach.attach(
+        engine.client, settings, name, specs, options or AttachOptions(), FakeReporter()
+    )
+
+
+def detach(
+    engine: FakeEngine, address: str, words: str, reporter: FakeReporter | None = None
+) -> tuple[Cidr, ...]:
+    specs, (name,) = split_address_specs(words.split())
+    settings = read_settings({"WEAVE_HTTP_ADDR": address})
+    return operation_attach.detach(engine.client, settings, name, specs, reporter or FakeReporter())
+
+
+def asked(api: FakeRouterApi, box: FakeContainer) -> list[str]:
+    """Requests with the container's id made short, and their forms."""
+    return [f"{request} {body}".replace(box.id, "ID").strip() for request, body in api.asked]
+
+
+def test_addresses_are_returned_in_order_and_named(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    cidrs = attach(engine, api.address, "net:10.32.8.0/24 10.2.1.1/24 net:default box")
+    assert list(map(str, cidrs)) == ["10.32.8.1/24", "10.2.1.1/24", "10.32.0.1/12"]
+    assert guests.attached[_PID] == cidrs
+    assert asked(api, box) == [
+        "POST /ip/ID/10.32.8.0/24 check-alive=true",
+        "PUT /ip/ID/10.2.1.1/24 check-alive=true",
+        "POST /ip/ID check-alive=true",
+        *(f"GET /ipinfo/ipv6subnet/{cidr}" for cidr in cidrs),
+        "PUT /name/ID/10.32.8.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+        "PUT /name/ID/10.2.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+        "PUT /name/ID/10.32.0.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+    ]
+
+
+def test_addresses_from_before_a_restart_are_released(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    others = {"containerid": "f" * 64, "addrs": ["10.9.9.9/24"]}
+    owned = {"containerid": box.id, "addrs": ["10.32.8.1/24", "10.32.0.1/12"]}
+    api.answers["GET /ip"] = (200, json.dumps({"owned": [others, owned]}))
+    box.finished_at = "2026-12-19T18:56:23Z"
+    attach(engine, api.address)
+    attach(engine, api.address, "10.2.1.1/24 box")  # now it runs, and keeps what it has
+    released = [request for request in asked(api, box) if request.startswith("DELETE")]
+    assert released == ["DELETE /ip/ID/10.32.8.1"]
+
+
+@pytest.mark.parametrize(("hostname", "domainname"), [("box", ""), ("", ""), ("box.", "")])
+def test_name_without_domain_is_not_registered(
+    engine: FakeEngine,
+    box: FakeContainer,
+    api: FakeRouterApi,
+    guests: FakeGuests,
+    hostname: str,
+    domainname: str,
+) -> None:
+    box.hostname, box.domainname = hostname, domainname
+    attach(engine, api.address)
+    assert not any("/name/" in request for request in asked(api, box))
+
+
+def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    attach(engine, api.address, options=AttachOptions(wants_dns=False))
+    assert not any("/name/" in request for request in asked(api, box))
+    api.answers = {key: value for key, value in api.answers.items() if "/name/" not in key}
+    assert attach(engine, api.address)
+
+
+def test_hosts_file_is_rewritten_on_request(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests, tmp_path: Path
+) -> None:
+    hosts = tmp_path / "hosts"
+    hosts.write_text("old")
+    box.hosts_path = str(hosts)
+    attach(engine, api.address)
+    assert hosts.read_text() == "old"
+    attach(engine, api.address, options=AttachOptions(rewrites_hosts=True))
+    assert "10.32.0.1    box.weave.local box" in hosts.read_text()
+
+
+def test_linked_containers_keep_their_names(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests, tmp_path: Path
+) -> None:
+    hosts = tmp_path / "hosts"
+    hosts.write_text("172.17.0.2\tdb 0123abcd web\n")
+    box.hosts_path = str(hosts)
+    box.host_config["Links"] = ["/web:/box/db"]
+    attach(engine, api.address, options=AttachOptions(rewrites_hosts=True))
+    assert "\n172.17.0.2\tdb 0123abcd web\n" in hosts.read_text()
+
+
+def test_fixed_addresses_need_no_router(engine: FakeEngine, guests: FakeGuests) -> None:
+    assert attach(engine, "127.0.0.1:9", "10.2.1.1/24 box")
+    assert guests.attached[_PID] == (parse_cidr("10.2.1.1/24"),)
+
+
+def test_running_router_that_does_not_answer_is_an_error(
+    engine: FakeEngine, guests: FakeGuests, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(address_claims, "is_router_down", lambda _: False)
+    with pytest.raises(RouterProblem, match="does not answer"):
+        attach(engine, "127.0.0.1:9", "10.2.1.1/24 box")
+    assert guests.attached == {}
+
+
+def test_subnet_needs_address_allocation(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    api.answers.clear()
+    with pytest.raises(UsageProblem, match=r"^IP address allocation must be enabled to use 'net:'$"):
+        attach(engine, api.address)
+    assert attach(engine, api.address, "10.2.1.1/24 box"), "fixed ones do not"
+
+
+def test_cancelled_allocation_is_an_error(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    api.answers[f"POST /ip/{box.id}"] = (200, "cancelled")
+    with pytest.raises(RouterProblem, match="gave up"):
+        attach(engine, api.address)
+
+
+@pytest.mark.parametrize("failure", [HostProblem("no"), KeyboardInterrupt(), ProcessLookupError()])
+def test_failed_attach_is_undone(
+    engine: FakeEngine,
+    box: FakeContainer,
+    api: FakeRouterApi,
+    guests: FakeGuests,
+    failure: BaseException,
+) -> None:
+    def fail() -> None:
+        raise failure
+
+    guests.on_attach = fail
+    with pytest.raises((HostProblem, KeyboardInterrupt)):
+        attach(engine, api.address, "net:default 10.2.1.1/24 box")
+    assert guests.attached == {}
+    assert {"DELETE /ip/ID/10.32.0.1", "DELETE /ip/ID/10.2.1.1"} <= set(asked(api, box))
+
+
+def test_failed_attach_keeps_earlier_addresses(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    guests.attached[_PID] = before = (parse_cidr("10.32.0.1/12"),)
+    api.answers[f"PUT /ip/{box.id}/10.2.1.1/24"] = (400, "Unable to claim: taken\n")
+    with pytest.raises(RouterProblem, match="Unable to claim: taken"):
+        attach(engine, api.address, "net:default 10.2.1.1/24 box")
+    assert guests.attached[_PID] == before
+    assert "DELETE /ip/ID/10.32.0.1" not in asked(api, box)
+
+
+def test_container_that_docker_has_put_into_the_subnet_stays_there(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    guests.of_docker[_PID] = (parse_cidr("10.32.0.9/12"),)
+    api.answers["GET /ipinfo/defaultsubnet"] = (200, "10.32.0.0/12")
+    for words in ("box", "10.32.0.9/12 box", "net:10.32.0.0/12 box"):
+        assert list(map(str, attach(engine, api.address, words))) == ["10.32.0.9/12"]
+    assert guests.attached == {} and not any("/ip/" in request for request in asked(api, box))
+    with pytest.raises(UsageProblem, match=r"already, with 10\.32\.0\.9/12, and cannot have 10\.32\.7\.7/12"):
+        attach(engine, api.address, "10.32.7.7/12 box")
+    both = attach(engine, api.address, "10.2.1.1/24 net:default net:10.32.8.0/24 box")
+    assert list(map(str, both)) == ["10.2.1.1/24", "10.32.0.9/12", "10.32.8.1/24"]
+    assert list(map(str, guests.attached[_PID])) == ["10.2.1.1/24", "10.32.8.1/24"]
+
+
+def test_container_that_was_attached_twice_stays_so(
+    engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    guests.of_docker[_PID], guests.attached[_PID] = (
+        (parse_cidr("10.32.0.9/12"),),
+        (parse_cidr("10.32.0.1/12"),),
+    )
+    api.answers["GET /ipinfo/defaultsubnet"] = (200, "10.32.0.0/12")
+    assert list(map(str, attach(engine, api.address))) == ["10.32.0.1/12"]
+
+
+def test_kernel_errors_name_the_container(
+    engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests, box: FakeContainer
+) -> None:
+    box.pid = 1  # surely alive
+
+    def fail() -> None:
+        raise HostProblem("cannot do it")
+
+    guests.on_attach = fail
+    with pytest.raises(HostProblem) as caught:
+        attach(engine, api.address)
+    assert caught.value.message == "Failure during network configuration for container box:\ncannot do it"
+
+
+@pytest.mark.parametrize(
+    ("on_failure", "calls"), [(OnFailure.LEAVE, []), (OnFailure.KILL, ["kill box"])], ids=str
+)
+def test_or_die_kills_a_container_that_cannot_be_attached(
+    engine: FakeEngine, guests: FakeGuests, on_failure: OnFailure, calls: list[str]
+) -> None:
+    with pytest.raises(RouterProblem):
+        attach(engine, "127.0.0.1:9", options=AttachOptions(on_failure=on_failure))
+    assert engine.calls == calls
+
+
+def test_dead_missing_and_host_network_containers_are_refused(
+    engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    guests.dead = {_PID}
+    with pytest.raises(HostProblem, match=r"^Container box died$"):
+        attach(engine, api.address)
+    engine.add_container("hosted", status="running", pid=8)
+    guests.in_our_namespace = {8}
+    with pytest.raises(HostProblem, match="host network namespace"):
+        attach(engine, api.address, "hosted")
+    engine.add_container("idle")
+    with pytest.raises(NotRunning, match="idle container is not running"):
+        attach(engine, api.address, "idle")
+    with pytest.raises(DockerProblem, match=r"^Error: No such container: nobody$"):
+        attach(engine, api.address, "nobody")
+    assert api.asked == []
+
+
+def test_detach_releases_allocated_addresses(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.1/12"))
+    cidrs = detach(engine, api.address, "10.2.1.1/24 net:default 10.7.7.7/24 box")
+    assert list(map(str, cidrs)) == ["10.2.1.1/24", "10.32.0.1/12", "10.7.7.7/24"]
+    assert guests.attached == {}
+    assert asked(api, box) == [
+        "GET /ip/ID",
+        "DELETE /name/ID/10.2.1.1",  # any name, as others may get the address
+        "DELETE /name/ID/10.32.0.1",
+        "DELETE /name/ID/10.7.7.7",
+        "DELETE /ip/ID/10.2.1.1",
+        "DELETE /ip/ID/10.32.0.1",
+        "DELETE /ip/ID/10.7.7.7",
+    ]
+
+
+def test_address_in_two_subnets_is_detached_once(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    api.answers[f"GET /ip/{box.id}"] = (200, "10.32.0.1/12 10.32.8.1/24")
+    cidrs = detach(engine, api.address, "net:default net:10.32.8.0/24 box")
+    assert list(map(str, cidrs)) == ["10.32.0.1/12", "10.32.8.1/24"]
+    assert asked(api, box).count("DELETE /ip/ID/10.32.8.1") == 1
+
+
+def test_detach_without_addresses_succeeds(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    api.answers[f"GET /ip/{box.id}"] = (200, "")
+    assert detach(engine, api.address, "box") == ()
+    api.answers.clear()
+    assert detach(engine, api.address, "box") == (), "nor without an allocator"
+
+
+def test_detach_tells_of_addresses_that_were_not_there(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+) -> None:
+    guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.2.1.2/24"))
+    reporter = FakeReporter()
+    detach(engine, api.address, "10.2.1.1/24 net:default box", reporter)
+    assert reporter.notices == [], "10.32.0.1 was allocated, and is released"
+    detach(engine, api.address, "10.2.1.3/24 box", reporter)
+    api.answers[f"GET /ip/{box.id}"] = (200, "")
+    detach(engine, api.address, "box", reporter)
+    advice = "'weave ps box' lists the addresses it has."
+    assert reporter.notices == [
+        f"box did not have 10.2.1.3/24; {advice}",
+        f"box did not have an allocated address there; {advice}",
+    ]
+
+
+def test_restore_registers_attached_containers(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    known = fake_guests.install(monkeypatch, address_use)
+    known.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.3.1.1/24"))
+    known.dead.add(8)
+    engine.add_container("ends", status="running", pid=8)
+    engine.add_container("bare", status="running", pid=9)
+    reporter = FakeReporter()
+    router_restore.restore_router_state(engine.client, RouterClient(api.address), reporter)
+    claim = "noErrorOnUnknown=true&check-alive=true"
+    assert asked(api, box) == [
+        "GET /ip",
+        f"PUT /ip/ID/10.2.1.1/24 {claim}",
+        f"PUT /ip/ID/10.3.1.1/24 {claim}",
+        "PUT /name/ID/10.2.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+        "PUT /name/ID/10.3.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+    ]
+    assert reporter.notices == []
+
+
+def test_restore_claims_addresses_on_docker_networks_that_the_router_lost(
+    engine: FakeEngine, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake_guests.install(monkeypatch, address_use)
+    ours, other = engine.add_network("weave", "weavemesh"), engine.add_network("bridge", "bridge")
+    engine.add_container("known", status="running", member_of=ours.id, address="10.32.0.1")
+    engine.add_container("lost", status="running", member_of=ours.id, address="10.32.0.2")
+    engine.add_container("ended", status="exited", member_of=ours.id, address="10.32.0.3")
+    engine.add_container("apart", status="running", member_of=other.id, address="172.17.0.2")
+    api.answers["GET /ip"] = (200, json.dumps({"owned": [{"containerid": "10.32.0.1", "addrs": []}]}))
+    router_restore.restore_router_state(engine.client, RouterClient(api.address), FakeReporter())
+    claims = [request for request, _ in api.asked if request.startswith("PUT /ip")]
+    assert claims == ["PUT /ip/10.32.0.2/10.32.0.2/12"]
+
+
+def test_restore_releases_addresses_of_removed_containers(
+    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake_guests.install(monkeypatch, address_use)
+    idle, removed = engine.add_container("idle", status="exited").id, "f" * 64
+    owners = (box.id, idle, removed, EXPOSE_OWNER)
+    books = [{"containerid": owner, "addrs": ["10.32.0.1/12"]} for owner in owners]
+    api.answers |= {"GET /ip": (200, json.dumps({"owned": books})), f"DELETE /ip/{removed}": (204, "")}
+    router_restore.restore_router_state(engine.client, RouterClient(api.address), FakeReporter())
+    assert [request for request, _ in api.asked if request.startswith("DELETE")] == [f"DELETE /ip/{removed}"]

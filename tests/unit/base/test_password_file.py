@@ -1,0 +1,86 @@
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.password_file import describe_unseen, read_password_file
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    made = tmp_path / "password"
+    made.touch(mode=0o600)
+    return made
+
+
+@pytest.mark.parametrize(
+    ("data", "password"),
+    [
+        (b"wEaVe", b"wEaVe"),
+        (b"wEaVe\n", b"wEaVe"),
+        (b"wEaVe\r\n", b"wEaVe"),
+        (b"wEaVe\n\n", b"wEaVe\n"),
+        (b" two words ", b" two words "),
+        ("pässwörd ☃\n".encode(), "pässwörd ☃".encode()),
+        (b"\xff\0\xfe", b"\xff\0\xfe"),
+    ],
+)
+def test_password_is_what_the_file_holds_but_for_one_newline(
+    file: Path, data: bytes, password: bytes
+) -> None:
+    file.write_bytes(data)
+    assert read_password_file(str(file)) == password
+
+
+@pytest.mark.parametrize("mode", [0o640, 0o604, 0o644, 0o660, 0o601])
+def test_file_that_is_open_to_others_is_refused_with_the_remedy(file: Path, mode: int) -> None:
+    file.write_bytes(b"wEaVe")
+    file.chmod(mode)
+    with pytest.raises(UsageProblem) as refused:
+        read_password_file(str(file))
+    assert str(refused.value) == f"password file {file} is open to others (mode {mode:04o})"
+    assert refused.value.hint == f"Make it its owner's alone: chmod 600 {file}"
+
+
+@pytest.mark.parametrize("data", [b"", b"\n", b"\r\n"])
+def test_empty_file_is_refused(file: Path, data: bytes) -> None:
+    file.write_bytes(data)
+    with pytest.raises(UsageProblem, match="is empty"):
+        read_password_file(str(file))
+
+
+def test_file_that_is_no_password_is_refused(file: Path, tmp_path: Path) -> None:
+    file.write_bytes(bytes(100_000))
+    with pytest.raises(UsageProblem, match="longer than"):
+        read_password_file(str(file))
+    with pytest.raises(UsageProblem, match=r"cannot read password file .*: No such file"):
+        read_password_file(str(tmp_path / "absent"))
+    with pytest.raises(UsageProblem, match=r"cannot read password file .*: Is a directory"):
+        read_password_file(str(tmp_path))
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        (b"wEaVe", None),
+        (b"two words", None),
+        ("pässwörd ☃".encode(), None),
+        (b"\xff\x07\x00wEaVe ", None),
+        ("pässwörd".encode("cp1252"), "is not saved as UTF-8"),
+        (b"\xef\xbb\xbfwEaVe", "begins with a byte-order mark"),
+        ("wEaVe".encode("utf-16"), "is saved as UTF-16"),
+        ("wEaVe".encode("utf-16-be"), "is saved as UTF-16"),
+        (b"wEaVe ", "ends with blanks"),
+        (b"\twEaVe", "begins with blanks"),
+        (b"wEaVe\n", "ends with empty lines"),
+        (b"wEaVe\r\n\r", "ends with empty lines"),
+        (b"wEaVe\n   ", "ends with empty lines"),
+        (b"wEaVe\nhorse", "has several lines"),
+        (b"\xef\xbb\xbf wEaVe ", "begins with a byte-order mark and begins with blanks and ends with blanks"),
+        (b" ", "begins with blanks and ends with blanks"),
+    ],
+)
+def test_what_editors_add_or_hide_is_named(data: bytes, expected: str | None) -> None:
+    assert describe_unseen(data) == expected

@@ -1,0 +1,63 @@
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.router_http import FakeRouterApi
+from weave_cli.cli import root
+from weave_cli.cli.commands import peers
+from weave_cli.cli.commands.peers import find_target
+
+_UNKNOWN = "lookup host2: Temporary failure in name resolution\n"
+
+
+@pytest.fixture
+def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The host's /etc/hosts, which has host2."""
+    made = tmp_path / "hosts"
+    made.write_text("127.0.0.1 localhost\n192.0.2.2 host2.lan Host2 # not host3\n")
+    monkeypatch.setattr(peers, "on_host", lambda _: made)
+    return made
+
+
+def test_connect_waits_until_the_router_knows_the_hosts_file(
+    hosts: Path, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def sleep(_: float) -> None:
+        api.answers["POST /connect"] = (200, "")
+
+    api.answers["POST /connect"] = (400, _UNKNOWN)
+    monkeypatch.setattr("time.sleep", sleep)
+    assert root.run(["connect", "host2"]) == 0
+    assert [body for _, body in api.asked] == ["peer=host2", "peer=host2"]
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        "lookup host3: Name or service not known\n",
+        f'{_UNKNOWN}invalid peer name "x:", should be host[:port]\n',
+    ],
+)
+def test_other_problems_are_told_at_once(
+    hosts: Path, api: FakeRouterApi, answer: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    api.answers["POST /connect"] = (400, answer)
+    assert root.run(["connect", "host2"]) == 1
+    assert capsys.readouterr().err == answer
+    assert len(api.asked) == 1
+
+
+@pytest.mark.parametrize(
+    ("peer", "meant"),
+    [
+        ("10.0.0.2", "10.0.0.2"),
+        ("10.0.0.2:6783", "10.0.0.2"),
+        ("10.0.0.3", "10.0.0.3:6783"),
+        ("10.0.0.2:7000", None),
+        ("HOST2", "host2"),
+    ],
+)
+def test_targets_are_found_as_the_status_spells_them(peer: str, meant: str | None) -> None:
+    assert find_target(peer, ["10.0.0.2", "10.0.0.3:6783", "host2"], 6783) == meant

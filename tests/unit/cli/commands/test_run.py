@@ -1,0 +1,187 @@
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import nullcontext
+
+import pytest
+
+from tests.documents import read_document
+from tests.fakes.docker_client import FakeEngine
+from tests.fakes.guests import FakeGuests
+from tests.fakes.reporter import FakeReporter
+from weave_cli.attach import dns
+from weave_cli.attach.container import AttachOptions, OnFailure
+from weave_cli.attach.hosts_file import ExtraHost
+from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.settings import read_settings
+from weave_cli.cli import root
+from weave_cli.cli.commands import docker_command
+from weave_cli.cli.commands.docker_command import DockerCommandFailed
+from weave_cli.engine.facts import NotRunning
+from weave_cli.net.addresses import AddressSpec, parse_cidr, split_address_specs
+
+_SETTINGS = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:9", "DOCKER_BRIDGE": "lo"})
+
+
+class Attached:
+    """What attach was asked for."""
+
+    def __init__(self) -> None:
+        self.asked: list[tuple[str, tuple[AddressSpec, ...], AttachOptions]] = []
+        self.docker: list[str] = []
+
+    def attach(
+        self,
+        _: object,
+        __: object,
+        name: str,
+        specs: Sequence[AddressSpec],
+        options: AttachOptions,
+        ___: object,
+    ) -> None:
+        self.asked.append((name, tuple(specs), options))
+
+    def run_detached(self, arguments: Sequence[str], *, label: str, options: Sequence[str]) -> str:
+        self.docker = list(arguments)
+        return "4711"
+
+
+@pytest.fixture
+def attached(monkeypatch: pytest.MonkeyPatch) -> Attached:
+    made = Attached()
+    monkeypatch.setattr("weave_cli.attach.container.attach", made.attach)
+    monkeypatch.setattr(docker_command, "run_detached", made.run_detached)
+    return made
+
+
+@pytest.fixture
+def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
+    made = FakeGuests()
+    monkeypatch.setattr("weave_cli.host.devices.guest.read_guest", made.read)
+    monkeypatch.setattr("weave_cli.host.netlink.netns.is_in_our_namespace", made.shares_ours)
+    return made
+
+
+@pytest.fixture(autouse=True)
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    made = FakeEngine()
+    made.add_container("box", status="running", pid=7)
+    session = nullcontext((made.client, _SETTINGS, FakeReporter()))
+    for name in ("attach", "run"):
+        monkeypatch.setattr(f"weave_cli.cli.commands.{name}.docker_session", lambda: session)
+    return made
+
+
+def weave(line: str) -> None:
+    """Errors are raised, not printed."""
+    root.weave.main(["--local", *line.split()], standalone_mode=False)
+
+
+def test_run_passes_dns_options_and_attaches(attached: Attached) -> None:
+    weave("run 10.2.1.1/24 --name web --add-host box:10.9.9.9 --add-host=six:fd00::1 busybox ls")
+    address = dns.get_dns_address(_SETTINGS)
+    assert attached.docker == [
+        "--env=WEAVE_CIDR=none",
+        f"--dns={address}",
+        "--hostname=web.weave.local",
+        "--dns-search=.",
+        *"--name web --add-host box:10.9.9.9 --add-host=six:fd00::1 busybox ls".split(),
+    ]
+    ((name, specs, options),) = attached.asked
+    assert (name, specs) == ("4711", split_address_specs(["10.2.1.1/24"])[0])
+    assert options == AttachOptions(
+        rewrites_hosts=True,
+        extra_hosts=(ExtraHost("box", "10.9.9.9"), ExtraHost("six", "fd00::1")),
+        on_failure=OnFailure.KILL,
+    )
+
+
+def test_without_dns_passes_no_dns_options(attached: Attached) -> None:
+    weave("run --without-dns --name web busybox")
+    assert attached.docker == ["--env=WEAVE_CIDR=none", "--name", "web", "busybox"]
+
+
+def test_invalid_add_host_starts_nothing(attached: Attached) -> None:
+    with pytest.raises(UsageProblem, match="add-host"):
+        weave("run --add-host busybox")
+    assert (attached.docker, attached.asked) == ([], [])
+
+
+def test_address_behind_options_of_docker_gets_a_hint(
+    attached: Attached, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def run_detached(*_: object, **__: object) -> str:
+        raise DockerCommandFailed("run", 125)
+
+    monkeypatch.setattr(docker_command, "run_detached", run_detached)
+    with pytest.raises(DockerCommandFailed) as caught:
+        weave("run --name web 10.2.1.1/24 busybox")
+    assert caught.value.hint == "Addresses for the container come first: weave run 10.2.1.1/24 ..."
+    with pytest.raises(DockerCommandFailed) as caught:
+        weave("run 10.2.1.1/24 --name web busybox")
+    assert caught.value.hint is None
+
+
+def test_start_attaches_the_container(attached: Attached, engine: FakeEngine) -> None:
+    engine.add_container("idle")
+    specs, _ = split_address_specs([])
+    weave("start idle")
+    assert engine.calls == ["start idle"]
+    assert attached.asked == [("idle", specs, AttachOptions())]
+    with pytest.raises(DockerProblem, match=r"^Error: No such container: nobody$"):
+        weave("start nobody")
+
+
+def test_a_container_that_ends_at_once_is_told_of(
+    attached: Attached, engine: FakeEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def attach(*_: object) -> None:
+        raise NotRunning("idle container is not running.", hint="Start it with 'docker start idle'.")
+
+    monkeypatch.setattr("weave_cli.attach.container.attach", attach)
+    engine.add_container("idle")
+    with pytest.raises(NotRunning, match=r"^idle container ended") as caught:
+        weave("start idle")
+    assert caught.value.hint == "See 'docker logs idle'."
+    with pytest.raises(NotRunning, match=r"^4711 container ended"):
+        weave("run busybox true")
+
+
+def test_a_container_that_ends_at_once_is_told_of_elsewhere(
+    engine: FakeEngine, capsys: pytest.CaptureFixture[str]
+) -> None:
+    engine.add_container("idle")
+    assert root.run(["--local", "attach", "--or-die", "idle"]) == 2
+    assert capsys.readouterr().err.startswith("idle container ended as soon as it was started.")
+    assert root.run(["--local", "attach", "idle"]) == 2
+    assert capsys.readouterr().err.startswith("idle container is not running.")
+
+
+def test_restart_keeps_addresses(attached: Attached, engine: FakeEngine, guests: FakeGuests) -> None:
+    guests.attached[7] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.1/12"))
+    weave("restart box")
+    assert engine.calls == ["restart box"]
+    ((name, specs, options),) = attached.asked
+    assert name == "box" and options.on_failure is OnFailure.KILL
+    assert specs == split_address_specs(["10.2.1.1/24", "10.32.0.1/12"])[0]
+
+
+def test_restart_without_addresses_attaches_nothing(
+    attached: Attached, engine: FakeEngine, guests: FakeGuests
+) -> None:
+    weave("restart box")
+    guests.in_our_namespace.add(7)
+    weave("restart box")
+    assert (engine.calls, attached.asked) == (["restart box"] * 2, [])
+    engine.add_container("idle")
+    with pytest.raises(NotRunning):
+        weave("restart idle")
+
+
+@pytest.mark.parametrize(("line", "container"), [("run -d image -o x", "4711"), ("start box", "box")])
+def test_answer_is_the_container(
+    attached: Attached, capsys: pytest.CaptureFixture[str], line: str, container: str
+) -> None:
+    assert root.run(["--local", "-o", "json", *line.split()]) == 0
+    document = read_document(capsys.readouterr().out)
+    assert (document["kind"], document["data"]) == ("Container", {"container": container})

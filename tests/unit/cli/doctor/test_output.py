@@ -1,0 +1,59 @@
+from __future__ import annotations
+
+import shlex
+import subprocess
+
+import click
+import pytest
+
+from weave_cli.cli.doctor.command import doctor, lay_out
+from weave_cli.cli.doctor.findings import failure, note, ok
+
+
+def test_findings_show_verdict_and_fix() -> None:
+    seen = {
+        "ports": [ok("a", "free"), failure("b", "taken", why="needed", mend="kill 7")],
+        "image": [note("c", "none"), note("d", "none")],
+    }
+    assert list(lay_out(seen)) == [
+        "ports",
+        "  ok      free",
+        "  FAILURE taken",
+        "          why: needed",
+        "          fix: kill 7",
+        "",
+        "image",
+        "  note    none",
+        "  note    none",
+        "",
+        "1 failure, 2 notes, 1 ok",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("words", "seconds"),
+    [
+        ("", None),
+        ("--wait", 60),
+        ("--wait 60", 60),
+        ("--wait=60s", 60),
+        ("--wait 1.5m", 90),
+        ("--wait 2h", 7200),
+    ],
+)
+def test_wait_accepts_durations(words: str, seconds: float | None) -> None:
+    assert doctor.make_context("doctor", words.split()).params["wait"] == seconds
+
+
+def test_lines_break_at_words_and_commands_can_be_pasted(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = " ".join(["host-with-a-long-name"] * 9)
+    command = "nft insert rule inet filter input udp dport '{ 6783, 6784, 6785 }' counter accept"
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "80")
+    shown = "\n".join(lay_out({"ports": [failure("a", text, why=text, mend=command)]}))
+    lines = click.unstyle(shown).splitlines()
+    assert max(map(len, lines)) <= 80
+    told, _, pasted = "\n".join(lines[:-2]).partition("fix: ")
+    assert told.count("host-with-a-long-name") == 18
+    words = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {pasted}"], text=True)
+    assert words.splitlines() == shlex.split(command)

@@ -1,0 +1,425 @@
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.docker_client import FakeContainer, FakeEngine
+from tests.fakes.reporter import FakeReporter
+from tests.fakes.router_http import FakeRouterApi, serving
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.names import LABEL
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.launch import launch, stop, supervisors
+from weave_cli.deploy import preflight, services
+from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.own_containers import AlreadyRunning, NameTaken, Restarting
+from weave_cli.host.system.listeners import UNSEEN_OWNER
+
+
+@pytest.fixture
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    """An engine on a host where all ports are free, the image is there, and plugins listen when started."""
+    made = FakeEngine()
+
+    def is_listening() -> bool:
+        return "weaveplugin" in made.containers and made.containers["weaveplugin"].status == "running"
+
+    monkeypatch.setattr(preflight, "find_listener", lambda *_: None)
+    monkeypatch.setattr(preflight, "check_range", lambda *_: None)
+    monkeypatch.setattr(supervisors, "find_image", lambda _: "current")
+    monkeypatch.setattr(supervisors, "is_plugin_listening", is_listening)
+    monkeypatch.setattr(supervisors, "remove_dead_sockets", lambda: None)
+    monkeypatch.setattr(supervisors, "install_failfast_spec", lambda _: made.calls.append("declare absence"))
+    monkeypatch.setattr(supervisors, "_POLL_S", 0.001)
+    monkeypatch.setattr(supervisors, "registering_addresses", lambda *_: nullcontext())
+    monkeypatch.setattr(supervisors, "read_bridge", lambda: None)
+    monkeypatch.setattr(launch, "accept_bridges", lambda _: None)
+    monkeypatch.setattr(supervisors, "prepare_run_directory", lambda _: None)
+    monkeypatch.setattr(launch, "warn_of_firewall", lambda *_: None)
+    monkeypatch.setattr(supervisors, "tear_down", lambda _: made.calls.append("tear down"))
+    monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)
+    monkeypatch.setattr(stop, "answer_for_plugin", nullcontext)
+    monkeypatch.setattr(stop, "remove_failfast_spec", lambda: made.calls.append("withdraw absence"))
+    made.on_start = lambda container: _make_network(made, container)
+    return made
+
+
+@pytest.fixture
+def api() -> Iterator[FakeRouterApi]:
+    with serving({"GET /status": (200, "up"), "GET /ipinfo/defaultsubnet": (200, "10.32.0.0/12")}) as served:
+        yield served
+
+
+@pytest.fixture
+def settings(api: FakeRouterApi) -> Settings:
+    return read_settings({"WEAVE_HTTP_ADDR": api.address, "DOCKER_BRIDGE": "lo", "WEAVE_NO_PROXY": "1"})
+
+
+def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
+    if container.name == "weaveplugin":
+        engine.add_network("weave", "weavemesh")
+
+
+def _launch(engine: FakeEngine, settings: Settings, options: LaunchOptions | None = None) -> FakeReporter:
+    reporter = FakeReporter()
+    launch.launch(engine.client, settings, options or LaunchOptions(), reporter)
+    return reporter
+
+
+def test_launch_starts_router_then_plugin(engine: FakeEngine, settings: Settings) -> None:
+    reporter = _launch(engine, settings)
+    assert engine.calls == [
+        "create weave",
+        "start weave",
+        "declare absence",
+        "create weaveplugin",
+        "start weaveplugin",
+    ]
+    assert reporter.notices == []
+
+
+@pytest.mark.parametrize("has_services", [False, True])
+def test_launch_enables_a_disabled_managed_plugin(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, has_services: bool
+) -> None:
+    monkeypatch.setattr(services, "are_installed", lambda: has_services)
+    for step in ("find_running", "prepare", "serve"):
+        monkeypatch.setattr(supervisors.Services, step, lambda *_: None)
+    monkeypatch.setattr(launch, "enable_managed_plugin", lambda *_: engine.calls.append("resume managed"))
+    _launch(engine, settings)
+    assert engine.calls[-1] == "resume managed"
+    assert has_services == (engine.calls == ["resume managed"])
+
+
+def test_launch_without_plugin(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, replace(settings, wants_plugin=False))
+    assert list(engine.containers) == ["weave"]
+
+
+def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, settings)
+    before = dict(engine.containers)
+    reporter = FakeReporter()
+    with pytest.raises(AlreadyRunning, match="weave is already running") as caught:
+        launch.launch(engine.client, settings, LaunchOptions(log_level="debug"), reporter)
+    assert reporter.notices == []  # of the plugin, there is nothing to say then
+    assert caught.value.exit_status == 1
+    assert engine.containers == before
+
+
+def test_stopped_container_of_ours_is_replaced(engine: FakeEngine, settings: Settings) -> None:
+    engine.add_ours("weave", status="exited")
+    _launch(engine, settings)
+    assert engine.calls[:2] == ["remove weave", "create weave"]
+
+
+def test_restarting_router_is_refused_with_status_3(engine: FakeEngine, settings: Settings) -> None:
+    engine.add_ours("weave", status="restarting")
+    with pytest.raises(Restarting) as caught:
+        _launch(engine, settings)
+    assert caught.value.exit_status == 3
+
+
+@pytest.mark.parametrize("name", ["weave", "weaveplugin"])
+@pytest.mark.parametrize("status", ["running", "exited"])
+def test_foreign_container_of_our_name_is_refused_with_status_2_before_anything_starts(
+    engine: FakeEngine, settings: Settings, name: str, status: str
+) -> None:
+    engine.add_container(name, status=status)
+    with pytest.raises(NameTaken) as caught:
+        _launch(engine, settings)
+    assert caught.value.exit_status == 2
+    assert engine.calls == []
+
+
+def test_foreign_network_of_our_name_is_refused_with_status_2_before_anything_starts(
+    engine: FakeEngine, settings: Settings
+) -> None:
+    engine.add_network("weave", "bridge")
+    with pytest.raises(NameTaken, match=r"network named weave already \(driver bridge\)") as caught:
+        _launch(engine, settings)
+    assert caught.value.exit_status == 2
+    assert caught.value.hint is not None and "docker network rm weave" in caught.value.hint
+    assert engine.calls == []
+
+
+@pytest.mark.parametrize("name", ["other", ""])
+def test_foreign_network_is_accepted_without_default_network(
+    engine: FakeEngine, settings: Settings, name: str
+) -> None:
+    engine.add_network("weave", "bridge")
+    engine.add_network("other", "weavemesh")
+    _launch(engine, settings, LaunchOptions(mesh_network_name=name))
+    assert list(engine.containers) == ["weave", "weaveplugin"]
+
+
+def test_running_plugin_is_left_alone_and_other_options_reported(
+    engine: FakeEngine, settings: Settings
+) -> None:
+    engine.add_ours("weaveplugin", command=["python", "-m", "weave_cli.plugin"])
+    assert _launch(engine, settings).notices == []
+    assert engine.calls == ["create weave", "start weave"]
+    del engine.containers["weave"]
+    reporter = _launch(engine, settings, LaunchOptions(no_multicast_route=True))
+    assert "other options" in reporter.notices[0]
+    assert engine.calls == ["create weave", "start weave"] * 2
+
+
+def test_crashed_router_is_reported_with_its_log_and_removed(
+    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+) -> None:
+    api.answers.clear()
+
+    def die(container: FakeContainer) -> None:
+        container.restart_count, container.log = 1, "one\nERRO: no such device"
+
+    engine.on_start = die
+    with pytest.raises(DockerProblem, match="no such device"):
+        _launch(engine, settings)
+    assert engine.containers == {}
+
+
+def test_crashed_plugin_undoes_the_router_launch(engine: FakeEngine, settings: Settings) -> None:
+    def die(container: FakeContainer) -> None:
+        if container.name == "weaveplugin":
+            container.status = "exited"
+
+    engine.on_start = die
+    with pytest.raises(DockerProblem, match="weaveplugin died"):
+        _launch(engine, settings)
+    assert engine.containers == {}
+
+
+def test_interrupted_launch_is_undone(engine: FakeEngine, settings: Settings) -> None:
+    def interrupt(_: FakeContainer) -> None:
+        raise KeyboardInterrupt
+
+    engine.on_start = interrupt
+    with pytest.raises(KeyboardInterrupt):
+        _launch(engine, settings)
+    assert engine.containers == {}
+
+
+def test_router_timeout_is_an_error(
+    engine: FakeEngine, settings: Settings, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api.answers["GET /status"] = (503, "not yet")
+    monkeypatch.setattr(supervisors.Containers, "limit_s", 0)
+    engine.on_start = lambda container: setattr(container, "log", "INFO: waiting")
+    with pytest.raises(DockerProblem, match="not ready after 0 s; last log lines:\n  INFO: waiting"):
+        _launch(engine, settings)
+    assert engine.containers == {}
+
+
+def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
+    api.answers.clear()
+    engine.on_start = None
+    container_id = launch.launch(engine.client, settings, LaunchOptions(), FakeReporter(), "plugin")["plugin"]
+    assert container_id == engine.containers["weaveplugin"].id
+
+
+@pytest.mark.parametrize("has_allocator", [True, False])
+def test_plugin_starts_without_address_allocation(
+    engine: FakeEngine,
+    settings: Settings,
+    api: FakeRouterApi,
+    monkeypatch: pytest.MonkeyPatch,
+    has_allocator: bool,
+) -> None:
+    monkeypatch.setattr(supervisors.Containers, "limit_s", 0)
+    engine.on_start = None
+    if not has_allocator:
+        api.answers["GET /ipinfo/defaultsubnet"] = (404, "404 page not found")
+    with pytest.raises(DockerProblem, match="weaveplugin was not ready") if has_allocator else nullcontext():
+        _launch(engine, settings)
+
+
+def test_launch_plugin_returns_the_id_of_a_running_plugin(engine: FakeEngine, settings: Settings) -> None:
+    made = engine.add_ours("weaveplugin", command=["python", "-m", "weave_cli.plugin"])
+    reporter = FakeReporter()
+    assert launch.launch(engine.client, settings, LaunchOptions(), reporter, "plugin")["plugin"] == made.id
+    assert reporter.notices == []
+    others = LaunchOptions(mesh_network_name="mesh")
+    assert launch.launch(engine.client, settings, others, reporter, "plugin")["plugin"] == made.id
+    assert reporter.codes == [NoticeCode.OTHER_OPTIONS]
+
+
+def test_password_is_only_in_a_file_of_the_container(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, replace(settings, password="s3cret"))
+    router = engine.containers["weave"]
+    assert router.files == {"/weave/password": (0o600, b"s3cret\n")}
+    assert "--password-file=/weave/password" in router.command
+    assert engine.containers["weaveplugin"].files == {}
+    seen = repr((router.command, router.labels, router.host_config, router.environment))
+    assert "s3cret" not in seen
+
+
+def test_launch_without_password_writes_no_password_file(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, replace(settings, password="s3cret"))
+    engine.containers["weave"].status = "exited"
+    _launch(engine, settings)
+    router = engine.containers["weave"]
+    assert router.files == {}
+    assert not [word for word in router.command if "password" in word]
+
+
+def test_readable_password_file_is_refused(engine: FakeEngine, settings: Settings, tmp_path: Path) -> None:
+    file = tmp_path / "password"
+    file.write_text("s3cret")
+    file.chmod(0o644)
+    engine.add_ours("weave", status="exited")
+    with pytest.raises(UsageProblem, match="open to others"):
+        launch.launch(
+            engine.client,
+            settings,
+            LaunchOptions(password_file=(str(file),)),
+            FakeReporter(),
+        )
+    assert engine.calls == []
+
+
+def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
+    reporter = FakeReporter()
+    options = LaunchOptions(trusted_subnets="10.0.0.0/8")
+    launch.launch(engine.client, settings, options, reporter, "router")
+    assert reporter.notices == ["WARNING: --trusted-subnets has no effect without a password."]
+    assert "--trusted-subnets=10.0.0.0/8" in engine.containers["weave"].command
+
+
+def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Settings) -> None:
+    elsewhere = replace(settings, docker_bridge="no-such-device")
+    with pytest.raises(UsageProblem, match="no-such-device"):
+        launch.launch(engine.client, elsewhere, LaunchOptions(), FakeReporter(), "router")
+    launch.launch(engine.client, elsewhere, LaunchOptions(no_dns=True), FakeReporter(), "router")
+    assert "weave" in engine.containers
+
+
+def test_missing_image_is_built_first(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(supervisors, "find_image", lambda _: "stale")
+    monkeypatch.setattr(supervisors, "restore_image", lambda _: False)
+    monkeypatch.setattr(supervisors, "build_image", lambda *_: engine.calls.append("build"))
+    launch.launch(engine.client, settings, LaunchOptions(), FakeReporter(), "router")
+    assert engine.calls[0] == "build"
+
+
+def test_port_in_use_is_reported_with_its_owner(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        preflight, "find_listener", lambda protocol, port, _: "nc (pid 7)" if port == 6783 else None
+    )
+    with pytest.raises(Exception, match=r"6783/tcp for the mesh: in use by nc \(pid 7\)"):
+        _launch(engine, settings)
+    assert engine.containers == {}
+
+
+def test_existing_vxlan_device_may_use_the_port(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        preflight, "find_listener", lambda protocol, port, _: UNSEEN_OWNER if protocol == "udp" else None
+    )
+    _launch(engine, settings)
+    assert "weave" in engine.containers
+
+
+def test_image_is_checked_once(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    looks = 0
+
+    def look(_: object) -> str:
+        nonlocal looks
+        looks += 1
+        return "current"
+
+    monkeypatch.setattr(supervisors, "find_image", look)
+    _launch(engine, settings)
+    assert looks == 1
+
+
+def test_plugin_of_an_earlier_release_may_change_the_new_router(
+    engine: FakeEngine, settings: Settings
+) -> None:
+    # It knows no socket of the router's.
+    engine.add_container(
+        "weaveplugin", status="running", command=["python", "-m", "weave_cli.plugin"], labels={LABEL: "0.1.0"}
+    )
+    assert "from an earlier version: weaveplugin" in _launch(engine, settings).notices[0]
+    assert "--http-changes=root" in engine.containers["weave"].command
+
+
+@pytest.mark.parametrize(
+    ("log", "refusal"),
+    [
+        ("I|E no such range|E choose another", ("no such range", "choose another")),
+        (
+            "I|E no such range|E choose another|weave.service: Failed|I|E no such",
+            ("no such range", "choose another"),
+        ),
+        ("I|E no advice", ("no advice", "")),
+        ("I|E reason|E one|E two", ("reason", "one\ntwo")),
+        ("I|I", None),
+        ("E one|E two|Traceback (most recent call last):|  File", None),
+        ("", None),
+    ],
+)
+def test_reason_of_a_router_that_refuses_to_start_is_found(log: str, refusal: tuple[str, str] | None) -> None:
+    moment = "2026/12/20 21:21:49.380032"
+    lines = [
+        line.replace("E ", f"FATA: {moment} ", 1)
+        if line.startswith("E ")
+        else line.replace("I", f"INFO: {moment} x")
+        for line in log.split("|")
+    ]
+    assert supervisors.find_refusal(lines) == refusal
+
+
+def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, settings)
+    with pytest.raises(AlreadyRunning) as caught:
+        launch.launch(engine.client, settings, LaunchOptions(peers=("a", "b:7")), FakeReporter())
+    assert "'weave connect a b:7'" in str(caught.value.hint)
+
+
+def _fail_lookups(monkeypatch: pytest.MonkeyPatch, errno: int) -> None:
+    real = socket.getaddrinfo
+
+    def look_up(host: str, port: int | None, *hints: int, **named: int) -> object:
+        if host != "127.0.0.1":
+            raise socket.gaierror(errno, "failed")
+        return real(host, port, *hints, **named)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+
+
+@pytest.mark.parametrize(
+    ("peer", "says"), [("10.205.0.300", "invalid peer address"), ("typo:7000", "lookup typo: no such host")]
+)
+def test_mistyped_peer_starts_nothing(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, peer: str, says: str
+) -> None:
+    _fail_lookups(monkeypatch, socket.EAI_NONAME)
+    with pytest.raises(UsageProblem, match=says):
+        launch.launch(engine.client, settings, LaunchOptions(peers=(peer,)), FakeReporter(), "router")
+    assert engine.calls == []
+
+
+@pytest.mark.parametrize(
+    ("errno", "arguments"), [(socket.EAI_AGAIN, ""), (socket.EAI_NONAME, "--add-host=host2:10.0.0.2")]
+)
+def test_name_that_the_router_may_resolve_is_left_to_it(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, errno: int, arguments: str
+) -> None:
+    _fail_lookups(monkeypatch, errno)
+    settings = replace(settings, router_arguments=arguments)
+    launch.launch(engine.client, settings, LaunchOptions(peers=("host2",)), FakeReporter(), "router")
+    assert "start weave" in engine.calls

@@ -1,0 +1,126 @@
+"""The managed plugin's life: launched, renewed, left alone while in use, taken apart."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.fakes.docker_client import FakeEngine, FakePlugin
+from tests.fakes.reporter import FakeReporter
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.names import SWARM_DRIVER
+from weave_cli.base.plan import carry_out
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.launch import launch as operation
+from weave_cli.cli.launch import stop, swarm_plugin
+from weave_cli.cli.launch.stop import plan_stop_plugin
+from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.own_containers import NameTaken
+from weave_cli.engine import lookup
+
+FOREIGN = {"entrypoint": ["x"], "env": [], "mounts": []}
+
+
+@pytest.fixture
+def settings() -> Settings:
+    return read_settings({})
+
+
+@pytest.fixture
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    """An engine in a swarm, with the image."""
+    monkeypatch.setattr(operation, "ensure_image", lambda *_: None)
+    monkeypatch.setattr(operation, "content_id", lambda: "content")
+    monkeypatch.setattr(lookup, "read_image_environment", lambda *_: ("PATH=/weave/bin",))
+    monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)
+    monkeypatch.setattr(stop, "list_sockets", list)
+    return FakeEngine(is_in_swarm=True)
+
+
+def launch(engine: FakeEngine, settings: Settings, log_level: str | None = None) -> list[str]:
+    """What the engine was asked to do."""
+    before = len(engine.calls)
+    options = LaunchOptions(log_level=log_level)
+    operation.launch_managed_plugin(engine.client, settings, options, FakeReporter())
+    return [call for call in engine.calls[before:] if "nameless" not in call]
+
+
+def test_launch_without_swarm_is_refused(engine: FakeEngine, settings: Settings) -> None:
+    engine.is_in_swarm = False
+    with pytest.raises(DockerProblem, match="not part of a swarm") as caught:
+        launch(engine, settings)
+    assert "docker swarm init" in (caught.value.hint or "")
+    assert engine.calls == []
+
+
+def test_launch_creates_and_enables_the_plugin_once(engine: FakeEngine, settings: Settings) -> None:
+    assert launch(engine, settings) == [f"create plugin {SWARM_DRIVER}", f"enable {SWARM_DRIVER}"]
+    assert launch(engine, settings) == []
+
+
+def test_changed_options_or_installation_replace_the_plugin(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    replaced = [
+        f"disable {SWARM_DRIVER}",
+        f"remove plugin {SWARM_DRIVER}",
+        f"create plugin {SWARM_DRIVER}",
+        f"enable {SWARM_DRIVER}",
+    ]
+    launch(engine, settings)
+    assert launch(engine, settings, "debug") == replaced
+    monkeypatch.setattr(operation, "content_id", lambda: "newer content")
+    assert launch(engine, settings, "debug") == replaced
+
+
+def test_foreign_plugin_is_refused(engine: FakeEngine, settings: Settings) -> None:
+    engine.plugins[SWARM_DRIVER] = FakePlugin(id="x", config=FOREIGN, is_enabled=True)
+    with pytest.raises(NameTaken, match="not created by weave"):
+        launch(engine, settings)
+    carry_out(plan_stop_plugin(engine.client, settings, FakeReporter()))
+    swarm_plugin.remove_managed_plugin(engine.client, FakeReporter())
+    assert engine.plugins[SWARM_DRIVER].is_enabled
+
+
+def test_plugin_that_cannot_be_enabled_is_removed(
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(_: object) -> None:
+        raise DockerProblem("cannot enable plugin weave:swarm: dial unix")
+
+    monkeypatch.setattr(operation, "enable_managed", refuse)
+    with pytest.raises(DockerProblem, match="dial unix") as caught:
+        launch(engine, settings)
+    assert "weave launch-plugin --managed" in (caught.value.hint or "")
+    assert engine.plugins == {}
+
+
+def test_stop_disables_and_launch_enables_the_plugin(engine: FakeEngine, settings: Settings) -> None:
+    launch(engine, settings)
+    steps = list(plan_stop_plugin(engine.client, settings, FakeReporter()))
+    assert [str(action) for step in steps for action in step.actions] == [f"disable plugin {SWARM_DRIVER}"]
+    carry_out(steps)
+    assert not engine.plugins[SWARM_DRIVER].is_enabled
+    swarm_plugin.enable_managed_plugin(engine.client, FakeReporter())
+    assert engine.plugins[SWARM_DRIVER].is_enabled
+
+
+def test_stop_keeps_the_plugin_while_it_is_used(engine: FakeEngine, settings: Settings) -> None:
+    launch(engine, settings)
+    engine.add_network("shop", SWARM_DRIVER, {"1": "web"})
+    reporter = FakeReporter()
+    carry_out(plan_stop_plugin(engine.client, settings, reporter))
+    assert "shop: web" in "\n".join(reporter.notices)
+    assert engine.plugins[SWARM_DRIVER].is_enabled
+
+
+def test_reset_disconnects_containers_and_keeps_swarm_networks(
+    engine: FakeEngine, settings: Settings
+) -> None:
+    launch(engine, settings)
+    network = engine.add_network("shop", SWARM_DRIVER, {"1": "web"})
+    reporter = FakeReporter()
+    swarm_plugin.remove_managed_plugin(engine.client, reporter)
+    assert network.attached == {} and engine.plugins == {} and network.id in engine.networks
+    said = "\n".join(reporter.notices)
+    assert "Disconnected from network shop: web." in said
+    assert "docker network rm shop" in said

@@ -1,0 +1,156 @@
+from __future__ import annotations
+
+import json
+import os
+import pty
+import re
+import select
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.mesh_reports import mesh_report
+from tests.fakes.router_http import FakeRouterApi
+from weave_cli.cli import root
+from weave_cli.cli.doctor import firewall_warnings
+from weave_cli.cli.doctor.findings import warning
+
+Output = pytest.CaptureFixture[str]
+
+
+@pytest.fixture
+def api(api: FakeRouterApi) -> FakeRouterApi:
+    api.answers = {
+        "GET /report": (200, json.dumps(mesh_report(3, by_sleeve={3}))),
+        "GET /status/connections": (200, "-> 10.0.0.2:6783 established\n"),
+        "GET /status": (200, "        Version: 0.1.0\n"),
+    }
+    return api
+
+
+def test_topology_is_drawn(api: FakeRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "70")
+    assert root.run(["status", "topology"]) == 0
+    output = capsys.readouterr()
+    assert output.err == ""
+    assert output.out.startswith("3 hosts as host1 sees them: 3 of 3 links are there.\n\nhost1 (")
+    assert "host3  sleeve   0.30 ms  10.0.0.3:6783" in output.out
+    assert "\x1b" not in output.out
+
+
+def test_topology_as_json(api: FakeRouterApi, capsys: Output) -> None:
+    assert root.run(["status", "topology", "-o", "json"]) == 0
+    document = json.loads(capsys.readouterr().out)
+    assert (document["kind"], len(document["data"]["links"])) == ("Topology", 3)
+
+
+@pytest.mark.parametrize(("dead_targets", "told"), [(["10.0.0.9:6783"], True), ([], False)])
+def test_connections_name_the_firewall_that_is_in_the_way(
+    api: FakeRouterApi,
+    capsys: Output,
+    monkeypatch: pytest.MonkeyPatch,
+    dead_targets: list[str],
+    told: bool,
+) -> None:
+    found = warning(
+        "firewall.policy", "ufw keeps other hosts from 6784/udp", why="-", mend="ufw allow 6784/udp"
+    )
+    monkeypatch.setattr(firewall_warnings, "examine_firewall", lambda *_: (found,))
+    api.answers["GET /report"] = (200, json.dumps(mesh_report(3, dead_targets=dead_targets)))
+    assert root.run(["status", "connections"]) == 0
+    output = capsys.readouterr()
+    assert output.out == "-> 10.0.0.2:6783 established\n"
+    assert ("ufw allow 6784/udp" in output.err) == told
+    assert root.run(["status", "connections", "-o", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["noticeCodes"] == ["firewall"] * told
+
+
+def test_svg_and_dot_are_written_to_file_or_stdout(
+    api: FakeRouterApi, capsys: Output, tmp_path: Path
+) -> None:
+    path = tmp_path / "mesh.svg"
+    assert root.run(["status", "topology", "--svg", str(path)]) == 0
+    assert capsys.readouterr() == ("", "")
+    assert path.read_text().startswith("<svg ")
+    assert root.run(["status", "topology", "--svg=-"]) == 0
+    assert capsys.readouterr().out == path.read_text()
+    assert root.run(["status", "topology", "--dot"]) == 0
+    assert capsys.readouterr().out.startswith("graph weave {\n")
+
+
+def test_unwritable_file_is_reported(api: FakeRouterApi, capsys: Output, tmp_path: Path) -> None:
+    path = tmp_path / "none" / "mesh.svg"
+    assert root.run(["status", "topology", "--svg", str(path)]) == 1
+    assert f"cannot write {path}: No such file or directory" in capsys.readouterr().err
+
+
+def test_watch_restores_signal_handlers(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> None:
+    before = [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)]
+    monkeypatch.setattr(time, "sleep", lambda _: signal.raise_signal(signal.SIGTERM))
+    with pytest.raises(SystemExit, match="143"):
+        root.run(["status", "connections", "--watch"])
+    assert [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)] == before
+
+
+def test_watch_repeats_until_interrupted(api: FakeRouterApi) -> None:
+    with subprocess.Popen(
+        [sys.executable, "-m", "weave_cli", "status", "--watch", "100ms", "connections"],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.default_int_handler),
+    ) as process:
+        assert process.stdout is not None and process.stderr is not None
+        lines = [process.stdout.readline() for _ in range(6)]
+        api.answers["GET /status/connections"] = (500, "out of order")
+        while "out of order" not in (line := process.stdout.readline()):
+            assert line, process.stderr.read()
+        process.send_signal(signal.SIGINT)
+        process.stdout.read()
+        assert (process.stderr.read(), process.wait(timeout=20)) == ("", 0)
+    assert [line.startswith("# 2") for line in lines] == [True, False] * 3
+    assert lines[1] == "-> 10.0.0.2:6783 established\n"
+
+
+def test_watch_on_a_terminal_keeps_the_last_page(api: FakeRouterApi) -> None:
+    ours, theirs = pty.openpty()
+    environment = {**os.environ, "TERM": "xterm-256color", "COLUMNS": "80", "LINES": "24"}
+    with subprocess.Popen(
+        [sys.executable, "-m", "weave_cli", "status", "topology", "--watch=100ms"],
+        stdin=theirs,
+        stdout=theirs,
+        stderr=theirs,
+        env=environment,
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.default_int_handler),
+    ) as process:
+        os.close(theirs)
+        seen = _read_until(ours, r"Ctrl-C ends(.|\n)*Ctrl-C ends")
+        process.send_signal(signal.SIGINT)
+        seen += _read_until(ours, None)
+        assert process.wait(timeout=20) == 0
+    os.close(ours)
+    alternate, _, last = seen.partition("\x1b[?1049l")
+    assert alternate.startswith("\x1b[?1049h")
+    assert "weave status topology, every 0.1s" in alternate
+    assert "3 of 3 links are there" in last
+    assert "interrupted" not in last and "Traceback" not in last
+
+
+def _read_until(terminal: int, pattern: str | None) -> str:
+    """What is written until the pattern is seen; None: until nobody has the terminal open any more."""
+    seen = ""
+    deadline = time.monotonic() + 30
+    while time.monotonic() < deadline:
+        if pattern is not None and re.search(pattern, seen):
+            return seen
+        if select.select([terminal], [], [], 0.5)[0]:
+            try:
+                data = os.read(terminal, 65536)
+            except OSError:  # how Linux says that the other end is closed
+                return seen
+            seen += data.decode()
+    raise AssertionError(f"{pattern!r} was not seen in {seen!r}")

@@ -1,0 +1,123 @@
+"""Sockets whose files somebody removes are there again."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes.api_router import US, ApiRouter
+from tests.fakes.docker_passage import passage
+from tests.fakes.until import until
+from weave_cli.base.settings import RESTARTED
+from weave_cli.daemon import socket_keeper
+from weave_cli.daemon.socket_keeper import keep_socket
+from weave_cli.daemon.tasks import cancel
+from weave_cli.plugin.server import DriverServer
+from weave_cli.proxy.http import listening
+from weave_cli.proxy.http.listening import announce, open_beacon
+from weave_cli.router.http.server import ApiServer
+from weave_cli.router.ipam.allocator import InitialRing
+
+
+@pytest.fixture(autouse=True)
+def fast(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(keep_socket, "__kwdefaults__", {"interval_s": 0.01})
+
+
+def accepts(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as caller:
+        try:
+            caller.connect(str(path))
+        except OSError:
+            return False
+        return True
+
+
+async def comes_back(path: Path) -> None:
+    """Remove the file as `rm -rf /run/weave/*` does."""
+    assert accepts(path)
+    os.unlink(path)
+    await until(lambda: accepts(path))
+
+
+async def request(path: Path, method: str, target: str) -> bytes:
+    """The first line of the answer."""
+    reader, writer = await asyncio.open_unix_connection(str(path))
+    writer.write(f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n".encode())
+    try:
+        return await reader.readline()
+    finally:
+        writer.close()
+
+
+async def test_plugin_listens_again(tmp_path: Path) -> None:
+    async def reply(_body: Mapping[str, Any]) -> dict[str, Any]:
+        return {"Implements": []}
+
+    path = tmp_path / "weave.sock"
+    server = DriverServer(str(path), {"Plugin.Activate": reply})
+    await server.start()
+    await comes_back(path)
+    assert b"200 OK" in await request(path, "POST", "/Plugin.Activate")
+    await server.stop()
+    await asyncio.sleep(0.05)
+    assert not path.exists()
+
+
+async def test_router_listens_again(tmp_path: Path) -> None:
+    path = tmp_path / "router.sock"
+    router = ApiRouter(tmp_path / "weave.db", setup=InitialRing(seeds=(US,)))
+    await router.start()
+    server = ApiServer(router, str(path))
+    await server.start()
+    await comes_back(path)
+    assert b"200 OK" in await request(path, "POST", "/ip/c1")
+    await server.stop()
+    await router.stop()
+    assert not path.exists()
+
+
+async def test_proxy_listens_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with passage(tmp_path, None):
+        await comes_back(tmp_path / "weave.sock")
+        assert b"HTTP/1.1 5" in await request(tmp_path / "weave.sock", "GET", "/_ping")  # without Docker
+    assert not (tmp_path / "weave.sock").exists()
+    path = tmp_path / "beacon.sock"
+    monkeypatch.setattr(listening, "PROXY_BEACON", str(path))
+    beacon = open_beacon()
+    serving = asyncio.create_task(beacon.serve(partial(announce, ["unix:///x"])))
+    await comes_back(path)
+    reader, writer = await asyncio.open_unix_connection(str(path))
+    assert await reader.read() == b"unix:///x\n"
+    writer.close()
+    await cancel(serving)
+    beacon.close()
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+async def test_container_restarts_for_a_directory_that_was_removed(
+    restarts: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    ended: list[int] = []
+    monkeypatch.setattr(os, "kill", lambda _, number: ended.append(number))
+    monkeypatch.setattr(socket_keeper, "_is_removed", lambda _: True)
+    if restarts:
+        monkeypatch.setenv(RESTARTED, "yes")
+
+    async def listen() -> None:
+        raise FileNotFoundError(2, "No such file or directory")
+
+    keeping = asyncio.create_task(keep_socket("/run/nowhere/x.sock", listen))
+    await until(lambda: caplog.messages)
+    await asyncio.sleep(0.05)
+    await cancel(keeping)
+    assert ended == ([signal.SIGTERM] if restarts else [])
+    assert len(caplog.messages) == 1 and "/run/nowhere was removed" in caplog.text

@@ -1,0 +1,103 @@
+from __future__ import annotations
+
+import sys
+from dataclasses import replace
+
+import pytest
+
+from tests.fakes.docker_client import FakeEngine
+from tests.fakes.reporter import FakeReporter
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.launch.supervisors import Services
+from weave_cli.deploy.launch_options import parse_daemon
+from weave_cli.deploy.service_units import (
+    DROP_IN,
+    PLUGIN_UNIT,
+    ROUTER_UNIT,
+    SOCKET_UNIT,
+    make_units,
+    read_command,
+    restarts,
+)
+from weave_cli.deploy.specs import make_router_spec
+
+_ROUTER = (
+    *("python", "-m", "weave_cli.router", "--port=6783", '--nickname=50% of "the" $HOME\\ x'),
+    *("--http-addr=127.0.0.1:7784", "--ipalloc-range=", "--no-dns", "--password-file=/weave/password"),
+    *("--resolv-conf=/weave/host/etc/resolv.conf", "host2", "host3:7000"),
+)
+_PLUGIN = ("python", "-m", "weave_cli.plugin", "--log-level=debug", "--mesh-network-name=")
+
+
+_ADDRESS = "127.0.0.1:7784"
+ROUTER = replace(parse_daemon("router", _ROUTER, _ADDRESS, restarts=True), password=b"s3cret")
+PLUGIN = parse_daemon("plugin", _PLUGIN, _ADDRESS, restarts=True)
+
+
+def test_service_command_keeps_options_and_peers() -> None:
+    assert read_command(make_units([ROUTER], "/d.sock")[ROUTER_UNIT]) == (
+        *(sys.executable, "-m", "weave_cli.router", "--port=6783", '--nickname=50% of "the" $HOME\\ x'),
+        *("--ipalloc-range=", "--no-dns", "--http-addr=127.0.0.1:7784"),
+        *("--password-file=/var/lib/weave-service/password", "--state-dir=/var/lib/weave-service"),
+        *("--resolv-conf=/etc/resolv.conf", "--control-socket=/run/weave/router/router-127.0.0.1:7784.sock"),
+        *("host2", "host3:7000"),
+    )
+
+
+def test_daemons_are_read_back_from_units_and_containers() -> None:
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
+    for command in (
+        read_command(units[ROUTER_UNIT]),
+        make_router_spec(ROUTER, read_settings({}), []).command,
+    ):
+        assert parse_daemon("router", command, _ADDRESS, restarts=True) == replace(ROUTER, password=None)
+    assert parse_daemon("plugin", read_command(units[PLUGIN_UNIT]), _ADDRESS, restarts=True) == PLUGIN
+    assert PLUGIN.arguments == _PLUGIN[3:]
+    assert read_command("") == ()
+
+
+@pytest.mark.parametrize(
+    ("words", "follows"),
+    [
+        ("--dns-listen-address=127.0.0.1:53 --dns-follows-bridge", True),
+        ("--dns-listen-address=172.17.0.1:53 --dns-address-may-come", True),  # unit of an earlier release
+        ("--dns-listen-address=127.0.0.1:53", True),  # container of an earlier release
+        ("--dns-listen-address=10.0.0.1:5353", False),
+        ("--no-dns", False),
+    ],
+)
+def test_weavedns_of_a_service_follows_the_bridge_unless_it_listens_elsewhere(
+    words: str, follows: bool
+) -> None:
+    router = parse_daemon(
+        "router", [*_ROUTER[:3], "--docker-bridge=lo", *words.split()], _ADDRESS, restarts=True
+    )
+    unit = Services(FakeEngine().client, read_settings({}), FakeReporter()).make_units([router])[ROUTER_UNIT]
+    assert unit.count("--dns-follows-bridge") == follows and "--dns-address-may-come" not in unit
+
+
+def test_docker_also_starts_after_units_that_stay() -> None:
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
+    assert make_units([PLUGIN], "/d.sock", units)[DROP_IN] == units[DROP_IN]
+
+
+def test_restart_setting_is_read_from_the_unit() -> None:
+    units = make_units([replace(ROUTER, restarts=False), PLUGIN], "/d.sock")
+    assert not restarts(units[ROUTER_UNIT]) and "Restart=always" not in units[ROUTER_UNIT]
+    assert restarts(units[PLUGIN_UNIT]) and "Restart=always" in units[PLUGIN_UNIT]
+
+
+def test_environment_escapes_specifiers_but_not_variables() -> None:
+    units = make_units([PLUGIN], "/run/50%/$USER.sock")
+    assert 'Environment="DOCKER_HOST=unix:///run/50%%/$USER.sock"' in units[PLUGIN_UNIT].splitlines()
+
+
+def test_unwanted_plugin_has_no_units() -> None:
+    assert set(make_units([ROUTER], "/d.sock")) == {ROUTER_UNIT, DROP_IN}
+
+
+def test_units_start_before_docker_and_do_not_block_it() -> None:
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
+    assert all("Before=docker.service" in units[name] for name in (ROUTER_UNIT, PLUGIN_UNIT, SOCKET_UNIT))
+    assert not any(word in units[DROP_IN] for word in ("Requires=", "BindsTo=", "Wants="))
+    assert "TimeoutStartSec=0" in units[DROP_IN]

@@ -1,0 +1,70 @@
+"""Docker reached over TCP with TLS and without, by the standard library."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.router_http import serving
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.settings import read_settings
+from weave_cli.engine.engine_http import call
+
+
+def server_context(certificates: Path) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificates / "cert.pem", certificates / "key.pem")
+    return context
+
+
+_ANSWERS = {"POST /x": (200, '{"b": 2}'), "POST /v1.41/x": (200, "{}")}
+
+
+def test_call_over_tcp() -> None:
+    with serving(_ANSWERS) as engine:
+        place = {"DOCKER_HOST": f"tcp://{engine.address}"}
+        assert call(read_settings(place), "POST", "/x", {"a": 1}) == (200, {"b": 2})
+        assert call(read_settings({**place, "DOCKER_API_VERSION": "1.41"}), "POST", "/x") == (200, {})
+    assert [(request, json.loads(body or "null")) for request, body in engine.asked] == [
+        ("POST /x", {"a": 1}),
+        ("POST /v1.41/x", None),
+    ]
+
+
+def test_call_over_tls_verifies_the_ca(certificates: Path, tmp_path: Path) -> None:
+    with serving(_ANSWERS, tls=server_context(certificates)) as engine:
+        host = f"tcp://{engine.address}"
+        trusted = {"DOCKER_HOST": host, "DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(certificates)}
+        assert call(read_settings(trusted), "POST", "/x")[0] == 200
+        careless = {"DOCKER_HOST": host, "DOCKER_CLIENT_ARGS": "--tls"}
+        assert call(read_settings(careless), "POST", "/x")[0] == 200
+        strange = {**trusted, "DOCKER_CERT_PATH": str(tmp_path)}
+        with pytest.raises(
+            DockerProblem, match=r"cannot connect to Docker with TLS at tcp://.*self.signed"
+        ) as caught:
+            call(read_settings(strange), "POST", "/x")
+        assert "DOCKER_CERT_PATH" in (caught.value.hint or "")
+
+
+def test_plain_http_to_a_tls_engine_is_reported(certificates: Path) -> None:
+    with serving(_ANSWERS, tls=server_context(certificates)) as engine:
+        with pytest.raises(DockerProblem, match="cannot reach"):
+            call(read_settings({"DOCKER_HOST": f"tcp://{engine.address}"}), "POST", "/x")
+
+
+@pytest.mark.parametrize(
+    ("host", "reason"),
+    [
+        ("tcp://127.0.0.1:1", "Connection refused"),
+        ("/run", "an address without scheme is not supported"),
+        ("npipe:////./pipe/docker", "npipe:// is not supported; use tcp://, ssh:// or unix://"),
+        ("tcp://there:port", "port"),
+    ],
+)
+def test_unreachable_engine_is_reported(host: str, reason: str) -> None:
+    with pytest.raises(DockerProblem, match=reason) as caught:
+        call(read_settings({"DOCKER_HOST": host}), "GET", "/x")
+    assert caught.value.message.startswith(f"cannot reach Docker at {host}: ")

@@ -1,0 +1,131 @@
+"""Docker reached through ssh, which is a script here that connects with a socket of this machine."""
+
+from __future__ import annotations
+
+import socket
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.docker_api import FakeDockerApi, running_docker
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.engine import engine_http
+from weave_cli.engine.client import open_docker, read_engine_facts
+from weave_cli.engine.engine_http import call, open_stream
+from weave_cli.engine.ssh_transport import ssh_command
+
+_SSH = """#!{python} -S
+import os, select, socket, sys
+open({log!r}, "a").write(" ".join(sys.argv[1:]) + "\\n")
+there = socket.socket(socket.AF_UNIX)
+there.connect({engine!r})
+while True:
+    for ready in select.select([0, there], [], [])[0]:
+        data = os.read(0, 65536) if ready == 0 else there.recv(65536)
+        if not data:
+            sys.exit()
+        there.sendall(data) if ready == 0 else os.write(1, data)
+"""
+_ADDRESS = "ssh://me@nowhere.invalid:2222"
+
+
+def _install(directory: Path, monkeypatch: pytest.MonkeyPatch, script: str) -> None:
+    """The only program in the PATH, so that nothing leaves this machine."""
+    programs = directory / "programs"
+    programs.mkdir()
+    (programs / "ssh").write_text(script)
+    (programs / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", str(programs))
+
+
+@pytest.fixture
+def there() -> Iterator[Settings]:
+    yield read_settings({"DOCKER_HOST": _ADDRESS})
+    for connection in engine_http._spare.values():
+        connection.close()
+    engine_http._spare.clear()
+
+
+@pytest.fixture
+def api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeDockerApi]:
+    with running_docker(tmp_path) as running:
+        running.keeps_connections = True
+        running.answers["/version"] = {"Version": "28.5.2", "ApiVersion": "1.51"}
+        running.answers["/v1.51/version"] = running.answers["/version"]
+        running.answers["/v1.51/info"] = running.answers["/info"] = {"ServerVersion": "28.5.2"}
+        log = str(tmp_path / "log")
+        _install(tmp_path, monkeypatch, _SSH.format(python=sys.executable, log=log, engine=str(running.path)))
+        yield running
+
+
+def test_every_client_reaches_docker_through_ssh(api: FakeDockerApi, there: Settings, tmp_path: Path) -> None:
+    assert call(there, "GET", "/info") == (200, {"ServerVersion": "28.5.2"})
+    client = open_docker(there)
+    assert read_engine_facts(client).version == "28.5.2"
+    client.close()
+    with pytest.raises(DockerProblem, match="no such thing"):
+        open_stream(there, "/containers/web/attach")
+    asked = (tmp_path / "log").read_text().splitlines()
+    assert set(asked) == {"-l me -p 2222 -oConnectTimeout=30 -T -- nowhere.invalid docker system dial-stdio"}
+
+
+def test_calls_share_a_connection_while_it_lasts(api: FakeDockerApi, there: Settings, tmp_path: Path) -> None:
+    for _ in range(3):
+        assert call(there, "GET", "/info")[0] == 200
+    assert len((tmp_path / "log").read_text().splitlines()) == 1
+    engine_http._spare[there.docker_place].sock.shutdown(socket.SHUT_RDWR)
+    assert call(there, "GET", "/info")[0] == 200
+    assert len((tmp_path / "log").read_text().splitlines()) == 2
+
+
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ("echo 'debug' >&2; echo 'me@nowhere: Permission denied (publickey).' >&2; exit 255", "publickey"),
+        ("echo 'bash: line 1: docker: command not found' >&2; exit 127", "docker: command not found"),
+        ("exit 1", "ssh ended with status 1"),
+        ("printf 'Welcome!\\r\\n\\r\\n'", "something else than Docker"),
+    ],
+)
+def test_what_ssh_says_is_the_reason(
+    script: str, reason: str, there: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _install(tmp_path, monkeypatch, f"#!/bin/sh\n{script}\n")
+    for ask in (lambda: call(there, "GET", "/info"), lambda: open_docker(there)):
+        with pytest.raises(DockerProblem, match=reason) as caught:
+            ask()
+        assert caught.value.message.startswith(f"cannot reach Docker at {_ADDRESS}: ")
+        assert "ssh" in (caught.value.hint or "")
+
+
+def test_missing_ssh_program_is_reported(
+    there: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(DockerProblem, match="cannot run ssh: No such file"):
+        call(there, "GET", "/info")
+
+
+@pytest.mark.parametrize(
+    ("address", "words"),
+    [
+        ("ssh://There", ["--", "There", "docker system dial-stdio"]),
+        ("ssh://a%40b@h", ["-l", "a@b", "--", "h", "docker system dial-stdio"]),
+        ("ssh://[fd00::1]:22", ["-p", "22", "--", "fd00::1", "docker system dial-stdio"]),
+        ("ssh://h/", ["--", "h", "docker system dial-stdio"]),
+        ("ssh://h/run/a.sock", ["--", "h", "docker --host=unix:///run/a.sock system dial-stdio"]),
+        ("ssh://h/a;b", ["--", "h", "docker --host=unix://'/a;b' system dial-stdio"]),
+    ],
+)
+def test_command_is_that_of_docker(address: str, words: list[str]) -> None:
+    made = ssh_command(address)
+    assert [word for word in made if word not in ("ssh", "-T", "-oConnectTimeout=30")] == words
+
+
+@pytest.mark.parametrize("address", ["ssh://", "ssh://me:secret@h", "ssh://h?x=1", "ssh://h:port"])
+def test_invalid_address_is_refused(address: str) -> None:
+    with pytest.raises(ValueError):
+        ssh_command(address)

@@ -1,0 +1,69 @@
+"""The files for systemd-networkd and NetworkManager; that they help is tried in the lab."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.settings import HOST_ROOT
+from weave_cli.host.system import network_managers
+
+
+@pytest.fixture
+def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The host's root directory."""
+    monkeypatch.setenv(HOST_ROOT, str(tmp_path))
+    return tmp_path
+
+
+def test_only_managers_that_the_host_has_are_told(root: Path) -> None:
+    network_managers.configure()
+    assert list(root.iterdir()) == []
+    (root / "run/systemd/netif").mkdir(parents=True)
+    network_managers.configure()
+    assert network_managers.list_files() == ["/etc/systemd/network/00-weave.network"]
+    (root / "run/NetworkManager").mkdir()
+    network_managers.configure()
+    written = [(root / path.lstrip("/")).read_text() for path in network_managers.list_files()]
+    assert "Name=weave* vethw*" in written[0]
+    assert "interface-name:weave*;interface-name:vethw*" in written[1]
+
+
+@pytest.mark.parametrize("name", ["weave", "weave*"])
+def test_the_bridge_stays_theirs_if_the_operator_configured_it(root: Path, name: str) -> None:
+    """As for `dockerd --bridge=weave`, which needs its address at boot."""
+    for directory in ("run/systemd/netif", "run/NetworkManager"):
+        (root / directory).mkdir(parents=True)
+    files = {
+        "etc/systemd/network/10-weave.network": f"[Match]\nName={name}\n[Network]\nAddress=10.0.0.1/8\n",
+        "etc/NetworkManager/system-connections/weave.nmconnection": "[connection]\ninterface-name=weave\n",
+    }
+    for path, text in files.items():
+        (root / path).parent.mkdir(parents=True)
+        (root / path).write_text(text)
+    network_managers.configure()
+    written = [(root / path.lstrip("/")).read_text() for path in network_managers.list_files()]
+    assert "Name=weave?* vethw*" in written[0]
+    assert "interface-name:weave?*;interface-name:vethw*" in written[1]
+
+
+def test_what_the_operator_wrote_stays_until_reset(root: Path) -> None:
+    (root / "run/systemd/netif").mkdir(parents=True)
+    file = root / "etc/systemd/network/00-weave.network"
+    file.parent.mkdir(parents=True)
+    file.write_text("[Match]\n")
+    network_managers.configure()
+    assert file.read_text() == "[Match]\n"
+    network_managers.remove_files()
+    network_managers.remove_files()
+    assert network_managers.list_files() == []
+
+
+def test_a_file_that_cannot_be_written_is_told_with_what_to_do(root: Path) -> None:
+    (root / "run/systemd/netif").mkdir(parents=True)
+    (root / "etc").write_text("")
+    with pytest.raises(HostProblem, match=r"cannot keep .* away") as caught:
+        network_managers.configure()
+    assert caught.value.hint is not None and "networkctl reload" in caught.value.hint

@@ -1,0 +1,239 @@
+"""A container that starts gets its last address, if it is certain which one starts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
+from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.settings import read_settings
+from weave_cli.engine.recovery import failed_without_plugin
+from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.start_detection import StartDetector
+from weave_cli.plugin.journal import ContainerAddress, Journal
+from weave_cli.plugin.protocol import Pool
+
+POOL = Pool(subnet=parse_cidr("10.32.0.0/12"), part=parse_cidr("10.32.0.0/12"))
+WEB = parse_cidr("10.32.0.1/12")
+
+
+class Detector(StartDetector):
+    """`locked`: names of containers that Docker is working on; `slow`: it answers late once for these."""
+
+    locked: frozenset[str] = frozenset()
+    slow: frozenset[str] = frozenset()
+    is_busy = False
+
+    async def _find_locked(self, containers: Collection[str], limit_s: float) -> frozenset[str]:
+        if self.is_busy:
+            raise DockerProblem("Docker did not respond")
+        late = self.locked | (self.slow - self.asked)
+        self.asked.update(self.names[one] for one in containers)
+        if self.stopping.id in containers:
+            self.stopping.is_running = False
+        return frozenset(container for container in containers if self.names[container] in late)
+
+    names: dict[str, str]
+    asked: set[str]
+    stopping: FakeAttached
+
+
+class Docker(FakeDocker):
+    is_starting = False
+
+    def away_s(self) -> float:
+        return 5.0 if self.is_starting else 0.0
+
+
+def find(
+    tmp_path: Path,
+    *locked: str,
+    connected: str = "",
+    expected: str = "",
+    is_docker_starting: bool = False,
+    stopped_before: int = 0,
+    asked: set[str] | None = None,
+    waiting: int = 0,
+    db_got: str = "",
+    slow: Collection[str] = (),
+    is_busy: bool = False,
+    name: str = "",
+    renamed: Mapping[str, str] | None = None,
+) -> Cidr | None:
+    """The result on a host with stopped containers web and db, and others that never had an address.
+
+    db_got: we have started db before, and it runs with this address. name: in Docker's request. renamed:
+    new names that the journal does not have yet.
+    """
+
+    async def run() -> Cidr | None:
+        engine = FakeEngine()
+        engine.add_network("net", "weavemesh", config=[{"Subnet": "10.32.0.0/12"}])
+        containers = {
+            key: engine.add(key, is_running=False, is_new=key == "new", addresses={"net": ""})
+            for key in ("web", "db", "new")
+        }
+        engine.add_network("bridge", "bridge", config=[{"Subnet": "172.17.0.0/16"}])
+        containers["elsewhere"] = engine.add("elsewhere", is_running=False, addresses={"bridge": ""})
+        containers["joining"] = engine.add("joining", addresses={"bridge": "172.17.0.9"})
+        containers["restarting"] = engine.add("restarting", addresses={"bridge": "172.17.0.8"})
+        containers["fixed"] = engine.add(
+            "fixed", is_running=False, addresses={"net": "", "bridge": ""}, configured={"net": "10.32.0.9"}
+        )
+        if connected:
+            engine.left_over["net"] = {"ep-1": {"EndpointID": "1", "Name": connected}}
+        journal = Journal(str(tmp_path / "plugin.db"))
+        old = [f"old{number}" for number in range(stopped_before)]
+        containers |= {key: engine.add(key, is_running=False, addresses={"net": ""}) for key in old}
+        for number, key in reversed([*enumerate(("web", "db", *old), 1)]):
+            journal.keep_address(parse_address(f"10.32.0.{number}"), 12)
+            journal.save_container(
+                containers[key].id,
+                [
+                    ContainerAddress(
+                        container=containers[key].id,
+                        network="net",
+                        address=parse_address(f"10.32.0.{number}"),
+                        prefix_len=12,
+                        is_configured=False,
+                    )
+                ],
+                key,
+            )
+        for key, new_name in (renamed or {}).items():
+            containers[key].name = new_name
+
+        async def has_endpoint(_network: str, _endpoint: str) -> bool:
+            return False
+
+        conflicts = ConflictDetector(journal, has_endpoint, is_link_present=lambda name: False)
+        docker = Docker(engine)
+        docker.is_starting = is_docker_starting
+        detector = Detector(
+            read_settings({"DOCKER_HOST": f"unix://{tmp_path}/none.sock"}),
+            docker,
+            journal,
+            conflicts,
+            drivers=("weavemesh",),
+            defers=True,
+        )
+        detector.names = {one.id: key for key, one in containers.items()}
+        detector.stopping = containers["restarting"]
+        detector.locked, detector.slow, detector.is_busy = frozenset(locked), frozenset(slow), is_busy
+        detector.asked = set() if asked is None else asked
+        try:
+            if db_got:
+                with detector.expect(containers["db"].id, waiting):
+                    await detector.find_last_address(POOL)
+                containers["db"].is_running, containers["db"].addresses = True, {"net": db_got}
+                await detector.verify(containers["db"].id)
+            with detector.expect(containers[expected].id if expected else "", waiting):
+                return await detector.find_last_address(POOL, name)
+        finally:
+            journal.close()
+
+    return asyncio.run(run())
+
+
+def test_the_only_container_that_can_be_starting_gets_its_last_address(tmp_path: Path) -> None:
+    assert find(tmp_path, "web") == WEB
+
+
+@pytest.mark.parametrize("locked", [(), ("new",), ("web", "db"), ("web", "new"), ("web", "joining")])
+def test_nothing_is_known_when_another_container_may_be_starting(
+    tmp_path: Path, locked: tuple[str, ...]
+) -> None:
+    assert find(tmp_path, *locked) is None
+
+
+def test_container_that_is_connected_already_does_not_ask(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", "new", connected="new") == WEB
+
+
+def test_containers_that_ask_for_no_such_address_may_start_at_the_same_time(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", "elsewhere", "fixed") == WEB
+
+
+def test_containers_that_stopped_last_are_looked_at(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", stopped_before=100) == WEB
+
+
+def test_a_new_container_does_not_wait_for_questions_about_stopped_ones(tmp_path: Path) -> None:
+    asked: set[str] = set()
+    assert find(tmp_path, "new", stopped_before=100, asked=asked) is None
+    assert asked == {"new"}
+
+
+def test_docker_is_not_asked_while_it_starts(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", is_docker_starting=True) is None
+
+
+def test_container_that_we_start_is_known(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web") == WEB
+    assert find(tmp_path, "new", expected="web") is None
+
+
+def test_container_that_we_start_is_known_however_many_stopped_after_it(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="old99", stopped_before=100) == parse_cidr("10.32.0.102/12")
+
+
+def test_a_container_that_is_just_stopping_is_waited_for(tmp_path: Path) -> None:
+    assert find(tmp_path, "web", "restarting") == WEB
+
+
+@pytest.mark.parametrize(("db_got", "is_asked"), [("10.32.0.2", False), ("10.32.0.77", True)])
+def test_docker_is_not_asked_while_many_wait_unless_others_start_containers(
+    tmp_path: Path, db_got: str, is_asked: bool
+) -> None:
+    asked: set[str] = set()
+    assert find(tmp_path, expected="web", waiting=100, db_got=db_got, asked=asked) == WEB
+    assert bool(asked) == is_asked
+
+
+def test_slow_response_is_not_taken_for_a_starting_container(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web", slow=["db"]) == WEB
+    assert find(tmp_path, "web", slow=["db"]) == WEB
+
+
+def test_only_the_container_that_we_start_is_known_when_docker_is_busy(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web", is_busy=True) == WEB
+    assert find(tmp_path, "web", is_busy=True) is None
+
+
+def test_container_that_we_start_is_known_before_events_are_subscribed_again(tmp_path: Path) -> None:
+    assert find(tmp_path, expected="web", is_docker_starting=True) == WEB
+
+
+@pytest.mark.parametrize("is_docker_starting", [False, True])
+def test_named_container_is_known_however_many_start(tmp_path: Path, is_docker_starting: bool) -> None:
+    asked: set[str] = set()
+    last = find(
+        tmp_path,
+        "web",
+        "db",
+        name="old99",
+        expected="db",
+        stopped_before=100,
+        is_docker_starting=is_docker_starting,
+        asked=asked,
+    )
+    assert last == parse_cidr("10.32.0.102/12")
+    assert not asked
+
+
+def test_address_follows_a_renamed_container_and_not_its_name(tmp_path: Path) -> None:
+    renamed = {"web": "backup", "new": "web"}
+    assert find(tmp_path, name="backup", renamed=renamed) == WEB
+    assert find(tmp_path, name="web", renamed=renamed) is None
+
+
+def test_one_of_many_that_docker_starts_at_boot_is_left_for_us_to_start(tmp_path: Path) -> None:
+    with pytest.raises(UsageProblem) as refusal:
+        find(tmp_path, is_docker_starting=True, stopped_before=100)
+    state = {"Status": "exited", "Error": f"IpamDriver.RequestAddress: {refusal.value.message}"}
+    assert failed_without_plugin({"State": state, "HostConfig": {"RestartPolicy": {"Name": "always"}}})

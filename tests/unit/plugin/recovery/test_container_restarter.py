@@ -1,0 +1,107 @@
+"""Containers that Docker started before us are started again, once there is a router, and no others."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, cast
+
+import pytest
+
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
+from tests.fakes.until import until
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
+from weave_cli.router_api.responses import Contact
+
+pytestmark = pytest.mark.unit
+
+_ABSENT = 'could not read CA certificate "/the-weave-plugin-is-not-running"'
+
+
+def add_down(engine: FakeEngine, name: str, error: str, *, network: str = "mine", mode: str = "") -> None:
+    config = {"RestartPolicy": {"Name": "always"}, "NetworkMode": mode}
+    engine.add(name, is_running=False, error=error, addresses={network: ""}, host_config=config)
+
+
+def running(engine: FakeEngine) -> set[str]:
+    return {one.name for one in engine.containers.values() if one.is_running}
+
+
+def restarting(scenario: Callable[[FakeEngine, RouterMonitor, ContainerRestarter], Awaitable[None]]) -> None:
+    async def run() -> None:
+        engine = FakeEngine()
+        engine.add_network("mine", "weavemesh")
+        engine.add_network("addresses", "bridge", address_driver="weave")
+        engine.add_network("other", "bridge")
+        monitor = RouterMonitor(cast(Any, None))
+        restarter = ContainerRestarter(
+            FakeDocker(engine),
+            monitor,
+            drivers=("weavemesh", "weave"),
+            wait_until_connected=lambda container, waiting: asyncio.sleep(0.001),
+            on_started=lambda container: asyncio.sleep(0),
+            pauses_s=(0.0, 0.01, 0.01, 0.01),
+        )
+        task = asyncio.create_task(restarter.run())
+        try:
+            async with asyncio.timeout(20):
+                await scenario(engine, monitor, restarter)
+        finally:
+            task.cancel()
+
+    asyncio.run(run())
+
+
+def test_restarts_only_containers_that_failed_for_want_of_the_plugin() -> None:
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        monitor.contact = cast(Contact, object())
+        add_down(engine, "stranded", _ABSENT)
+        add_down(engine, "stopped", "")
+        add_down(engine, "elsewhere", _ABSENT, network="other")
+        restarter.wake()
+        await until(lambda: running(engine) == {"stranded"})
+
+    restarting(scenario)
+
+
+def test_restarts_containers_that_use_the_network_of_a_failed_one() -> None:
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        monitor.contact = cast(Contact, object())
+        add_down(engine, "stranded", _ABSENT)
+        for name, owner in (("sidecar", "stranded"), ("elsewhere", "other")):
+            add_down(
+                engine,
+                name,
+                f"cannot join network of a non running container: {owner}",
+                network="host",
+                mode=f"container:{owner}",
+            )
+        restarter.wake()
+        await until(lambda: running(engine) == {"stranded", "sidecar"})
+
+    restarting(scenario)
+
+
+def test_waits_for_the_router() -> None:
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        add_down(engine, "stranded", _ABSENT)
+        restarter.wake()
+        await asyncio.sleep(0.05)
+        assert running(engine) == set()
+        monitor.contact = cast(Contact, object())
+        restarter.wake()
+        await until(lambda: running(engine) == {"stranded"})
+
+    restarting(scenario)
+
+
+def test_retries_failed_starts() -> None:
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        monitor.contact = cast(Contact, object())
+        engine.refusals = ["no space left on device"]
+        add_down(engine, "stranded", _ABSENT)
+        restarter.wake()
+        await until(lambda: running(engine) == {"stranded"})
+
+    restarting(scenario)

@@ -1,0 +1,707 @@
+"""The network driver and the address driver, called as Docker calls them, without a socket."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes.attached_engine import FakeDocker, FakeEngine
+from tests.fakes.endpoint_links import FakeLinks
+from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.until import until
+from weave_cli.attach.registrar.router_monitor import StartupGrace
+from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
+from weave_cli.plugin.ipam.address_keeper import AddressKeeper
+from weave_cli.plugin.ipam.allocations import ReleaseQueue
+from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.ipam_driver import IpamDriver
+from weave_cli.plugin.ipam.start_detection import StartDetector
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.network_config import NetworkConfig
+from weave_cli.plugin.network_driver import NetworkDriver
+from weave_cli.plugin.protocol import Pool, guest_link
+from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+
+POOL = "weave-10.32.0.0/12-10.32.0.0/12"
+MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
+
+
+@dataclass
+class Host:
+    """One host's drivers over a router in memory."""
+
+    router: FakeRouterApi
+    journal: Journal
+    links: FakeLinks
+    releases: ReleaseQueue
+    network: NetworkDriver
+    addresses: IpamDriver
+    unused: list[str]
+    """Keys of isolated networks that the driver reported as left or deleted."""
+    docker_endpoints: set[str]
+    """Endpoints that Docker still has, where the interface does not tell."""
+    starts: FakeStarts
+
+    async def call(self, name: str, **body: Any) -> dict[str, Any]:
+        table = {**self.network.calls(), **self.addresses.calls()}
+        return await table[name](body)
+
+    async def request(self, **body: Any) -> str:
+        reply = await self.call("IpamDriver.RequestAddress", **{"PoolID": POOL, "Address": "", **body})
+        return str(reply["Address"])
+
+    async def release(self, address: str, pool: str = POOL) -> dict[str, Any]:
+        """What Docker is answered, when the router has heard of it."""
+        reply = await self.call("IpamDriver.ReleaseAddress", PoolID=pool, Address=address)
+        with suppress(UsageProblem):
+            await self.releases.wait_until_released(parse_address(address))
+        return reply
+
+    async def connect(self, network: str, endpoint: str, sandbox: str) -> list[Any]:
+        """Create an endpoint and join; the routes."""
+        interface = {"Address": "10.32.0.1/12", "AddressIPv6": "", "MacAddress": ""}
+        await self.call(
+            "NetworkDriver.CreateEndpoint", NetworkID=network, EndpointID=endpoint, Interface=interface
+        )
+        reply = await self.call(
+            "NetworkDriver.Join", NetworkID=network, EndpointID=endpoint, SandboxKey=sandbox, Options={}
+        )
+        return list(reply["StaticRoutes"])
+
+
+class FakeStarts(StartDetector):
+    """Never knows which container starts."""
+
+    def __init__(self) -> None:
+        self.last: Cidr | None = None
+
+    async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
+        return self.last
+
+
+@contextmanager
+def opened(path: str) -> Iterator[Journal]:
+    journal = Journal(path)
+    try:
+        yield journal
+    finally:
+        journal.close()
+
+
+def with_host(
+    tmp_path: Path,
+    scenario: Callable[[Host], Awaitable[None]],
+    *,
+    grace_s: float = 0,
+    limit_s: float = 0.5,
+) -> None:
+    """Run a scenario; allocations are given up after `limit_s`, `grace_s` after the plugin's start."""
+
+    async def run() -> None:
+        with opened(str(tmp_path / "plugin.db")) as journal:
+            async with running_router() as router, AsyncRouterClient(router.address) as client:
+                links = FakeLinks()
+                unused: list[str] = []
+                releases = ReleaseQueue(client, journal)
+                endpoints: set[str] = set()
+
+                async def has_endpoint(_network: str, endpoint: str) -> bool:
+                    return endpoint in endpoints
+
+                conflicts = ConflictDetector(
+                    journal, has_endpoint, is_link_present=links.is_present, grant_s=0.2
+                )
+                network = NetworkDriver(
+                    "weavemesh",
+                    links,
+                    journal,
+                    conflicts,
+                    is_global=False,
+                    on_unused=unused.append,
+                )
+                docker, starts = FakeDocker(FakeEngine()), FakeStarts()
+                addresses = IpamDriver(
+                    client,
+                    journal,
+                    releases,
+                    StartupGrace(grace_s=grace_s),
+                    conflicts,
+                    AddressKeeper(docker, journal, releases, drivers=("weavemesh",)),
+                    starts,
+                    limit_s=limit_s,
+                )
+                try:
+                    async with asyncio.timeout(20):
+                        await scenario(
+                            Host(
+                                router,
+                                journal,
+                                links,
+                                releases,
+                                network,
+                                addresses,
+                                unused,
+                                endpoints,
+                                starts,
+                            )
+                        )
+                finally:
+                    await addresses.close()
+
+    asyncio.run(run())
+
+
+def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.router.stop()
+        asking = asyncio.create_task(host.request())
+        await asyncio.sleep(0.3)
+        assert not asking.done()
+        await host.router.start()
+        assert await asking == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario, grace_s=20, limit_s=10)
+
+
+def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.router.stop()
+        with pytest.raises(RouterProblem, match=r"within .* the weave router is not running"):
+            await host.request()
+
+    with_host(tmp_path, scenario, grace_s=20)
+
+
+def test_stopped_router_is_reported_immediately(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.router.stop()
+        with pytest.raises(RouterProblem, match=r"^the weave router is not running"):
+            await host.request()
+
+    with_host(tmp_path, scenario, limit_s=10)
+
+
+def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        reply = await host.call(
+            "IpamDriver.RequestPool", AddressSpace="weavelocal", Pool="", SubPool="", Options={}, V6=False
+        )
+        assert reply == {
+            "PoolID": POOL,
+            "Pool": "10.32.0.0/12",
+            "Data": {"com.docker.network.gateway": "10.32.0.0/12"},
+        }
+
+    with_host(tmp_path, scenario)
+
+
+def test_repeated_default_pool_requests_end_with_advice(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        async def ask(times: int) -> None:
+            for _ in range(times):
+                await host.call("IpamDriver.RequestPool", Pool="")
+
+        await ask(49)
+        await host.call("NetworkDriver.CreateNetwork", NetworkID="n" * 64, Options={}, IPv4Data=[])
+        await ask(49)
+        await host.call("IpamDriver.ReleasePool", PoolID=POOL)
+        await ask(49)
+        with pytest.raises(UsageProblem, match=r"--subnet 10\.32\.0\.0/12$"):
+            await ask(1)
+        await ask(1)
+
+    with_host(tmp_path, scenario)
+
+
+def test_addresses_from_a_range_have_the_subnets_prefix_length(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        pool = await host.call("IpamDriver.RequestPool", Pool="10.40.0.0/16", SubPool="10.40.3.0/24")
+        assert await host.request(PoolID=pool["PoolID"]) == "10.40.3.1/16"
+        assert await host.request(PoolID=pool["PoolID"], Address="10.40.9.9") == "10.40.9.9/16"
+        assert sorted(host.router.owned) == ["10.40.3.1", "10.40.9.9"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_pool_id_of_weave_1_4_still_works(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        assert await host.request(PoolID="weavepool") == "10.32.0.1/12"
+        await host.release("10.32.0.1", "weavepool")
+        assert host.router.owned == {}
+
+    with_host(tmp_path, scenario)
+
+
+def test_default_gateway_allocates_no_address(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        gateway = {"RequestAddressType": "com.docker.network.gateway"}
+        assert await host.request(Options=gateway) == "10.32.0.0/12"
+        assert host.router.owned == {}
+        await host.release("10.32.0.0")
+        assert not any(request.startswith("DELETE") for request in host.router.requests)
+        assert await host.request(Options=gateway, Address="10.32.0.1") == "10.32.0.1/12"
+        assert list(host.router.owned) == ["10.32.0.1"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.foreign[parse_address("10.40.0.1")] = "host2"
+        gateway = {"RequestAddressType": "com.docker.network.gateway"}
+        pool = "weave-10.40.0.0/24-10.40.0.0/24"
+        assert await host.request(PoolID=pool, Address="10.40.0.1", Options=gateway) == "10.40.0.1/24"
+        assert host.journal.list_held() == []
+        with pytest.raises(RouterProblem, match="owned by other peer host2"):
+            await host.request(PoolID=pool, Address="10.40.0.1")
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])
+def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address: str) -> None:
+    async def scenario(host: Host) -> None:
+        with pytest.raises(UsageProblem, match=r"first or last address of subnet 10.32.0.0/12"):
+            await host.request(Address=address)
+        assert host.router.owned == {}
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.foreign[parse_address("10.32.0.9")] = "host2"
+        with pytest.raises(RouterProblem, match="owned by other peer host2"):
+            await host.request(Address="10.32.0.9")
+        assert host.journal.list_held() == []
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_of_a_running_container_is_refused(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+        await host.connect("n1", "e1", "s1")
+        with pytest.raises(UsageProblem, match=r"10\.32\.0\.1 is in use by another container"):
+            await host.request(Address="10.32.0.1")
+        assert await host.request(Address="10.32.0.11") == "10.32.0.11/12"
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_without_interface_can_be_reused(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        await host.connect("n1", "e1", "s1")
+        host.links.made.clear()  # the namespace went with the container while nobody told us
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_of_a_container_that_stopped_without_the_plugin_can_be_reused(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        await host.connect("n1", "e1", "s1")
+        host.links.devices.add(guest_link("e1"))  # Docker moved it back, and could not tell us the rest
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        interface = {"Address": "10.32.0.1/12", "AddressIPv6": "", "MacAddress": ""}
+        await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=interface)
+        host.links.devices.add(guest_link("e1"))
+        host.docker_endpoints.add("e1")
+        with pytest.raises(UsageProblem, match=r"10\.32\.0\.1 is in use by another container"):
+            await host.request(Address="10.32.0.1")
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("wanted", ["10.32.0.1", ""])
+def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wanted: str) -> None:
+    async def scenario(host: Host) -> None:
+        assert await host.request(Address=wanted) == "10.32.0.1/12"
+        second = asyncio.create_task(host.request(Address="10.32.0.1"))
+        await asyncio.sleep(0.05)
+        assert not second.done()
+        await host.connect("n1", "e1", "s1")
+        with pytest.raises(UsageProblem, match=r"10\.32\.0\.1 is in use by another container"):
+            await second
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        await host.connect("n1", "e1", "s1")
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+        second = asyncio.create_task(host.request(Address="10.32.0.1"))
+        await asyncio.sleep(0.05)
+        await host.release("10.32.0.1")
+        assert await second == "10.32.0.1/12"
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+def test_request_that_came_to_nothing_does_not_lock_its_container_out(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        assert (
+            await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+        )  # Docker was killed, and starts it again
+        await host.connect("n1", "e2", "s2")
+        with pytest.raises(UsageProblem, match="in use by another container"):
+            await host.connect("n1", "e1", "s1")  # it was not: the first one was only slow
+        await host.release("10.32.0.1")  # by Docker, for the one that failed
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert host.journal.list_endpoints(is_gone=False) == ["e2"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_address_that_the_router_has_lost_is_not_given_to_a_second_container(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        assert await host.request() == "10.32.0.1/12"
+        await host.connect("n1", "e1", "s1")
+        host.router.owned.clear()
+        assert await host.request() == "10.32.0.2/12"
+        assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    "owner, reason",
+    [
+        ("weave:expose", "this host has address 10.32.0.9 itself, from 'weave expose'"),
+        ("ab" * 32, "address 10.32.0.9 is in use by container abababababab, from 'weave attach'"),
+    ],
+)
+def test_address_from_a_command_of_weave_is_refused(tmp_path: Path, owner: str, reason: str) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.owned[owner] = [parse_cidr("10.32.0.9/12")]
+        with pytest.raises(UsageProblem, match=f"^{reason}$"):
+            await host.request(Address="10.32.0.9")
+
+    with_host(tmp_path, scenario)
+
+
+def test_starting_container_gets_its_last_address_unless_somebody_has_it(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.starts.last = parse_cidr("10.32.0.7/12")
+        assert await host.request() == "10.32.0.7/12"
+        await host.release("10.32.0.7")
+        host.router.foreign[parse_address("10.32.0.7")] = "host2"
+        assert await host.request() == "10.32.0.1/12"
+
+    with_host(tmp_path, scenario)
+
+
+def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        pool6 = "weave-fd00::/64-fd00::/64"
+        web, db = ({"com.docker.network.endpoint.name": name} for name in ("web", "db"))
+        assert await host.request(Options=web) == "10.32.0.1/12"
+        assert await host.request(Options=db, Address="10.32.0.9") == "10.32.0.9/12"
+        assert await host.request(PoolID=pool6, Options=web) == "fd00::ea7e:a20:1/64"
+        assert await host.request(PoolID=pool6, Options=db) == "fd00::ea7e:a20:9/64"
+        assert ":ea7e:a20:" not in await host.request(PoolID=pool6)
+        # Its next endpoint is on a network without IPv4, and may outlive the first one.
+        await host.connect("net", "endpoint", "sandbox")
+        assert ":ea7e:a20:" not in await host.request(PoolID=pool6, Options=web)
+
+    with_host(tmp_path, scenario)
+
+
+def test_kept_addresses_are_released_when_no_others_are_free(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        address = parse_address("10.32.0.7")
+        host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]
+        host.journal.keep_address(address, 12)
+        host.router.ring.clear()
+        asking = asyncio.create_task(host.request())
+        await asyncio.sleep(1.5)
+        assert "10.32.0.7" in host.router.owned, "the router is only slow"
+        host.router.ipam_status = "waiting for IP(s) to become available"
+        await until(lambda: "10.32.0.7" not in host.router.owned)
+        host.router.ring.set()
+        assert await asking == "10.32.0.1/12"
+        assert host.journal.list_kept() == []
+
+    with_host(tmp_path, scenario, limit_s=10)
+
+
+def test_address_is_asked_for_again_if_it_was_being_released(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(host: Host) -> None:
+        allocate = AsyncRouterClient.allocate
+
+        async def answer_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
+            cidr = await allocate(client, *arguments)
+            host.releases.release_in_background(cidr.address)
+            await host.releases.wait_until_released(cidr.address)
+            return cidr
+
+        monkeypatch.setattr(AsyncRouterClient, "allocate", answer_late)
+        assert await host.request() == "10.32.0.1/12"
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert [one.address for one in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        host.router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
+        with pytest.raises(RouterProblem, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
+            await host.request()
+
+    with_host(tmp_path, scenario)
+
+
+async def time_out(host: Host, **body: Any) -> None:
+    with pytest.raises(RouterProblem, match="does not answer" if body else "within"):
+        await host.request(**body)
+
+
+@pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
+def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
+    async def scenario(host: Host) -> None:
+        repeating = asyncio.create_task(host.releases.run())
+        host.router.ring.clear()
+        await time_out(host, **body)
+        host.router.ring.set()
+        # It may be gone again before we look: what counts is that it was given back.
+        await until(lambda: any(one.startswith("DELETE ") for one in host.router.requests))
+        await until(lambda: not host.router.owned and host.journal.find_releasing() is None)
+        assert host.journal.list_held() == []
+        repeating.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
+def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: dict[str, Any]) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        await time_out(host, **body)
+        await time_out(host, **body)
+        again = asyncio.create_task(host.request(**body))
+        await asyncio.sleep(0)
+        host.router.ring.set()
+        assert await again == "10.32.0.1/12"
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+def test_late_claim_does_not_release_a_reassigned_address(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        await time_out(host, Address="10.32.0.1")
+        host.journal.save_address(parse_address("10.32.0.1"), 12)
+        host.router.ring.set()
+        await until(lambda: "10.32.0.1" in host.router.owned)
+        await until(lambda: not host.addresses._pending._pending)
+        assert host.journal.find_releasing() is None
+
+    with_host(tmp_path, scenario)
+
+
+def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.router.stop()
+        with pytest.raises(RouterProblem) as caught:
+            await host.request()
+        assert caught.value.message == ABSENT
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("address", ["10.32.0.77", "", "nonsense", "10.32.0.0"])
+def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> None:
+    async def scenario(host: Host) -> None:
+        assert await host.release(address) == {}
+        assert await host.release(address, "foreign pool") == {}
+
+    with_host(tmp_path, scenario)
+
+
+def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request()
+        repeating = asyncio.create_task(host.releases.run())
+        await host.router.stop()
+        assert await host.release("10.32.0.1") == {}
+        assert host.journal.find_releasing() == parse_address("10.32.0.1")
+        await host.router.start()
+        host.releases.wake()
+        await until(lambda: host.journal.find_releasing() is None)
+        assert host.router.owned == {}
+        repeating.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+def test_late_release_answer_keeps_the_next_holders_record(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request()
+        free = AsyncRouterClient.release
+        requests: list[asyncio.Task[str]] = []
+
+        async def release(client: AsyncRouterClient, address: int) -> bool:
+            was_held = await free(client, address)
+            requests.append(asyncio.create_task(host.request()))
+            await until(lambda: host.router.owned)
+            return was_held
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(AsyncRouterClient, "release", release)
+            await host.release("10.32.0.1")
+            assert await requests[0] == "10.32.0.1/12"
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request()
+        await host.router.stop()
+        await host.release("10.32.0.1")
+        await host.router.start()
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+        repeating = asyncio.create_task(host.releases.run())
+        host.releases.wake()
+        await host.request()  # whatever was to be repeated had its turn
+        assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
+        repeating.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.call("NetworkDriver.CreateNetwork", NetworkID="on", Options=MULTICAST, IPv4Data=[])
+        await host.call("NetworkDriver.CreateNetwork", NetworkID="off", Options={}, IPv4Data=[])
+        assert len(await host.connect("on", "e1", "s1")) == 1
+        assert await host.connect("off", "e2", "s2") == []
+        assert await host.connect("never-heard-of", "e3", "s3") == []
+
+    with_host(tmp_path, scenario)
+
+
+def test_container_gets_only_one_multicast_route(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        for network in ("n1", "n2"):
+            await host.call("NetworkDriver.CreateNetwork", NetworkID=network, Options=MULTICAST)
+        assert len(await host.connect("n1", "e1", "s1")) == 1
+        assert await host.connect("n2", "e2", "s1") == []
+        for endpoint in ("e1", "e2"):
+            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID=endpoint)
+        assert len(await host.connect("n2", "e3", "s1")) == 1
+
+    with_host(tmp_path, scenario)
+
+
+def test_same_address_gets_the_same_mac_address(tmp_path: Path) -> None:
+    async def create(host: Host, endpoint: str, mac: str = "") -> dict[str, Any]:
+        interface = {"Address": "10.32.0.1/12", "MacAddress": mac}
+        return await host.call(
+            "NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID=endpoint, Interface=interface
+        )
+
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        first = await create(host, "e1")
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+        assert await create(host, "e2") == first
+        assert first["Interface"]["MacAddress"].endswith(":0a:20:00:01")
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e2")
+        # `docker run --mac-address`
+        assert await create(host, "e3", "02:00:00:00:00:09") == {"Interface": {}}
+        assert host.links.made["e3"] == "02:00:00:00:00:09"
+
+    with_host(tmp_path, scenario)
+
+
+def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.connect("n1", "e1", "s1")
+        assert host.journal.list_endpoints(is_gone=False) == ["e1"]
+        for _ in range(2):
+            await host.call("NetworkDriver.Leave", NetworkID="n1", EndpointID="e1")
+            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+            await host.call("NetworkDriver.DeleteNetwork", NetworkID="n1")
+        assert host.links.made == {}
+        assert host.journal.list_endpoints(is_gone=False) == []
+        assert host.journal.list_endpoints(is_gone=True) == ["e1"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="key"))
+        host.journal.save_network("n2", NetworkConfig(driver="weavemesh"))
+        for network, endpoint in (("n1", "e1"), ("n2", "e2")):
+            await host.connect(network, endpoint, "s1")
+            assert host.unused == []
+        for network, endpoint in (("n2", "e2"), ("n1", "e1")):
+            await host.call("NetworkDriver.DeleteEndpoint", NetworkID=network, EndpointID=endpoint)
+        assert host.unused == ["key"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.links.problem = "weave bridge not present. Did you launch weave?"
+        with pytest.raises(HostProblem, match="Did you launch weave"):
+            await host.connect("n1", "e1", "s1")
+        host.links.problem, host.links.hangs = None, True
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.05):  # as the server's deadline does
+                await host.connect("n1", "e2", "s2")
+        assert host.journal.list_endpoints(is_gone=False) == []
+        assert host.links.deleted == ["e1", "e2"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        with pytest.raises(UsageProblem, match="not supported"):
+            await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=None)
+
+    with_host(tmp_path, scenario)
+
+
+def test_claim_behind_an_unanswered_one_names_the_cause(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        for _ in range(2):
+            with pytest.raises(RouterProblem, match=r"10\.32\.0\.9: the host that owns it does not answer"):
+                await host.request(Address="10.32.0.9")
+
+    with_host(tmp_path, scenario)

@@ -1,0 +1,180 @@
+"""What the plugin remembers over its own death."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from weave_cli.base.errors import StoreProblem
+from weave_cli.net.addresses import parse_address
+from weave_cli.plugin.journal import ContainerAddress, Journal
+from weave_cli.plugin.network_config import NetworkConfig
+
+ADDRESS = parse_address("10.32.0.1")
+FACTS = NetworkConfig(driver="weave", has_multicast=True, isolated_network="shop", mtu=1300)
+
+
+@pytest.fixture
+def path(tmp_path: Path) -> str:
+    return str(tmp_path / "state" / "plugin.db")
+
+
+def test_records_survive_a_crash(path: str) -> None:
+    journal = Journal(path)
+    journal.save_network("n1", FACTS)
+    journal.save_endpoint("e1", "n1", "10.32.0.1/12", "eth0")
+    journal.save_join("e1", "/var/run/docker/netns/s1", has_route=True)
+    journal.save_address(ADDRESS, 12)
+    journal.save_fact("engine shares networks", "no")
+    for address in (ADDRESS + 1, ADDRESS):
+        journal.save_names("c1", [(address, "a.weave.local."), (address, "b.weave.local.")])
+    journal.save_names("c2", [(ADDRESS, "c.weave.local.")])
+    journal.save_names("c2", [])
+
+    again = Journal(path)  # the first one was never closed, as after SIGKILL
+    assert again.find_network("n1") == FACTS
+    assert again.find_network("n2") is None
+    assert again.list_endpoints(is_gone=False) == ["e1"]
+    assert (again.read_endpoint("e1").interface, again.read_endpoint("e2").interface) == ("eth0", "")
+    assert again.has_route("/var/run/docker/netns/s1", besides="e2")
+    assert [(held.address, held.prefix_len) for held in again.list_held()] == [(ADDRESS, 12)]
+    assert again.find_fact("engine shares networks") == "no"
+    assert again.list_names() == [("c1", ADDRESS, "a.weave.local."), ("c1", ADDRESS, "b.weave.local.")]
+    again.close()
+    journal.close()
+
+
+def test_has_route_considers_other_live_endpoints_of_the_sandbox(path: str) -> None:
+    journal = Journal(path)
+    journal.save_endpoint("e1", "n1", "")
+    journal.save_join("e1", "s1", has_route=True)
+    assert not journal.has_route("s1", besides="e1")
+    assert not journal.has_route("s2", besides="e2")
+    assert not journal.has_route("", besides="e2")
+    journal.mark_endpoint_gone("e1")
+    assert not journal.has_route("s1", besides="e2")
+    journal.close()
+
+
+def test_unknown_endpoints_can_be_marked_gone(path: str) -> None:
+    journal = Journal(path)
+    journal.mark_endpoint_gone("e9")
+    assert journal.list_endpoints(is_gone=True) == ["e9"]
+    journal.remove_endpoint("e9")
+    journal.remove_endpoint("e9")
+    assert journal.list_endpoints(is_gone=True) == []
+    journal.close()
+
+
+def test_reassigning_an_address_cancels_its_release(path: str) -> None:
+    journal = Journal(path)
+    journal.save_address(ADDRESS, 12)
+    (before,) = journal.list_held()
+    journal.mark_address_releasing(ADDRESS)
+    assert journal.find_releasing() == ADDRESS
+    assert journal.list_held() == []
+    journal.save_address(ADDRESS, 12)
+    assert journal.find_releasing() is None
+    (after,) = journal.list_held()
+    assert after.serial > before.serial
+    journal.close()
+
+
+def test_corrupt_file_is_renamed(path: str) -> None:
+    Path(path).parent.mkdir()
+    Path(path).write_bytes(b"this is no database at all " * 100)
+    journal = Journal(path)
+    assert journal.list_held() == []
+    assert Path(f"{path}.broken").read_bytes().startswith(b"this is no database")
+    journal.close()
+
+
+def test_unwritable_directory_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("")
+    with pytest.raises(StoreProblem, match="cannot open"):
+        Journal(str(tmp_path / "file" / "plugin.db"))
+
+
+def test_networks_of_earlier_versions_are_not_isolated(path: str) -> None:
+    Path(path).parent.mkdir()
+    with sqlite3.connect(path) as old:
+        old.execute(
+            "CREATE TABLE networks (id TEXT PRIMARY KEY, driver TEXT NOT NULL, multicast INTEGER NOT NULL)"
+        )
+        old.execute("INSERT INTO networks VALUES ('n1', 'weave', 1)")
+    old.close()
+    for _ in range(2):
+        journal = Journal(path)
+        assert journal.find_network("n1") == NetworkConfig(driver="weave", has_multicast=True)
+        journal.close()
+
+
+def test_addresses_of_earlier_versions_are_held(path: str) -> None:
+    Path(path).parent.mkdir()
+    with sqlite3.connect(path) as old:
+        old.execute(
+            "CREATE TABLE addresses (serial INTEGER PRIMARY KEY AUTOINCREMENT,"
+            " address INTEGER NOT NULL UNIQUE, prefix_len INTEGER NOT NULL,"
+            " is_releasing INTEGER NOT NULL DEFAULT 0)"
+        )
+        old.execute("INSERT INTO addresses (address, prefix_len) VALUES (?, 12)", (ADDRESS,))
+    old.close()
+    journal = Journal(path)
+    assert [held.address for held in journal.list_held()] == [ADDRESS]
+    journal.keep_address(ADDRESS, 12)
+    assert journal.list_held() == [] and [kept.address for kept in journal.list_kept()] == [ADDRESS]
+    journal.save_address(ADDRESS, 12)
+    assert journal.list_kept() == []
+    journal.close()
+
+
+def test_containers_of_earlier_versions_get_names(path: str) -> None:
+    Path(path).parent.mkdir()
+    entry = ContainerAddress("c1", "net", ADDRESS, 12, is_configured=False)
+    with closing(sqlite3.connect(path)) as old, old:
+        old.execute(
+            "CREATE TABLE container_addresses (container TEXT NOT NULL, network TEXT NOT NULL,"
+            " address INTEGER NOT NULL, prefix_len INTEGER NOT NULL, is_configured INTEGER NOT NULL,"
+            " PRIMARY KEY (container, network)) WITHOUT ROWID"
+        )
+        old.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry)
+    with closing(Journal(path)) as journal:
+        assert (journal.list_container_addresses(), journal.read_container_ids()) == ([entry], {})
+        journal.save_container("c1", [entry], "web")
+        journal.save_container("c2", [entry._replace(container="c2")], "web")
+        journal.save_container("c1", [entry], "old")
+        assert journal.read_container_ids() == {"old": "c1", "web": "c2"}
+        journal.save_container("c2", [])
+        assert journal.read_container_ids() == {"old": "c1"}
+
+
+def test_finds_the_network_of_an_endpoint(path: str) -> None:
+    journal = Journal(path)
+    journal.save_network("n1", FACTS)
+    journal.save_endpoint("e1", "n1", "10.32.0.1/12")
+    journal.save_endpoint("e2", "n2", "10.32.0.2/12")
+    assert journal.find_network_of("e1") == FACTS
+    assert journal.find_network_of("e2") is None
+    assert journal.has_endpoints("n1") and journal.has_endpoints("n2")
+    journal.mark_endpoint_gone("e1")
+    assert not journal.has_endpoints("n1")
+    assert journal.list_networks() == [("n1", FACTS)]
+    journal.close()
+
+
+@pytest.mark.parametrize("log_directory", ["", "plugin"], ids=["killed", "move-interrupted"])
+def test_database_of_an_earlier_release_moves_with_its_log(tmp_path: Path, log_directory: str) -> None:
+    volume = tmp_path / "volume"
+    (volume / "plugin").mkdir(parents=True)
+    with closing(Journal(str(tmp_path / "plugin.db"))) as running:
+        running.save_endpoint("e1", "n1", "10.32.0.1/12")
+        shutil.copy(tmp_path / "plugin.db", volume)
+        shutil.copy(tmp_path / "plugin.db-wal", volume / log_directory)
+    for start in range(2):
+        with closing(Journal(str(volume / "plugin/plugin.db"))) as moved:
+            assert moved.read_endpoint("e1").network == "n1"
+        (volume / "plugin.db").touch(exist_ok=start > 0)  # it is gone, and a later one counts for nothing

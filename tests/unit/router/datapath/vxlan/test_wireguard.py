@@ -1,0 +1,154 @@
+"""Addresses in the tunnel, ports, keys as messages, and who may use the tunnel."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.kernel_ports import choose_ports
+from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, TunnelPeer
+from weave_cli.router.datapath.overlay.device_macs import overlay_mac
+from weave_cli.router.datapath.overlay.interface import Neighbour, negotiate
+from weave_cli.router.datapath.vxlan.forwarding import ForwardingPlan
+from weave_cli.router.datapath.vxlan.wireguard import (
+    KeyOffer,
+    decode_offer,
+    derive_preshared_key,
+    encode_offer,
+    is_tunnel_address,
+    tunnel_address,
+)
+
+ONE, TWO = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
+INSIDE = tunnel_address(TWO)
+
+
+def peer(key: int, host: str = "10.0.0.2") -> TunnelPeer:
+    return TunnelPeer(public_key=bytes([key] * 32), preshared_key=bytes(32), endpoint=(host, 6784))
+
+
+def plan_with(*conn_ids: int) -> ForwardingPlan:
+    plan = ForwardingPlan()
+    for conn_id in conn_ids:
+        plan.add(
+            Neighbour(conn_id=conn_id, uid=conn_id, name=TWO, nickname="", address=INSIDE, udp_port=6785)
+        )
+    return plan
+
+
+@given(st.integers(1, (1 << 48) - 1))
+def test_addresses_in_the_tunnel_are_reserved_ones(name: int) -> None:
+    address = tunnel_address(PeerName(name))
+    assert 240 <= int(address.partition(".")[0]) <= 255
+    assert address != "255.255.255.255"
+    assert is_tunnel_address(address)
+
+
+def test_address_in_the_tunnel_stays_the_same_in_all_releases() -> None:
+    assert tunnel_address(ONE) == "245.71.152.98"
+    assert not is_tunnel_address("10.0.0.1")
+
+
+@pytest.mark.parametrize(
+    ("clear_sources", "vxlan", "wireguard"),
+    [(None, 6784, None), ((), 6785, 6784), ((parse_cidr("10.0.0.0/8"),), 6784, 6785)],
+    ids=["no password", "password", "trusted subnets"],
+)
+def test_wireguard_has_the_port_that_is_open_unless_clear_vxlan_needs_it(
+    clear_sources: tuple[Cidr, ...] | None, vxlan: int, wireguard: int | None
+) -> None:
+    ports = choose_ports(6783, clear_sources)
+    assert (ports.vxlan, ports.wireguard) == (vxlan, wireguard)
+
+
+def test_offer_survives_the_wire_and_newer_versions_may_say_more() -> None:
+    offer = KeyOffer(6784, bytes(range(32)))
+    assert decode_offer(encode_offer(offer) + b"more") == offer
+
+
+@pytest.mark.parametrize("body", [b"", bytes(33), bytes(34)], ids=["empty", "short", "without port"])
+def test_malformed_offer_is_none(body: bytes) -> None:
+    assert decode_offer(body) is None
+
+
+def test_preshared_key_depends_on_the_session_and_does_not_tell_it() -> None:
+    keys = {derive_preshared_key(bytes([one] * 32)) for one in range(3)}
+    assert len(keys) == 3
+    assert all(len(key) == 32 for key in keys)
+    assert "preshared" not in repr(peer(1))
+
+
+def test_peers_agree_on_the_index_of_wireguard_and_older_ones_know_sleeve_only() -> None:
+    ours = ("vxlan", "wireguard", "sleeve")
+    assert negotiate(ours, ours) == ours
+    assert negotiate(ours, ("vxlan", "sleeve")) == ("vxlan", "sleeve")
+    assert negotiate(ours, ("fastdp", "sleeve")) == ("sleeve",)
+
+
+def test_only_who_told_its_key_may_use_the_tunnel() -> None:
+    plan = plan_with(1)
+    assert plan.wanted_peers() == {}
+    plan.admit(9, peer(9))
+    plan.admit(1, peer(1))
+    assert plan.wanted_peers() == {INSIDE: peer(1)}
+    plan.remove(1)
+    assert plan.wanted_peers() == {}
+
+
+def test_peer_of_an_ended_connection_may_come_back_until_it_is_removed() -> None:
+    plan = plan_with(1)
+    plan.admit(1, peer(1))
+    plan.end(1)
+    assert plan.wanted_peers() == {INSIDE: peer(1)}
+
+
+@pytest.mark.parametrize(("ended", "key"), [(1, 2), (2, 1)])
+def test_of_two_connections_the_living_one_has_the_key(ended: int, key: int) -> None:
+    plan = plan_with(1, 2)
+    plan.admit(1, peer(1))
+    plan.admit(2, peer(2))
+    assert plan.wanted_peers() == {INSIDE: peer(2)}
+    plan.end(ended)
+    assert plan.wanted_peers() == {INSIDE: peer(key)}
+
+
+def test_peers_of_an_earlier_run_stay_as_the_device_has_them() -> None:
+    plan = plan_with()
+    plan.inherit([FdbEntry(FLOOD_MAC, INSIDE), FdbEntry(FLOOD_MAC, "10.0.0.9")])
+    assert plan.wanted_peers() == {INSIDE: None}
+    plan.inherit(())
+    assert plan.wanted_peers() == {}
+
+
+def test_host_that_lost_the_password_loses_what_was_left_to_it() -> None:
+    plan = plan_with(1, 2)
+    plan.admit(1, peer(1))
+    plan.end(1)
+    plan.expel("10.0.0.3")
+    assert plan.wanted_peers() == {INSIDE: peer(1)}
+    plan.expel("10.0.0.2")
+    assert plan.wanted_peers() == {}
+    plan.admit(2, peer(2))
+    plan.expel("10.0.0.2")
+    assert plan.wanted_peers() == {INSIDE: peer(2)}, "another host may have the same address, behind NAT"
+
+
+def test_host_that_lost_the_password_loses_what_it_had_at_another_address() -> None:
+    plan = plan_with(1, 2)
+    plan.admit(1, peer(1, "10.0.0.3"))
+    plan.admit(2, peer(1, "10.0.0.2"))
+    plan.end(1)
+    plan.end(2)
+    plan.expel("10.0.0.2")
+    assert plan.wanted_peers() == {}
+
+
+def test_host_that_lost_the_password_meanwhile_loses_it_too() -> None:
+    plan = plan_with()
+    entries = [FdbEntry(overlay_mac(TWO), INSIDE), FdbEntry(FLOOD_MAC, INSIDE)]
+    plan.inherit(entries, {INSIDE: "10.0.0.2"})
+    plan.expel("10.0.0.2")
+    assert plan.wanted().entries == frozenset()

@@ -1,0 +1,97 @@
+"""weaveDNS right after a restart of the router: former names are answered, and others are not denied yet."""
+
+from __future__ import annotations
+
+import threading
+import time
+from pathlib import Path
+
+import dns.message
+import dns.query
+import dns.rcode
+import pytest
+
+from tests.unit.router.dns.registry.test_registry import NOW, OTHER, US, bench, entry
+from weave_cli.net.addresses import parse_address
+from weave_cli.router.dns.registry.former_names import save_former_names, take_former_names
+from weave_cli.router.dns.registry.recovery import RECOVERY_S, RecoveringNames
+from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router.store.database import Store
+
+ADDRESS = parse_address("10.32.0.5")
+
+
+def test_former_names_are_answered_until_all_are_back() -> None:
+    registry, now = bench().registry, [0.0]
+    former = [entry("host").identity, entry("alias").identity, entry("far", address=2).identity]
+    names = RecoveringNames(registry, former, lambda: now[0])
+    assert not names.is_complete() and names.generation != names.generation
+    assert (names.lookup("HOST.weave.local."), names.reverse(1)) == ([1], "host.weave.local.")
+    registry.add("host.weave.local.", "c1", 3, NOW)
+    assert names.lookup("host.weave.local.") == [3], "what is known now counts"
+    registry.add("host.weave.local.", "c1", 1, NOW)
+    registry.add("alias.weave.local.", "c1", 1, NOW)
+    assert not names.is_complete() and names.lookup("far.weave.local.") == [2]
+    registry.remove(hostname="host.weave.local.", address=1, now=NOW)
+    registry.remove(hostname="host.weave.local.", address=3, now=NOW)
+    assert names.lookup("host.weave.local.") == [], "it was back, and is gone for good"
+    registry.add("far.weave.local.", "c1", 2, NOW)
+    assert names.is_complete() and names.generation == names.generation == registry.generation
+
+
+def test_a_name_that_does_not_come_back_is_gone_in_the_end() -> None:
+    now = [0.0]
+    names = RecoveringNames(bench().registry, [entry("dead").identity], lambda: now[0])
+    lost = RecoveringNames(bench().registry, None, lambda: now[0])
+    assert names.lookup("dead.weave.local.") == [1] and not lost.is_complete()
+    now[0] = RECOVERY_S
+    assert names.lookup("dead.weave.local.") == [] and lost.is_complete()
+    assert RecoveringNames(bench().registry, [], lambda: 0).is_complete(), "there never were any"
+
+
+def test_a_container_that_ends_before_it_is_named_again_is_forgotten() -> None:
+    names = RecoveringNames(bench().registry, [entry("a").identity, entry("b").identity], lambda: 0.0)
+    names.remove("A.weave.local.", None, None)
+    assert (names.lookup("a.weave.local."), names.reverse(1)) == ([], "b.weave.local.")
+    names.remove(None, "c1", None)
+    assert names.is_complete() and names.lookup("b.weave.local.") == []
+
+
+def test_names_are_kept_over_a_restart_and_not_for_long(tmp_path: Path) -> None:
+    alias, far = entry("a"), entry("far", origin=OTHER, address=2)
+    own = entry("own").revived(is_hostname=True)
+    dead = entry("dead", origin=US).buried(NOW)
+    missing = entry("missing").identity
+    expected = [own.identity, alias.identity, far.identity, missing]
+    store = Store(tmp_path / "weave.db")
+    assert take_former_names(store, NOW) == []
+    for age_s, taken in ((2.0, expected), (3600.0, [])):
+        save_former_names(store, [alias, dead, far, own], NOW, [missing, own.identity])
+        store.close()
+        store = Store(tmp_path / "weave.db")
+        assert take_former_names(store, NOW + age_s) == taken
+    store.close()
+    store = Store(tmp_path / "weave.db")
+    assert take_former_names(store, NOW) is None, "the last run was killed"
+    store.close()
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_a_question_waits_for_its_name(tcp: bool) -> None:
+    registry = bench().registry
+    names = RecoveringNames(registry, None, time.monotonic)
+    server = DnsServer("127.0.0.1", 0, names, domain="weave.local.", is_complete=names.is_complete)
+    server.start()
+    timer = threading.Timer(0.3, registry.add, ("late.weave.local.", "c1", ADDRESS, NOW))
+    timer.start()
+    try:
+        exchange = dns.query.tcp if tcp else dns.query.udp
+        query = dns.message.make_query("late.weave.local.", "A")
+        answer = exchange(query, "127.0.0.1", port=server.port, timeout=10)
+        assert [str(data) for rrset in answer.answer for data in rrset] == ["10.32.0.5"]
+        # One that does not come is not denied as long as names may be missing.
+        query = dns.message.make_query("nope.weave.local.", "A")
+        assert exchange(query, "127.0.0.1", port=server.port, timeout=10).rcode() == dns.rcode.SERVFAIL
+    finally:
+        timer.join()
+        server.stop()

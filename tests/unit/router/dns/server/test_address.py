@@ -1,0 +1,70 @@
+from __future__ import annotations
+
+import asyncio
+from typing import Any, cast
+
+from tests.fakes.until import until
+from weave_cli.base.errors import HostProblem
+from weave_cli.router.dns.server.address import DnsAddressFollower
+
+
+class FakeServer:
+    def __init__(self) -> None:
+        self.listen_address = "172.17.0.1"
+        self.log: list[str] = []
+        self.refused = ""
+
+    def start(self) -> None:
+        if self.listen_address == self.refused:
+            raise HostProblem("the port is in use")
+        self.log.append(self.listen_address)
+
+    def stop(self) -> None:
+        self.log.append("stop")
+
+    def upstream_servers(self) -> tuple[str, ...]:
+        return ("10.0.0.53",)
+
+
+class Memory:
+    def __init__(self, text: str | None = None) -> None:
+        self.text = text
+
+    def find_text(self, key: str) -> str | None:
+        return self.text
+
+    def save_text(self, key: str, text: str) -> None:
+        self.text = text
+
+
+async def test_weavedns_follows_the_bridge_and_redirects_from_former_addresses() -> None:
+    server, memory = FakeServer(), Memory("10.0.0.53 172.17.0.1")
+    present: list[str | None] = [None]
+    redirects: list[tuple[str, tuple[str, ...]]] = []
+
+    async def redirect(address: str, former: tuple[str, ...]) -> None:
+        redirects.append((address, former))
+
+    follower = DnsAddressFollower(
+        cast(Any, server),
+        "docker0",
+        cast(Any, memory),
+        redirect=redirect,
+        find_address=lambda _: present[0],
+        between_looks_s=0.01,
+    )
+    await follower.start()  # Docker has not made its bridge yet
+    assert (server.log, redirects) == (["172.17.0.1"], [("172.17.0.1", ())])
+    server.refused = "172.30.0.1"
+    present[0] = "172.30.0.1"
+    await asyncio.sleep(0.1)
+    assert len(redirects) == 1
+    server.refused = ""
+    await until(lambda: len(redirects) == 2)
+    # The host's own name server has one of the former addresses: nothing is redirected from there.
+    assert redirects[-1] == ("172.30.0.1", ("172.17.0.1",))
+    assert memory.text == "10.0.0.53 172.17.0.1 172.30.0.1"
+    present[0] = None
+    await asyncio.sleep(0.05)
+    assert server.listen_address == "172.30.0.1"
+    await follower.stop()

@@ -1,0 +1,61 @@
+from __future__ import annotations
+
+import pytest
+
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import PeerName
+from weave_cli.net.ipam_init import IpamInit, choose_ipam_init, parse_ipam_init
+
+ONE, TWO = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
+
+
+@pytest.mark.parametrize(
+    ("text", "meaning", "canonical"),
+    [
+        ("consensus", IpamInit(), "consensus"),
+        ("consensus=0", IpamInit(), "consensus"),
+        ("consensus=3", IpamInit(peer_count=3), "consensus=3"),
+        ("seed=", IpamInit(), "consensus"),
+        ("seed=::1", IpamInit(seeds=(PeerName(1),)), "seed=00:00:00:00:00:01"),
+        (
+            "seed=7a::2,7a:00:00:00:00:01,7a:0:0:0:0:2",
+            IpamInit(seeds=(ONE, TWO)),
+            "seed=7a:00:00:00:00:01,7a:00:00:00:00:02",
+        ),
+        ("observer", IpamInit(is_observer=True), "observer"),
+    ],
+)
+def test_words_mean_what_they_mean_to_go_routers(text: str, meaning: IpamInit, canonical: str) -> None:
+    assert parse_ipam_init(text) == meaning
+    assert str(meaning) == canonical
+    assert parse_ipam_init(canonical) == meaning
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("", "unknown mode: "),
+        ("Consensus", "unknown mode: Consensus"),
+        ("consensus=", "bad consensus parameter: ''"),
+        ("consensus=three", "bad consensus parameter: 'three'"),
+        ("consensus=-1", "bad consensus parameter: '-1'"),
+        ("consensus=\N{ARABIC-INDIC DIGIT THREE}", "bad consensus parameter"),
+        ("seed", "seed mode requires peer name list"),
+        ("seed=host1", "bad seed parameter: invalid peer name: 'host1'"),
+        ("seed=7a::1,", "bad seed parameter: invalid peer name: ''"),
+        ("seed=7a::1,00:00:00:00:00:00", "bad seed parameter: 00:00:00:00:00:00 means nobody"),
+        ("observer=", "observer mode takes no parameter"),
+    ],
+)
+def test_other_words_are_refused_with_the_reason(text: str, reason: str) -> None:
+    with pytest.raises(UsageProblem) as caught:
+        parse_ipam_init(text)
+    assert caught.value.message.startswith(f"Unable to parse --ipalloc-init: {reason}")
+    assert caught.value.hint
+
+
+def test_both_spellings_say_the_same_but_not_at_once() -> None:
+    assert choose_ipam_init(None, None) == IpamInit()
+    assert choose_ipam_init(None, 5) == choose_ipam_init("consensus=5", None) == IpamInit(peer_count=5)
+    with pytest.raises(UsageProblem, match="exclude each other"):
+        choose_ipam_init("observer", 5)

@@ -1,0 +1,193 @@
+"""Networks whose subnet is outside the allocation range, at the allocator's API."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.api_router import US as ROUTER
+from tests.fakes.api_router import ApiRouter
+from tests.unit.router.ipam.test_operations import BIG, US, WHOLE, Host
+from weave_cli.base.errors import RouterProblem
+from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
+from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.operations import Answered
+from weave_cli.router.ipam.ring import Entry, Ring
+from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.networks.definitions import Definition
+from weave_cli.router.networks.placement import list_blocks
+from weave_cli.router.networks.translation import SubnetOffsets
+
+SHOP = Definition(version=5, subnet="10.48.8.0/24", allocated_from="10.32.8.0/24")
+INSIDE = Definition(version=4, subnet="10.32.9.0/24")
+
+
+class Addresses:
+    """A router that owns the whole range, and the networks that it knows."""
+
+    def __init__(self, path: Path) -> None:
+        self.networks = [SHOP, INSIDE]
+        self.router = ApiRouter(path, setup=InitialRing(seeds=(ROUTER,)))
+        self.service = AllocatorService(
+            self.router.allocator, self.router.clock, self.router.pump, lambda: self.networks
+        )
+        self.router.addresses = self.service
+
+    def allocate(self, subnet: str) -> str:
+        return str(asyncio.run(self.service.allocate("_", parse_cidr(subnet), is_container=False)))
+
+    def claim(self, cidr: str, ident: str = "_") -> None:
+        wanted = parse_cidr(cidr)
+        claim = self.service.claim(ident, wanted, no_error_on_unknown=False, is_container=False)
+        assert asyncio.run(claim)
+
+    def owned(self) -> dict[str, list[str]]:
+        """As the API tells."""
+        return {ident: list(map(str, cidrs)) for ident, cidrs in self.service.owned().items()}
+
+    def allocated(self) -> set[str]:
+        """As the allocator shares them with other hosts."""
+        return {str(cidr) for cidrs in self.router.allocator.owned().values() for cidr in cidrs}
+
+
+@pytest.fixture
+def addresses(tmp_path: Path) -> Iterator[Addresses]:
+    found = Addresses(tmp_path / "weave.db")
+    yield found
+    found.router.store.close()
+
+
+def test_addresses_are_allocated_inside_the_range(addresses: Addresses) -> None:
+    assert addresses.allocate("10.48.8.0/24") == "10.48.8.1/24"
+    addresses.claim("10.48.8.77/24")
+    addresses.claim("10.48.8.78/24", ident="10.48.8.78")
+    assert addresses.allocated() == {"10.32.8.1/24", "10.32.8.77/24", "10.32.8.78/24"}
+    seen = {"10.48.8.1", "10.48.8.77", "10.48.8.78"}
+    assert addresses.owned() == {one: [f"{one}/24"] for one in seen}
+    part = parse_cidr("10.48.8.0/24")
+    assert addresses.service.lookup("10.48.8.1", part) == [parse_cidr("10.48.8.1/24")]
+    addresses.service.delete("10.48.8.1")
+    addresses.service.free("10.48.8.77", parse_address("10.48.8.77"))
+    assert addresses.allocated() == {"10.32.8.78/24"}
+
+
+def test_others_are_allocated_as_they_are(addresses: Addresses) -> None:
+    assert addresses.allocate("10.32.9.0/24") == "10.32.9.1/24"
+    addresses.claim("10.99.1.1/16")
+    assert addresses.allocated() == {"10.32.9.1/24", "10.99.1.1/16"}
+    with pytest.raises(RouterProblem, match=r"10\.99\.0\.0/16 out of bounds"):
+        addresses.allocate("10.99.0.0/16")
+
+
+def test_an_address_outlives_its_network(addresses: Addresses) -> None:
+    addresses.allocate("10.48.8.0/24")
+    addresses.networks.clear()
+    addresses.service.networks_changed()
+    assert addresses.owned() == {"10.48.8.1": ["10.48.8.1/24"]}
+    addresses.service.delete("10.48.8.1")
+    assert addresses.allocated() == set()
+
+
+def test_an_address_that_another_container_has_is_refused_by_name(addresses: Addresses) -> None:
+    addresses.claim("10.32.8.7/12")
+    with pytest.raises(RouterProblem) as refused:
+        addresses.claim("10.48.8.7/24")
+    assert refused.value.message == (
+        "Unable to claim: address 10.48.8.7/24 already in use (allocated as 10.32.8.7)"
+    )
+
+
+def test_a_host_without_its_data_allocates_when_it_hears_of_the_network(addresses: Addresses) -> None:
+    addresses.networks = []
+    addresses.service.networks_changed()
+    addresses.claim("10.48.8.7/24", ident="10.48.8.7")
+    assert addresses.allocated() == {"10.48.8.7/24"}
+    addresses.networks = [SHOP]
+    for _ in range(2):
+        addresses.service.networks_changed()
+        assert addresses.allocated() == {"10.48.8.7/24", "10.32.8.7/24"}
+    assert addresses.owned() == {"10.48.8.7": ["10.48.8.7/24"]}
+    addresses.service.delete("10.48.8.7")
+    assert addresses.allocated() == set()
+
+
+def test_the_automatic_network_leaves_the_parts_of_others_alone(addresses: Addresses) -> None:
+    """Or '--ip' would be refused there for an address that nobody seems to have."""
+    assert addresses.allocate("10.32.8.0/22") == "10.32.10.0/22"
+    # Unless nobody has others.
+    assert addresses.allocate("10.32.8.0/23") == "10.32.8.1/23"
+
+
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_reserved_addresses_are_used_when_nobody_gives_others(is_reachable: bool) -> None:
+    """This host got its only addresses for a network of their own."""
+    part = Range(WHOLE.start + 64, WHOLE.start + 128)
+    entries = [(WHOLE.start, BIG, 64), (part.start, US, 64), (part.end, BIG, 128)]
+    host = Host(Ring(WHOLE, [Entry(token=token, peer=peer, free=free) for token, peer, free in entries]))
+    host.pool.reserved = (part,)
+    if not is_reachable:
+        host.messenger.unreachable = {BIG}
+    host.allocate()
+    if is_reachable:
+        assert host.events() == [] and host.messenger.asked == [(BIG, WHOLE)]
+        host.operations.tick(0.0)
+    assert host.events() == [Answered(1, Cidr(part.start, 24))]
+
+
+def test_no_address_has_two_counterparts() -> None:
+    """Two hosts made networks at the same moment."""
+    younger = Definition(version=6, subnet="10.48.0.0/16", allocated_from="10.33.0.0/16")
+    removed = Definition(version=1, subnet="10.48.8.0/25", allocated_from="10.34.0.0/25", is_removed=True)
+    offsets = SubnetOffsets.of([younger, removed, SHOP])
+    assert offsets.find(parse_cidr("10.48.8.7/32").network) == 16 << 16
+    assert offsets.find(parse_cidr("10.48.0.0/16").network) == 0
+
+
+@pytest.mark.parametrize(
+    ("whole", "first", "count"),
+    [
+        ("10.32.0.0/12", "10.48.0.0/12", 15),
+        ("10.240.0.0/12", "10.0.0.0/12", 15),
+        ("10.2.0.0/16", "10.3.0.0/16", 16),
+        ("172.30.0.0/16", "10.48.0.0/16", 16),
+        ("10.0.0.0/8", None, 0),
+        ("0.0.0.0/4", None, 0),
+    ],
+)
+def test_blocks_are_beside_the_range(whole: str, first: str | None, count: int) -> None:
+    blocks = list_blocks(parse_cidr(whole))
+    assert len(set(blocks)) == len(blocks) == count
+    assert [str(block) for block in blocks[:1]] == ([first] if first else [])
+    private = parse_cidr("10.0.0.0/8").network
+    assert all(block.address in private and block.is_network for block in blocks)
+    assert not any(block.network.overlaps(parse_cidr(whole).network) for block in blocks)
+
+
+def test_addresses_follow_when_another_network_gets_the_subnet(addresses: Addresses) -> None:
+    """A stopped container may have such an address, or one on a host that was away."""
+    addresses.allocate("10.48.8.0/24")
+    removed = replace(SHOP, version=6, is_removed=True)
+    addresses.networks = [removed, replace(SHOP, version=7, allocated_from="10.32.77.0/24")]
+    addresses.service.networks_changed()
+    assert addresses.allocated() == {"10.32.8.1/24", "10.32.77.1/24"}
+    assert addresses.allocate("10.48.8.0/24") == "10.48.8.2/24"
+    addresses.service.delete("10.48.8.1")
+    assert addresses.allocated() == {"10.32.77.2/24"}
+
+
+def test_an_address_that_turns_out_to_be_in_use_twice_is_in_the_log(
+    addresses: Addresses, caplog: pytest.LogCaptureFixture
+) -> None:
+    addresses.networks = []
+    addresses.service.networks_changed()
+    addresses.claim("10.48.8.7/24", ident="10.48.8.7")
+    addresses.claim("10.32.8.7/12")
+    addresses.networks = [SHOP]
+    addresses.service.networks_changed()
+    addresses.service.deliver()
+    assert addresses.owned() == {"10.32.8.7": ["10.32.8.7/12"]}, "so that doctor names it"
+    assert "two containers may have address 10.48.8.7: Unable to claim: address 10.32.8.7/24" in caplog.text

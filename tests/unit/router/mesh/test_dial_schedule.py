@@ -1,0 +1,325 @@
+from __future__ import annotations
+
+import random
+from collections.abc import Collection
+
+import pytest
+
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.connection_maker import Discovery, find_unconnected
+from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
+from weave_cli.router.mesh.local_peer import LocalConnection
+from weave_cli.router.mesh.outbox import Outbox
+from weave_cli.router.mesh.peers import Link, Peer, PeerTable
+
+A = "10.0.0.1:6783"
+B = "10.0.0.2:6783"
+NOBODY = frozenset[PeerName]()
+
+
+@pytest.fixture
+def targets() -> Targets:
+    return Targets(random.Random(0))
+
+
+def due(
+    targets: Targets,
+    now: float,
+    wanted: Collection[str] = (A,),
+    *,
+    direct: Collection[str] = (),
+    connected: Collection[PeerName] = NOBODY,
+) -> list[str]:
+    return targets.due(wanted, direct, connected.__contains__, now)
+
+
+def local(remote: int, address: str, *, outbound: bool) -> LocalConnection:
+    return LocalConnection(
+        conn_id=remote,
+        remote=PeerName(remote),
+        remote_uid=1,
+        address=address,
+        outbound=outbound,
+        uid=1,
+        outbox=Outbox(PeerName(1), lambda: None),
+    )
+
+
+def test_new_target_is_dialled_once(targets: Targets) -> None:
+    assert due(targets, 5) == [A]
+    assert due(targets, 6) == []
+    assert [view.state for view in targets.views()] == ["connecting"]
+    assert targets.next_try is None
+
+
+def test_deferred_targets_are_dialled_later(targets: Targets) -> None:
+    assert targets.due((A, B), (), NOBODY.__contains__, 5, deferred={A}) == [B]
+    assert 7 <= (targets.next_try or 0) <= 9.2
+    assert targets.due((A, B), (), NOBODY.__contains__, 9.3, deferred={A}) == [A]
+
+
+def test_host_with_another_password_is_dialled_every_few_seconds(targets: Targets) -> None:
+    now = 0.0
+    for _ in range(20):
+        assert due(targets, now) == [A]
+        targets.failed(A, "Unable to decrypt TCP msg: the password of the peer is not ours", now)
+        assert due(targets, now) == []
+        wait = (targets.next_try or 0) - now
+        assert wait <= 15
+        now += wait
+
+
+def test_retry_interval_grows_to_a_minute(targets: Targets) -> None:
+    now, interval = 0.0, 2.0
+    for _ in range(20):
+        assert due(targets, now) == [A]
+        targets.failed(A, "refused", now)
+        assert due(targets, now) == []
+        wait = (targets.next_try or 0) - now
+        assert interval / 2 <= wait <= interval * 1.5
+        interval = min(interval * 1.5, 60)
+        now += wait
+    assert interval == 60
+
+
+def test_status_has_state_error_and_next_try(targets: Targets) -> None:
+    due(targets, 0)
+    targets.failed(A, "refused", 0)
+    due(targets, 0)
+    (view,) = targets.views()
+    assert (view.address, view.state, view.last_error) == (A, "failed", "refused")
+    assert view.next_try == targets.next_try
+    assert due(targets, 10) == [A]
+    (view,) = targets.views()
+    assert (view.state, view.last_error, view.next_try) == ("retrying", "refused", None)
+    targets.connected(A, PeerName(2), 0.0)
+    assert targets.views() == ()
+
+
+def test_stable_connection_is_redialled_at_once(targets: Targets) -> None:
+    due(targets, 0)
+    targets.failed(A, "refused", 0)
+    due(targets, 10)
+    targets.connected(A, PeerName(2), 0.0)
+    targets.ended(A, "reset", 31)
+    assert due(targets, 31) == [A]
+    targets.failed(A, "refused", 31)
+    due(targets, 31)
+    assert (targets.next_try or 0) <= 31 + 3
+
+
+def test_host_that_was_connected_is_dialled_often_for_a_minute(targets: Targets) -> None:
+    due(targets, 0)
+    targets.connected(A, PeerName(2), 0.0)
+    targets.ended(A, "reset", 100)
+    now, waits = 100.0, dict[float, float]()
+    while now < 300:
+        assert due(targets, now) == [A]
+        targets.failed(A, "refused", now)
+        due(targets, now)
+        waits[now] = (targets.next_try or 0) - now
+        now += waits[now]
+    assert max(wait for at, wait in waits.items() if at <= 160) <= 3
+    assert max(waits.values()) > 10
+
+
+def test_short_connection_counts_as_a_failure(targets: Targets) -> None:
+    due(targets, 0)
+    targets.connected(A, PeerName(2), 0.0)
+    targets.ended(A, "reset", 20)
+    assert due(targets, 20) == []
+    assert 21 <= (targets.next_try or 0) <= 23
+
+
+def test_unwanted_target_is_forgotten_unless_direct(targets: Targets) -> None:
+    due(targets, 0, (A, B))
+    for address in (A, B):
+        targets.failed(address, "refused", 0)
+    due(targets, 0, (), direct=(A,))
+    assert targets.views() == ()
+    assert due(targets, 0.5, (A, B), direct=(A,)) == [B]
+    assert [(view.address, view.state) for view in targets.views()] == [(A, "failed"), (B, "connecting")]
+
+
+def test_running_attempt_of_an_unwanted_target_is_kept(targets: Targets) -> None:
+    due(targets, 0)
+    assert due(targets, 1, ()) == []
+    assert len(targets.views()) == 1
+    targets.failed(A, "refused", 2)
+    due(targets, 2, ())
+    assert targets.views() == ()
+
+
+def test_given_up_target_is_retried_only_on_request(targets: Targets) -> None:
+    due(targets, 0)
+    targets.give_up(A, None, "cannot connect to ourself")
+    targets.failed(A, "cannot connect to ourself", 0)
+    assert due(targets, 1e9) == []
+    (view,) = targets.views()
+    assert (view.state, view.last_error, view.next_try) == ("failed", "cannot connect to ourself", None)
+    targets.try_now([A], 1e9)
+    assert due(targets, 1e9) == [A]
+    targets.failed(A, "refused", 1e9)
+    due(targets, 1e9)
+    assert targets.next_try is not None
+
+
+def test_try_now_keeps_a_running_attempt(targets: Targets) -> None:
+    due(targets, 0)
+    targets.try_now([A, B], 1)
+    assert due(targets, 1) == []
+
+
+def test_target_of_a_connected_peer_is_suspended(targets: Targets) -> None:
+    due(targets, 0)
+    targets.refused(A, PeerName(2), "Multiple connections", 0)
+    assert due(targets, 100, connected={PeerName(2)}) == []
+    assert targets.views() == ()
+    assert due(targets, 101) == [A]
+
+
+def test_results_for_unknown_addresses_are_ignored(targets: Targets) -> None:
+    targets.failed(A, "refused", 0)
+    targets.connected(A, PeerName(2), 0.0)
+    targets.ended(A, "reset", 0)
+    targets.refused(A, PeerName(2), "limit", 0)
+    targets.give_up(A, None, "ourself")
+    assert targets.views() == ()
+
+
+@pytest.mark.parametrize(
+    ("address", "dialled"),
+    [("10.0.0.1", "10.0.0.1:7000"), ("10.0.0.1:6783", A), ("[::1]", "[::1]:7000"), ("[::1]:5", "[::1]:5")],
+)
+def test_port_defaults_to_ours(address: str, dialled: str) -> None:
+    assert DirectTarget("host", address).dialled(7000) == dialled
+
+
+def test_direct_peer_without_port_is_not_dialled_while_connected_inbound() -> None:
+    direct = [
+        DirectTarget("a", "10.0.0.1"),
+        DirectTarget("b", "10.0.0.2:6783"),
+        DirectTarget("c", "10.0.0.3"),
+    ]
+    connections = [
+        local(2, "10.0.0.1:40000", outbound=False),
+        local(3, "10.0.0.2:40000", outbound=False),
+        local(4, "10.0.0.3:6783", outbound=True),
+    ]
+    assert [target.text for target in find_unconnected(direct, connections, 6783)] == ["b"]
+
+
+def found(links: list[Link], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:
+    table = PeerTable(Peer(name=PeerName(1)))
+    table.apply([Peer(name=PeerName(2), version=1, links=tuple(links))])
+    return sorted(Discovery(table, 7000).find(table.names - {1, *connected}))
+
+
+def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
+    links = [
+        Link(remote=PeerName(3), address="10.0.0.3:6000", outbound=True, established=True),
+        Link(remote=PeerName(4), address="10.0.0.4:41234", outbound=False, established=False),
+        Link(remote=PeerName(1), address="10.0.0.5:6783", outbound=True, established=True),
+        Link(remote=PeerName(6), address="10.0.0.6:6783", outbound=True, established=True),
+    ]
+    assert found(links, connected=(2, 6)) == [("10.0.0.3:6000", 3), ("10.0.0.4:7000", 4)]
+
+
+@pytest.mark.parametrize(
+    "address",
+    ["", "10.0.0.3", ":1", "10.0.0.3:", "10.0.0.3:x", "a b:1", "x\n:1", "h:123456", "[fe80::1%eth0]:6783"],
+)
+def test_discovery_ignores_invalid_addresses(address: str) -> None:
+    assert found([Link(remote=PeerName(3), address=address, outbound=True, established=True)]) == []
+
+
+def test_discovery_follows_changes_of_descriptions() -> None:
+    table = PeerTable(Peer(name=PeerName(1)))
+    discovery = Discovery(table, 6783)
+    for version, address in enumerate((A, B), 1):
+        link = Link(remote=PeerName(3), address=address, outbound=True, established=True)
+        table.apply([Peer(name=PeerName(2), version=version, links=(link,))])
+        assert discovery.find({PeerName(3)}) == [(address, 3)]
+    table.collect()
+    assert discovery.find({PeerName(3)}) == []
+
+
+MANY = [f"10.0.1.{number}:6783" for number in range(80)]
+
+
+def test_hosts_that_are_down_delay_the_others_only_briefly(targets: Targets) -> None:
+    assert len(due(targets, 0, MANY)) == 4
+    assert due(targets, 0.1, MANY) == []
+    assert targets.next_try == 0.2
+    assert len(due(targets, 0.2, MANY)) == 4
+
+
+@pytest.mark.parametrize(("round_trip_s", "at_once"), [(0.001, 1), (0.25, 4)])
+def test_busy_routers_are_dialled_one_by_one_but_distant_ones_are_not(
+    targets: Targets, round_trip_s: float, at_once: int
+) -> None:
+    first = due(targets, 0, MANY)
+    for address in first:
+        targets.answered(address, round_trip_s)
+    assert due(targets, 0.5, MANY) == []
+    for number, address in enumerate(first):
+        targets.connected(address, PeerName(number + 2), 0.5)
+    assert len(due(targets, 0.5, set(MANY) - set(first))) == at_once
+
+
+def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bool = False) -> float:
+    """Seconds until each of MANY was tried. delay_s: of an introduction; None if hosts refuse at once."""
+    left, now = set(MANY), 0.0
+    while left:
+        dialled = targets.due(left, (), NOBODY.__contains__, now, missing=missing)
+        now = now + (delay_s or 0) if dialled else targets.next_try or 0.0
+        for address in dialled:
+            left.remove(address)
+            if delay_s is not None:
+                targets.answered(address, 0.0)
+            if delay_s is None or fails:
+                targets.failed(address, "timeout", now)
+            else:
+                targets.connected(address, PeerName(len(left) + 2), now)
+    return now
+
+
+def test_a_host_joins_a_large_mesh_without_pauses(targets: Targets) -> None:
+    assert dial_all(targets, 200, 0.01) < 1
+
+
+@pytest.mark.parametrize("delay_s", [0.01, None])
+def test_hosts_that_start_together_begin_slowly_and_speed_up(targets: Targets, delay_s: float | None) -> None:
+    assert 2 < dial_all(targets, 19_900, delay_s) < 20
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_hosts_that_start_together_slow_down_if_routers_are_slow(targets: Targets, fails: bool) -> None:
+    assert dial_all(targets, 19_900, 1.0, fails=fails) > 20 * len(MANY)
+
+
+def test_pauses_end_although_a_host_always_accepts_and_hangs(targets: Targets) -> None:
+    for now in range(0, 1500, 100):
+        if targets.due([A], (), NOBODY.__contains__, now, missing=19_900):
+            targets.answered(A, 0.0)
+            targets.failed(A, "timeout", now + 10)
+    assert not targets.pace.pause_s
+
+
+def test_a_peer_that_the_user_named_is_dialled_during_a_pause(targets: Targets) -> None:
+    assert targets.due([A, *MANY], [A], NOBODY.__contains__, 0, missing=19_900) == [A]
+
+
+def test_there_is_no_pause_without_anything_to_dial(targets: Targets) -> None:
+    """As without discovery. A pause would hold back announcements and periodic gossip."""
+    targets.due(MANY, (), NOBODY.__contains__, 0, missing=19_900)
+    assert targets.pace.pause_s
+    targets.due((), (), NOBODY.__contains__, 1, missing=19_900)
+    assert not targets.pace.pause_s
+
+
+def test_peers_that_are_to_dial_us_get_more_time_while_they_do(targets: Targets) -> None:
+    for second in range(len(MANY) - 1):
+        left = MANY[second:]
+        assert targets.due(left, (), NOBODY.__contains__, second, left) == []
+    assert targets.due(left, (), NOBODY.__contains__, second + 3, left) == sorted(left)

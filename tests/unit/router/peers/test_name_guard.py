@@ -1,0 +1,170 @@
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.network import features_of
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.name_conflicts import EarlierConnection
+from weave_cli.router.peers import name_guard
+from weave_cli.router.peers.name_guard import NameGuard
+from weave_cli.router.store.database import Store
+from weave_cli.router.wire.intro import Features
+
+NAME, THIRD = PeerName(0x7A0000000002), PeerName(0x7A0000000001)
+ALIVE = (0.4, 0)
+
+
+class Clock:
+    def __init__(self) -> None:
+        self.now = 1000.0
+
+    def __call__(self) -> float:
+        return self.now
+
+
+class Host:
+    """A router's guard at an address."""
+
+    def __init__(self, directory: Path, clock: Clock, name: PeerName, uid: int, address: str) -> None:
+        self.address = address
+        self.store = Store(directory / "weave.db")
+        self.guard = NameGuard(name, uid, self.store, clock)
+        self.guard.conflicts.channel = _Silent()
+        self.name, self.uid = name, uid
+
+    def features(self) -> Features:
+        return features_of(self.name, self.uid, nickname="host", extra=self.guard.features())
+
+
+class _Silent:
+    def broadcast(self, data: object) -> None: ...
+    def gossip(self, data: object) -> None: ...
+    def unicast(self, destination: PeerName, data: bytes) -> bool:
+        return False
+
+
+MakeHost = Callable[[PeerName, int, str], Host]
+
+
+@pytest.fixture
+def clock() -> Clock:
+    return Clock()
+
+
+@pytest.fixture
+def make_host(tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[MakeHost]:
+    made: list[Host] = []
+
+    def make(name: PeerName, uid: int, address: str) -> Host:
+        monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: [address])
+        directory = tmp_path / str(len(made))
+        made.append(Host(directory, clock, name, uid, address))
+        return made[-1]
+
+    yield make
+    for host in made:
+        host.store.close()
+
+
+@pytest.fixture
+def meet(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str | None]:
+    """What the first host says to a connection from the second."""
+
+    def check(one: Host, other: Host, earlier: EarlierConnection | None = None) -> str | None:
+        monkeypatch.setattr(name_guard, "find_source", lambda _: one.address)
+        try:
+            one.guard.check(
+                other.features(),
+                address="",
+                remote_ip=other.address,
+                is_outbound=False,
+                earlier=earlier,
+                own_nickname="host",
+            )
+        except RemoteProtocolError as refusal:
+            return refusal.message
+        return None
+
+    return check
+
+
+def rival_of(host: Host, silence: tuple[float, int] = ALIVE) -> EarlierConnection:
+    return EarlierConnection(
+        address=host.address,
+        nickname="rival",
+        uid=host.uid,
+        since=host.guard.conflicts.since,
+        silence=silence,
+    )
+
+
+def test_later_one_of_two_hosts_with_one_name_is_the_copy(
+    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+) -> None:
+    original = make_host(NAME, 1, "10.0.0.2")
+    clock.now += 100
+    copy = make_host(NAME, 2, "10.0.0.4")
+    assert meet(original, copy) is None, "the mesh node refuses its own name by itself"
+    assert original.guard.refusal() is None
+    refusal = meet(copy, original)
+    assert refusal == "this host (10.0.0.4) is a copy of host (10.0.0.2): run 'weave rejoin' here"
+    assert copy.guard.refusal() == refusal and copy.guard.find_original() == "10.0.0.2"
+    third = make_host(THIRD, 3, "10.0.0.1")
+    assert meet(copy, third) == refusal
+    clock.now += 60
+    assert meet(copy, third) is None, "the original is gone"
+
+
+def test_neighbour_tells_a_copy_from_a_restart(
+    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+) -> None:
+    third, original = make_host(THIRD, 3, "10.0.0.1"), make_host(NAME, 1, "10.0.0.2")
+    clock.now += 100
+    restarted = make_host(NAME, 2, "10.0.0.2")
+    assert meet(third, restarted, rival_of(original, (4.0, 3))) is None, "after a power cut"
+    copy = make_host(NAME, 4, "10.0.0.4")
+    assert meet(third, copy, rival_of(original)) == "an earlier connection to 10.0.0.2 still responds"
+    clock.now += 3
+    assert meet(third, copy, rival_of(original)) == "10.0.0.2 has the same peer name"
+    refusal = meet(copy, third)
+    assert refusal == "this host (10.0.0.4) is a copy of rival (10.0.0.2): run 'weave rejoin' here"
+    assert meet(original, third) is None
+
+
+def test_original_wins_if_the_copy_was_connected_first(
+    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+) -> None:
+    third, original = make_host(THIRD, 3, "10.0.0.1"), make_host(NAME, 1, "10.0.0.2")
+    clock.now += 100
+    copy = make_host(NAME, 2, "10.0.0.4")
+    meet(third, original, rival_of(copy))
+    clock.now += 3
+    assert meet(third, original, rival_of(copy)) is None
+    assert meet(copy, third) is not None
+
+
+def test_copy_that_took_another_name_is_none_any_more(
+    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+) -> None:
+    original = make_host(NAME, 1, "10.0.0.2")
+    clock.now += 100
+    copy = make_host(NAME, 2, "10.0.0.4")
+    meet(original, copy)
+    renamed = make_host(PeerName(9), 5, "10.0.0.4")
+    assert meet(renamed, original) is None and renamed.guard.conflicts.current(clock.now) == ()
+    assert meet(original, renamed) is None and original.guard.conflicts.current(clock.now) == ()
+
+
+def test_copy_with_the_same_address_behind_a_nat_is_told_by_others(
+    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+) -> None:
+    third, original = make_host(THIRD, 3, "192.0.2.1"), make_host(NAME, 1, "10.0.2.15")
+    copy = make_host(NAME, 2, "10.0.2.15")
+    meet(third, copy, rival_of(original))
+    clock.now += 3
+    assert meet(third, copy, rival_of(original)) is not None
+    assert meet(copy, third) is not None and meet(original, third) is None

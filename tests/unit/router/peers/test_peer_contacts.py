@@ -1,0 +1,137 @@
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from weave_cli.base.names import PeerName
+from weave_cli.router.peers.peer_contacts import PeerContacts, UnreachablePeer
+from weave_cli.router.store.database import Store
+
+HOST2, HOST3 = PeerName(2), PeerName(3)
+
+
+class Mesh:
+    """A router that restarts as often as a test likes."""
+
+    def __init__(self, path: Path) -> None:
+        self.now = 1000.0
+        self.clock_error = 0.0
+        self.known: set[PeerName] = set()
+        self.owners = {HOST2}
+        self._path = path
+        self._store: Store | None = None
+        self.restart()
+
+    def restart(self) -> None:
+        if self._store:
+            self._store.close()
+        self._store = Store(self._path)
+        self.known.clear()
+        self.contacts = PeerContacts(
+            self._store,
+            lambda: self.now + self.clock_error,
+            lambda name: name in self.known,
+            lambda: self.owners,
+            lambda: self.now,
+        )
+        self.contacts.recall()
+
+    def connect(self, name: PeerName, ip: str) -> None:
+        self.contacts.introduced(name, f"host{name}", ip)
+        self.known.add(name)
+        self.contacts.settle()
+
+    def lose(self, name: PeerName) -> None:
+        self.known.discard(name)
+        self.contacts.forgotten({name})
+
+
+@pytest.fixture
+def mesh(tmp_path: Path) -> Mesh:
+    return Mesh(tmp_path / "weave.db")
+
+
+def test_time_and_address_survive_restarts_of_this_router(mesh: Mesh) -> None:
+    mesh.connect(HOST2, "10.0.0.2")
+    assert mesh.contacts.unreachable() == []
+    mesh.lose(HOST2)
+    mesh.now += 50
+    mesh.restart()
+    mesh.now += 50
+    assert mesh.contacts.unreachable() == [
+        UnreachablePeer(name=HOST2, nickname="host2", address="10.0.0.2", seconds=100, refusal="")
+    ]
+
+
+def test_time_begins_anew_when_the_host_was_back(mesh: Mesh) -> None:
+    mesh.connect(HOST2, "10.0.0.2")
+    mesh.lose(HOST2)
+    mesh.now += 1000
+    mesh.connect(HOST2, "10.0.0.2")
+    mesh.restart()
+    mesh.now += 7
+    assert [one.seconds for one in mesh.contacts.unreachable()] == [7]
+
+
+def test_refusal_counts_for_a_while(mesh: Mesh) -> None:
+    mesh.connect(HOST2, "10.0.0.2")
+    mesh.lose(HOST2)
+    mesh.contacts.refused("10.0.0.2", "another password")
+    mesh.contacts.refused("10.0.0.3", "something else")
+    assert [one.refusal for one in mesh.contacts.unreachable()] == ["another password"]
+    mesh.now += 600
+    assert [one.refusal for one in mesh.contacts.unreachable()] == [""]
+
+
+def test_strangers_do_not_use_up_memory(mesh: Mesh) -> None:
+    for number in range(1000):
+        mesh.contacts.refused(f"10.1.{number // 250}.{number % 250}", "stranger")
+    assert len(mesh.contacts._refusals) <= 200
+
+
+def test_hosts_without_addresses_are_not_missed(mesh: Mesh) -> None:
+    mesh.connect(HOST3, "10.0.0.3")
+    mesh.lose(HOST3)
+    mesh.owners.clear()
+    assert mesh.contacts.unreachable() == []
+
+
+def test_peer_that_came_and_went_unnoticed_may_come_again(mesh: Mesh) -> None:
+    mesh.connect(HOST2, "10.0.0.2")
+    mesh.lose(HOST2)
+    mesh.owners.clear()  # 'weave rmpeer'
+    mesh.lose(HOST2)  # known for less than one event
+    mesh.known.add(HOST2)  # by way of a third host
+    mesh.contacts.settle()
+    assert mesh.contacts.unreachable() == []
+
+
+@pytest.mark.parametrize("error", [-200_000.0, 200_000.0])
+def test_clock_that_is_set_after_the_start_makes_nobody_look_long_gone(mesh: Mesh, error: float) -> None:
+    mesh.connect(HOST2, "10.0.0.2")
+    mesh.clock_error = error
+    mesh.restart()
+    mesh.contacts.refused("10.0.0.2", "another password")
+    mesh.now += 5
+    mesh.clock_error = 0.0
+    mesh.contacts.settle()
+    assert [(one.seconds, one.refusal) for one in mesh.contacts.unreachable()] == [(5, "another password")]
+    mesh.restart()
+    mesh.now += 600
+    assert [(one.seconds, one.refusal) for one in mesh.contacts.unreachable()] == [(605, "")]
+
+
+def test_silent_host_is_listed_until_it_is_back_or_removed(mesh: Mesh) -> None:
+    for name in (HOST2, HOST3):
+        mesh.connect(name, f"10.0.0.{name}")
+    mesh.contacts.set_silent(frozenset({HOST2, HOST3}))
+    mesh.now += 100
+    for name in (HOST2, HOST3):
+        mesh.lose(name)
+    mesh.contacts.set_silent(frozenset())
+    listed = {one["NickName"]: one["Seconds"] for one in mesh.contacts.list_silent()}
+    assert listed == {"host2": 102, "host3": 102}
+    mesh.owners.clear()
+    mesh.connect(HOST3, "10.0.0.3")
+    assert mesh.contacts.list_silent() == []

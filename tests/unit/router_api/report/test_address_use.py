@@ -1,0 +1,183 @@
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes import guests as fake_guests
+from tests.fakes.docker_client import FakeEngine
+from tests.fakes.reporter import FakeReporter
+from tests.fakes.router_http import FakeRouterApi, serving
+from weave_cli.attach import address_use
+from weave_cli.cli.doctor.checks.containers import check_addresses
+from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation
+from weave_cli.router_api.report.address_use import GivenBy, UsedAddress, find_shared, find_unrecorded
+from weave_cli.router_api.report.reports import Ipam
+from weave_cli.router_api.sync import RouterClient
+
+_US, _OTHER = "00:00:00:00:00:01", "00:00:00:00:00:02"
+
+
+def used(
+    address: str, container: str = "web", given_by: GivenBy = GivenBy.DOCKER, **facts: Any
+) -> UsedAddress:
+    return UsedAddress(
+        cidr=parse_cidr(address), owner="somebody", container=container, given_by=given_by, **facts
+    )
+
+
+def ipam(*stretches: tuple[str, int, str], pending: str | None = None) -> Ipam:
+    """stretches: first address, size and owner of each."""
+    return {
+        "Paxos": None,
+        "Range": "10.32.0.0/24",
+        "RangeNumIPs": 256,
+        "ActiveIPs": 0,
+        "DefaultSubnet": "10.32.0.0/24",
+        "Entries": [
+            {
+                "Token": token,
+                "Size": size,
+                "Peer": peer,
+                "Nickname": "host1" if peer == _OTHER else "host2",
+                "IsKnownPeer": True,
+                "Version": 1,
+            }
+            for token, size, peer in stretches
+        ],
+        "PendingClaims": [{"Ident": "x", "CIDR": {"Addr": pending, "PrefixLen": 24}}] if pending else None,
+        "PendingAllocates": None,
+    }
+
+
+#: Ours from .10 to .99; the other stretch goes on at the beginning of the range.
+_DIVIDED = ipam(("10.32.0.10", 90, _US), ("10.32.0.100", 166, _OTHER))
+#: The subnet of a network outside the range, and where its addresses are allocated.
+_OUTSIDE = {parse_cidr("10.48.0.0/28"): parse_cidr("10.32.0.128/28")}
+
+
+@pytest.mark.parametrize(
+    ("address", "holders"),
+    [
+        ("10.32.0.9/24", ["host1"]),
+        ("10.32.0.10/24", [None]),
+        ("10.32.0.99/24", [None]),
+        ("10.32.0.100/24", ["host1"]),
+        ("10.32.0.50/24", []),  # recorded
+        ("10.2.1.1/24", []),  # outside the range
+        ("10.48.0.3/28", ["host1"]),  # allocated as 10.32.0.131
+    ],
+)
+def test_addresses_without_record_are_found_with_the_host_that_has_them(
+    address: str, holders: list[str | None]
+) -> None:
+    owned = {"10.32.0.50": [parse_cidr("10.32.0.50/24")]}
+    found = find_unrecorded([used(address)], owned, _DIVIDED, _US, outside=_OUTSIDE)
+    assert [one.holder for one in found] == holders
+    undivided = find_unrecorded([used(address)], owned, ipam(), _US, outside=_OUTSIDE)
+    assert not list(undivided), "the range is not divided yet"
+
+
+def test_two_containers_of_one_host_with_the_same_address_are_found() -> None:
+    one, other = used("10.32.0.5/24", "a"), used("10.32.0.5/16", "b")
+    assert list(find_shared([one, used("10.32.0.6/24", "c"), other, one])) == [(one, other)]
+
+
+@pytest.mark.parametrize(
+    ("one", "command"),
+    [
+        (used("10.32.0.5/24"), "docker restart web"),
+        (
+            used("10.32.0.5/24", network="weave", is_fixed=True),
+            "docker network disconnect weave web && docker network connect weave web",
+        ),
+        (
+            used("10.32.0.5/24", given_by=GivenBy.ATTACH),
+            "weave detach 10.32.0.5/24 web && weave attach web",
+        ),
+        (used("10.32.0.5/24", "", GivenBy.EXPOSE), "weave hide 10.32.0.5/24 && weave expose"),
+    ],
+)
+def test_doctor_says_how_each_user_gets_another_address(one: UsedAddress, command: str) -> None:
+    (found,) = check_addresses([one], list(find_unrecorded([one], {}, _DIVIDED, _US, outside={})))
+    assert (found.verdict, found.mend) == (Verdict.FAILURE, command)
+    assert "10.32.0.5, which belongs to host1" in found.seen
+
+
+def test_doctor_is_content_with_recorded_addresses() -> None:
+    (found,) = check_addresses([used("10.32.0.50/24")], ())
+    assert found.verdict == Verdict.OK
+    assert not list(check_addresses((), ()))
+
+
+def test_allocation_is_paused_while_a_command_says_so(tmp_path: Path) -> None:
+    lock = tmp_path / "weave" / "lock"
+    assert not is_allocation_paused(str(lock))
+    with pause_allocation(lock):
+        assert is_allocation_paused(str(lock))
+    assert not is_allocation_paused(str(lock))
+
+
+@pytest.fixture
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    fake_guests.install(monkeypatch, address_use)
+    monkeypatch.setattr(address_use, "_CLAIM_LIMIT_S", 0.0)
+    made = FakeEngine()
+    network = made.add_network("weave", "weavemesh")
+    made.add_container("web", status="running", member_of=network.id, address="10.32.0.200")
+    return made
+
+
+@pytest.fixture
+def api() -> Iterator[FakeRouterApi]:
+    answers = {"GET /ip": json.dumps({"owned": None}), "GET /network": "[]"}
+    with serving({call: (200, text) for call, text in answers.items()}) as served:
+        yield served
+
+
+@pytest.mark.parametrize(
+    ("pending", "says"),
+    [
+        (None, "container web has the address 10.32.0.200, which is also in use on host1.\n"),
+        ("10.32.0.200", "no other host has answered yet"),
+    ],
+)
+def test_launch_warns_of_addresses_that_other_hosts_have_or_may_have(
+    engine: FakeEngine, api: FakeRouterApi, pending: str | None, says: str
+) -> None:
+    divided = ipam(("10.32.0.0", 256, _OTHER), pending=pending)
+    api.answers["GET /report"] = (200, json.dumps({"Router": {"Name": _US}, "IPAM": divided}))
+    reporter = FakeReporter()
+    in_use = address_use.list_used(engine.client)
+    address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
+    (notice,) = reporter.notices
+    assert says in notice
+
+
+@pytest.mark.parametrize("is_pending", [False, True])
+def test_launch_warns_of_addresses_outside_the_range_too(
+    engine: FakeEngine, api: FakeRouterApi, is_pending: bool
+) -> None:
+    network = engine.add_network("shop", "weave")
+    engine.add_container("db", status="running", member_of=network.id, address="10.48.0.3")
+    divided = ipam(("10.32.0.0", 256, _OTHER), pending="10.32.0.131" if is_pending else None)
+    if divided["PendingClaims"]:
+        divided["PendingClaims"][0]["Ident"] = "10.48.0.3"
+    api.answers["GET /report"] = (200, json.dumps({"Router": {"Name": _US}, "IPAM": divided}))
+    row = {"subnet": "10.48.0.0/28", "allocatedFrom": "10.32.0.128/28", "removed": False}
+    api.answers["GET /network"] = (200, json.dumps([{"subnet": "10.32.0.0/28", "removed": False}, row]))
+    reporter = FakeReporter()
+    in_use = [one for one in address_use.list_used(engine.client) if one.container == "db"]
+    address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
+    (notice,) = reporter.notices
+    says = (
+        "yet whether these addresses are in use there, too: 10.48.0.3."
+        if is_pending
+        else "also in use on host1"
+    )
+    assert says in notice

@@ -1,0 +1,92 @@
+"""A full disk under the databases: which one, and what it means."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.until import until
+from weave_cli.base.errors import StoreProblem
+from weave_cli.cli.doctor.checks.daemons import check_storage
+from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.router import pump
+from weave_cli.router.pump import Pump
+from weave_cli.router.store.disk import find_disk, find_storage_problem
+from weave_cli.router_api.report.storage import Storage, describe_storage
+
+_MOUNTS = r"""
+600 500 0:70 / / rw,relatime master:1 - overlay overlay rw,lowerdir=/l
+610 600 254:1 /var/lib/docker/volumes/weavedb/_data /weavedb rw - ext4 /dev/vda1 rw
+620 600 0:22 / /run/two\040words rw shared:7 - tmpfs run rw
+630 600 0:23 / /tank rw shared:7 - zfs pool/data rw
+"""
+
+FULL: Storage = {"File": "/weavedb/weave.db", "Disk": "/dev/vda1", "FreeBytes": 4096, "Error": ""}
+
+
+@pytest.mark.parametrize(
+    ("file", "disk"),
+    [
+        ("/weavedb/weave.db", "/dev/vda1"),
+        ("/weavedb2/weave.db", "overlay"),
+        ("/run/two words/x.db", "tmpfs"),
+        ("/tank/x.db", "pool/data"),
+    ],
+)
+def test_disk_is_named(file: str, disk: str, tmp_path: Path) -> None:
+    mounts = tmp_path / "mountinfo"
+    mounts.write_text(_MOUNTS.lstrip())
+    assert find_disk(Path(file), mounts=mounts) == disk
+
+
+def test_only_trouble_is_reported(tmp_path: Path) -> None:
+    assert find_storage_problem(tmp_path / "weave.db", "") is None
+    found = find_storage_problem(tmp_path / "weave.db", "cannot write it")
+    assert found is not None and found["Error"] == "cannot write it" and found["Disk"]
+
+
+def test_doctor_names_disk_and_file() -> None:
+    assert check_storage(None).verdict is Verdict.OK
+    soon = check_storage(FULL)
+    assert soon.verdict is Verdict.WARNING
+    assert soon.seen == "disk /dev/vda1 is full, /weavedb/weave.db is on it"
+    now = check_storage({**FULL, "FreeBytes": 3 << 20, "Error": "cannot write /weavedb/weave.db: it is full"})
+    assert now.verdict is Verdict.FAILURE and "/dev/vda1" in now.mend
+    assert now.seen == "disk /dev/vda1 has 3 MB left: cannot write /weavedb/weave.db: it is full"
+    assert describe_storage(FULL) == soon.seen
+
+
+async def test_router_tells_once_that_it_cannot_write(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(pump, "_RETRY_S", 0.001)
+    caplog.set_level(logging.INFO)
+    tries = 0
+
+    def settle() -> None:
+        nonlocal tries
+        tries += 1
+        if tries < 5:
+            raise StoreProblem("cannot write weave.db: database or disk is full", hint="Free some space.")
+
+    running = Pump([_Sleeper()], lambda: 0.0, settle)
+    running.run()
+    await until(lambda: tries >= 5)
+    await asyncio.sleep(0)
+    running.stop()
+    assert caplog.messages == [
+        "cannot write weave.db: database or disk is full. Free some space. Trying again",
+        "the database can be written again",
+    ]
+
+
+class _Sleeper:
+    def next_wake(self) -> float | None:
+        return 3600.0
+
+    def on_wake(self, now: float) -> None: ...
+
+    def set_back(self, by_s: float) -> None: ...

@@ -1,0 +1,72 @@
+"""Plugin and proxy in the router's report, as programs written for Weave Net 2 look for them."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+from tests.fakes.api_router import ApiRouter, running
+from tests.fakes.until import until
+from weave_cli.router_api.presence import tell_router
+
+PLUGIN = [
+    ("socket", "/run/docker/plugins/weave.sock"),
+    ("driver", "weave"),
+    ("mesh-socket", "/run/docker/plugins/weavemesh.sock"),
+    ("mesh-driver", "weavemesh"),
+]
+PROXY = [("address", "tcp://0.0.0.0:12375"), ("address", "unix:///var/run/weave/weave.sock")]
+
+
+async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -> None:
+    router = ApiRouter(tmp_path / "weave.db")
+    async with running(router) as ask:
+
+        async def read_report() -> Any:
+            return await (await ask("GET", "/report", headers={"Accept": "application/json"})).json()
+
+        async def render(template: str) -> str:
+            return await (await ask("GET", "/report", params={"format": template})).text()
+
+        async def wait_for(*running: str) -> Any:
+            for _ in range(1000):
+                report = await read_report()
+                if {"Plugin", "Proxy"} & report.keys() == set(running):
+                    return report
+                await asyncio.sleep(0.01)
+            raise AssertionError(report)
+
+        assert {"Plugin", "Proxy"}.isdisjoint(await read_report())
+        assert await render("{{json .Proxy}}") == "null"
+        assert (await ask("GET", "/proxyaddrs")).status == 404
+        address = f"127.0.0.1:{router.server.port}"
+        tasks = [
+            asyncio.create_task(tell_router(address, name, facts))
+            for name, facts in (("plugin", PLUGIN), ("proxy", PROXY))
+        ]
+        report = await wait_for("Plugin", "Proxy")
+        assert report["Proxy"] == {"Addresses": [address for _, address in PROXY]}
+        assert report["Plugin"] == {
+            "Config": {
+                "Socket": "/run/docker/plugins/weave.sock",
+                "MeshSocket": "/run/docker/plugins/weavemesh.sock",
+                "Enable": True,
+                "EnableV2": False,
+                "EnableV2Multicast": False,
+                "DNS": True,
+                "DefaultSubnet": "10.32.0.0/12",
+                "ProcPath": "",
+            },
+            "DriverName": "weave",
+            "MeshDriverName": "weavemesh",
+        }
+        assert await render("{{.Plugin.DriverName}}") == "weave"
+        assert await (await ask("GET", "/proxyaddrs")).text() == "".join(f"{one}\n" for _, one in PROXY)
+        assert (await ask("PUT", "/daemon/other")).status == 404
+        tasks[0].cancel()
+        await wait_for("Proxy")
+        stopping = asyncio.get_running_loop().time()
+    assert asyncio.get_running_loop().time() - stopping < 0.45, "a call that lasts must not hold up the end"
+    tasks[1].cancel()
+    await until(lambda: all(task.done() for task in tasks))

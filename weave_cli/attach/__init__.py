@@ -1,0 +1,1 @@
+"""Attaching running containers to the network, and registering their DNS names."""

@@ -1,0 +1,200 @@
+"""Claims addresses from the router for a container or this host, and releases them.
+
+Without a router, fixed addresses still work; the next router claims them when it starts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from functools import partial
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.lock import host_lock
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.deploy import preflight
+from weave_cli.deploy.router_call import explain_unreachable, explained, is_router_down
+from weave_cli.engine import fast_lookup
+from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable
+from weave_cli.net.ipv6 import derive_address6
+from weave_cli.router_api.responses import NoAllocator
+from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+
+#: The router's error message; "already in use" means an address outside its range.
+_HELD = re.compile(r"address \S+ (already in use|is already owned) by ([0-9a-f]{64})")
+_OUTSIDE = "already in use"
+
+
+def claim_addresses(
+    api: RouterClient,
+    owner: str,
+    specs: Sequence[AddressSpec],
+    settings: Settings,
+    reporter: Reporter,
+    *,
+    check_alive: bool,
+) -> tuple[Cidr, ...]:
+    """Claim fixed addresses, if a router runs, and allocate the others; returns them in order."""
+    check_assignable(specs)
+
+    def claim(spec: AddressSpec) -> Cidr:
+        match spec:
+            case Fixed(cidr):
+                preflight.warn_of_overlap(cidr, reporter)
+                if check_alive:
+                    claim_from_dead_container(api, owner, cidr, settings)
+                else:
+                    api.claim(owner, cidr, check_alive=False)
+                return cidr
+            case FromSubnet(subnet):
+                reporter.progress("waiting for an address")
+                try:
+                    return api.allocate(subnet, ident=owner, check_alive=check_alive)
+                except NoAllocator as problem:
+                    raise UsageProblem(
+                        "IP address allocation must be enabled to use 'net:'",
+                        hint="Give a fixed address, or launch with --ipalloc-range.",
+                        code=problem.code,
+                    ) from problem
+
+    cidrs: list[Cidr] = []
+    for spec in specs:
+        try:
+            cidrs.append(_wait_and_retry(partial(claim, spec), reporter))
+        except RouterUnreachable as problem:
+            if isinstance(spec, FromSubnet) or not is_router_down(settings):
+                raise explain_unreachable(problem, settings) from problem
+            assert isinstance(spec, Fixed)
+            cidrs.append(spec.cidr)
+    return tuple(cidrs)
+
+
+def find_addresses(
+    api: RouterClient, owner: str, specs: Sequence[AddressSpec], settings: Settings
+) -> tuple[tuple[Cidr, ...], tuple[Cidr, ...]]:
+    """The owner's allocated addresses in the given subnets, and all addresses that the specs mean."""
+    allocated: list[Cidr] = []
+    cidrs: list[Cidr] = []
+    for spec in specs:
+        match spec:
+            case Fixed(cidr):
+                cidrs.append(cidr)
+            case FromSubnet(subnet):
+                with explained(settings):
+                    found = api.find_owned(owner, subnet)
+                allocated += found
+                cidrs += found
+    # Overlapping subnets yield the same address twice.
+    return tuple(dict.fromkeys(allocated)), tuple(dict.fromkeys(cidrs))
+
+
+def check_still_owned(
+    api: RouterClient, owner: str, specs: Sequence[AddressSpec], cidrs: Sequence[Cidr], settings: Settings
+) -> None:
+    """Raise RouterProblem if `weave reset` released the addresses while this command waited."""
+    for spec, cidr in zip(specs, cidrs, strict=True):
+        if isinstance(spec, FromSubnet):
+            with explained(settings):
+                is_owned = cidr in api.find_owned(owner, spec.subnet)
+            if not is_owned:
+                raise RouterProblem(f"the address {cidr} was released meanwhile", hint="Try again.")
+
+
+def warn_of_missing_addresses(
+    subject: str, owner: str, cidrs: Sequence[Cidr], had: Collection[Cidr], reporter: Reporter
+) -> None:
+    """Say which addresses were not there to be removed: one was mistyped, and the one that was meant stays.
+
+    subject: what the message calls the owner.
+    """
+    absent = " ".join(str(cidr) for cidr in cidrs if cidr not in had)
+    if absent or not cidrs:
+        reporter.notice(
+            f"{subject} did not have {absent or 'an allocated address there'};"
+            f" 'weave ps {owner}' lists the addresses it has.",
+            NoticeCode.NOTHING_TO_DO,
+        )
+
+
+def release_all(api: RouterClient, owner: str, allocated: Sequence[Cidr], cidrs: Sequence[Cidr]) -> None:
+    """Release allocated addresses, and fixed ones that the router knows."""
+    for cidr in cidrs:
+        try:
+            api.release(owner, cidr.address)
+        except RouterProblem:
+            if cidr in allocated:
+                raise
+
+
+def release_old_addresses(api: RouterClient, container_id: str, current: Collection[Cidr]) -> None:
+    """Release the addresses that a container had before it was restarted, except for its current ones.
+
+    Otherwise they stay allocated, and the plugin registers names for them.
+    """
+    with suppress(RouterProblem):
+        for cidr in api.list_owned().get(container_id, ()):
+            if cidr not in current:
+                api.release(container_id, cidr.address)
+
+
+def find_obtained(api: RouterClient, owner: str, specs: Sequence[AddressSpec]) -> list[Cidr]:
+    """Ask the router for addresses of the owner: an interrupt may have hidden its answer."""
+    found: list[Cidr] = []
+    for spec in specs:
+        match spec:
+            case Fixed(cidr):
+                found.append(cidr)
+            case FromSubnet(subnet):
+                with suppress(RouterProblem):
+                    found += api.find_owned(owner, subnet)
+    return found
+
+
+def _wait_and_retry(ask: Callable[[], Cidr], reporter: Reporter) -> Cidr:
+    """If the router does not answer, wait for a `weave launch` that is running, and try again."""
+    try:
+        return ask()
+    except RouterUnreachable:
+        with host_lock(reporter) as has_waited:
+            pass
+        if not has_waited:
+            raise
+    return ask()
+
+
+def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, settings: Settings) -> None:
+    """Claim a fixed address, also from a container that no longer exists.
+
+    The plugin releases such addresses only a moment after the container was removed. A stopped container
+    keeps addresses inside the allocation range for a while (see AddressReaper), but not others. Raises
+    RouterProblem if the address is in use.
+    """
+    try:
+        api.claim(owner, cidr, check_alive=True)
+    except RouterUnreachable:
+        raise
+    except RouterProblem as problem:
+        held = _HELD.search(problem.message)
+        if held is None or not _is_dead(held[2], settings, is_outside=held[1] == _OUTSIDE):
+            raise
+        with suppress(RouterProblem):  # the plugin may have released it already
+            api.release(held[2], cidr.address)
+        api.claim(owner, cidr, check_alive=True)
+
+
+def _is_dead(container_id: str, settings: Settings, *, is_outside: bool) -> bool:
+    found = fast_lookup.find_our_container(settings, container_id)
+    return found is None or (is_outside and found.status in ("exited", "dead"))
+
+
+def with_ipv6(api: RouterClient, cidrs: Sequence[Cidr]) -> list[Cidr]:
+    """These addresses, then the IPv6 addresses that go with them after `weave launch --ipv6`."""
+    found = list(cidrs)
+    with suppress(RouterProblem):  # fixed addresses need no router
+        found += (
+            derive_address6(subnet, cidr.address) for cidr in cidrs if (subnet := api.find_subnet6(cidr))
+        )
+    return found

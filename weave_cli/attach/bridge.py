@@ -1,0 +1,95 @@
+"""Creates and removes the weave bridge without a router, and configures firewalld and network managers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.plan import PlannedAction, removal, removals
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.host import network
+from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.firewall import firewalld
+from weave_cli.host.firewall.iptables import list_our_chains
+from weave_cli.host.firewall.nftables import has_foreign_filter
+from weave_cli.host.firewall.probe_results import BridgeTrial
+from weave_cli.host.firewall.probes import try_bridge
+from weave_cli.host.firewall.rules import Exposure, FirewallFacts
+from weave_cli.host.system import network_managers, run_directory
+from weave_cli.net.addresses import Cidr
+
+
+def ensure_bridge(settings: Settings, reporter: Reporter) -> None:
+    """Create the bridge if no router has done so yet; the router completes it later."""
+    if read_bridge() is None:
+        accept_bridges(reporter)
+        network.prepare_bridge(settings.mtu_bytes, firewall_facts(settings))
+
+
+def accept_bridges(reporter: Reporter) -> None:
+    """Make firewalld accept traffic between containers, and network managers ignore our interfaces."""
+    _warn_on_failure(firewalld.accept_bridges, reporter, NoticeCode.FIREWALL)
+    _warn_on_failure(network_managers.configure, reporter, NoticeCode.NOTE)
+
+
+def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
+    """Warn if the host's firewall drops packets between its containers. Takes a second.
+
+    subnet: of the containers.
+    """
+    with suppress(HostProblem):
+        trial = try_bridge(subnet) if has_foreign_filter() else BridgeTrial(passes=True)
+        if not trial.passes:
+            who = trial.dropper or "a firewall rule"
+            reporter.notice(
+                f"WARNING: containers of this host do not reach each other: {who} drops their packets."
+                " See 'weave doctor'.",
+                NoticeCode.FIREWALL,
+            )
+
+
+def warn_of_ipv6_filter(reporter: Reporter) -> None:
+    """Call this when containers get IPv6 addresses."""
+    if firewalld.drops_bridged_ipv6():
+        reporter.notice(
+            "WARNING: containers do not reach each other by IPv6: firewalld's reverse path filter drops their"
+            " packets. See 'weave doctor'.",
+            NoticeCode.FIREWALL,
+        )
+
+
+def tear_down(reporter: Reporter) -> None:
+    """Remove bridges, interfaces and firewall rules, and their configuration in other programs."""
+    network.tear_down()
+    run_directory.remove_files()
+    _warn_on_failure(firewalld.release_bridges, reporter, NoticeCode.FIREWALL)
+    _warn_on_failure(network_managers.remove_files, reporter, NoticeCode.NOTE)
+
+
+def list_bridge_removals() -> Iterator[PlannedAction]:
+    """What `tear_down` removes."""
+    yield from removals("chain", list_our_chains)
+    yield from removals("device", network.list_our_devices)
+    for zone, name in firewalld.list_bindings():
+        yield removal("interface", name, f"from firewalld's zone {zone}")
+    yield from removals("file", network_managers.list_files)
+    yield from removals("file", run_directory.list_files)
+
+
+def firewall_facts(settings: Settings, exposures: tuple[Exposure, ...] = ()) -> FirewallFacts:
+    return FirewallFacts(
+        mesh_port=settings.port,
+        docker_bridge=settings.docker_bridge,
+        control_address=settings.http_address,
+        exposures=exposures,
+    )
+
+
+def _warn_on_failure(act: Callable[[], None], reporter: Reporter, code: NoticeCode) -> None:
+    try:
+        act()
+    except HostProblem as problem:
+        reporter.notice(f"WARNING: {problem.message}\n{problem.hint}", code)

@@ -1,0 +1,276 @@
+"""Attaches a running container to the weave network, and detaches it.
+
+Only changes to the kernel take the lock of this host, because an address may take long to get. On errors and
+interrupts, interface, addresses and names are restored.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import partial
+from pathlib import Path
+
+from weave_cli.attach.address_claims import (
+    check_still_owned,
+    claim_addresses,
+    find_addresses,
+    find_obtained,
+    release_all,
+    release_old_addresses,
+    warn_of_missing_addresses,
+    with_ipv6,
+)
+from weave_cli.attach.bridge import ensure_bridge
+from weave_cli.attach.dns import add_container_names, remove_container_names
+from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, rewrite_hosts
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.host_files import on_host
+from weave_cli.base.interrupts import FINISHED, undoing, undone_by, uninterruptible
+from weave_cli.base.lock import host_lock, owner_lock
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.deploy import own_containers
+from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import RunningContainer
+from weave_cli.host.devices.guest import (
+    attach_guest,
+    detach_guest,
+    read_guest,
+    read_guest_of_docker,
+    release_entrypoint,
+    restore_guest,
+)
+from weave_cli.host.netlink.netns import is_in_our_namespace
+from weave_cli.net.addresses import AddressSpec, Cidr, Fixed
+from weave_cli.router_api.sync import RouterClient
+
+
+class OnFailure(Enum):
+    """What to do with a container that cannot be attached."""
+
+    LEAVE = auto()
+    KILL = auto()
+    KILL_PROCESS = auto()
+    """Docker sees a crash, and applies the restart policy."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttachOptions:
+    rewrites_hosts: bool = False
+    extra_hosts: tuple[ExtraHost, ...] = ()
+    """Lines for the rewritten /etc/hosts."""
+    wants_multicast_route: bool = True
+    wants_dns: bool = True
+    on_failure: OnFailure = OnFailure.LEAVE
+
+
+def attach(
+    client: Docker,
+    settings: Settings,
+    name: str,
+    specs: Sequence[AddressSpec],
+    options: AttachOptions,
+    reporter: Reporter,
+) -> tuple[Cidr, ...]:
+    """Attach a container and return its addresses, in the order of the specs.
+
+    If a Docker network has put it into a subnet already, it stays there with the address that it has.
+    """
+    found = lookup.get_running(client, name)
+    api = RouterClient(settings.http_address)
+    with undone_by(partial(_kill, client, found, options.on_failure)), owner_lock(found.id, reporter):
+        with naming_container(found.pid, name):
+            present = find_present(api, found.pid, found.name, specs)
+        for cidr in present.values():
+            reporter.notice(
+                f"{found.name} is on that network already, with {cidr}.", NoticeCode.NOTHING_TO_DO
+            )
+        wanted = [spec for spec in specs if spec not in present]
+        attached = iter(_attach(client, settings, found, name, wanted, options, reporter) if wanted else ())
+        if not wanted:
+            with naming_container(found.pid, name):
+                release_entrypoint(found.pid)
+    return tuple(present[spec] if spec in present else next(attached) for spec in specs)
+
+
+def _attach(
+    client: Docker,
+    settings: Settings,
+    found: RunningContainer,
+    name: str,
+    specs: Sequence[AddressSpec],
+    options: AttachOptions,
+    reporter: Reporter,
+) -> tuple[Cidr, ...]:
+    api = RouterClient(settings.http_address)
+    with _undo_on_failure(api, found, name, specs) as before:
+        cidrs = claim_addresses(api, found.id, specs, settings, reporter, check_alive=True)
+        if before is None and found.has_ended_before:
+            release_old_addresses(api, found.id, cidrs)
+        both = with_ipv6(api, cidrs)
+        with host_lock(reporter) as has_waited, uninterruptible():
+            # The container may have been restarted while we waited for addresses.
+            if lookup.get_running(client, found.id).pid != found.pid:
+                raise HostProblem(
+                    f"Container {name} died",
+                    hint="It was started again meanwhile; try again.",
+                    code=Code.CONTAINER_DIED,
+                )
+            if has_waited:
+                check_still_owned(api, found.id, specs, cidrs, settings)
+            ensure_bridge(settings, reporter)
+            if options.rewrites_hosts:
+                _rewrite_hosts(found, both, options.extra_hosts)
+            with naming_container(found.pid, name):
+                mac = _derive_mac(found.id, cidrs[0])
+                attach_guest(found.pid, both, wants_multicast_route=options.wants_multicast_route, mac=mac)
+        if options.wants_dns:
+            add_container_names(api, found, both)
+        with naming_container(found.pid, name):
+            release_entrypoint(found.pid)  # the entrypoint wrapper waits for this
+    return cidrs
+
+
+def _derive_mac(container_id: str, cidr: Cidr) -> str:
+    """The same locally administered MAC address after each restart, so that neighbour caches stay valid.
+
+    After a reboot, the container's announcement is sent before other hosts are connected. The IP address
+    alone would not be unique: it can move to another container while the interface stays. Nor would the ID,
+    which a copy of this host has as well.
+    """
+    first, *rest = hashlib.sha256(f"weave attach {container_id} {cidr.address}".encode()).digest()[:6]
+    return bytes((first & 0xFC | 0x02, *rest)).hex(":")
+
+
+def find_present(
+    api: RouterClient, pid: int, name: str, specs: Sequence[AddressSpec]
+) -> dict[AddressSpec, Cidr]:
+    """Specs of subnets that the container is in by a Docker network, with its address there.
+
+    A second interface in the same subnet would answer ARP requests for the first one, and replies would leave
+    by either. Raises UsageProblem for another address in such a subnet.
+    """
+    of_docker = {cidr.network: cidr for cidr in read_guest_of_docker(pid)}
+    if not of_docker:
+        return {}
+    # Earlier versions attached such containers; those stay as they are.
+    attached = {cidr.network for cidr in read_guest(pid) or ()}
+    present: dict[AddressSpec, Cidr] = {}
+    for spec in specs:
+        subnet = _find_subnet(api, spec)
+        cidr = None if subnet is None or subnet.network in attached else of_docker.get(subnet.network)
+        if cidr is None:
+            continue
+        if isinstance(spec, Fixed) and spec.cidr != cidr:
+            raise UsageProblem(
+                f"{name} is on that network already, with {cidr}, and cannot have {spec.cidr} as well",
+                hint="Docker can replace the address: 'docker network disconnect', then"
+                " 'docker network connect --ip'.",
+                code=Code.BAD_ADDRESS,
+            )
+        present[spec] = cidr
+    return present
+
+
+def _find_subnet(api: RouterClient, spec: AddressSpec) -> Cidr | None:
+    """None if only the router knows, and does not tell."""
+    if isinstance(spec, Fixed):
+        return spec.cidr
+    if spec.subnet is not None:
+        return spec.subnet
+    with suppress(RouterProblem):
+        return api.default_subnet()
+    return None
+
+
+def detach(
+    client: Docker, settings: Settings, name: str, specs: Sequence[AddressSpec], reporter: Reporter
+) -> tuple[Cidr, ...]:
+    """Remove addresses, and the interface with the last one; returns the addresses that the specs mean."""
+    found = lookup.get_running(client, name)
+    api = RouterClient(settings.http_address)
+    with owner_lock(found.id, reporter):
+        allocated, cidrs = find_addresses(api, found.id, specs, settings)
+        with host_lock(reporter), uninterruptible(FINISHED):
+            had = allocated
+            with naming_container(found.pid, name):
+                if not is_in_our_namespace(found.pid):
+                    had += read_guest(found.pid) or ()
+                    detach_guest(found.pid, cidrs)
+            remove_container_names(api, found.id, cidrs)
+            release_all(api, found.id, allocated, cidrs)
+    warn_of_missing_addresses(name, name, cidrs, had, reporter)
+    return cidrs
+
+
+@contextmanager
+def naming_container(pid: int, name: str) -> Iterator[None]:
+    """Turn kernel errors into errors that name the container, or say that it died."""
+    try:
+        yield
+    except (ProcessLookupError, HostProblem) as problem:
+        if not isinstance(problem, HostProblem) or not Path(f"/proc/{pid}").exists():
+            raise HostProblem(
+                f"Container {name} died", hint=f"See 'docker logs {name}'.", code=Code.CONTAINER_DIED
+            ) from problem
+        raise HostProblem(
+            f"Failure during network configuration for container {name}:\n{problem.message}",
+            hint=problem.hint,
+            code=Code.KERNEL,
+        ) from problem
+
+
+def _rewrite_hosts(found: RunningContainer, cidrs: Sequence[Cidr], extra: Sequence[ExtraHost]) -> None:
+    if found.hosts_path:
+        path = on_host(found.hosts_path)
+        linked = read_linked(path, found.links)
+        content = render_hosts(found.hostname, found.domainname, cidrs, extra, linked)
+        rewrite_hosts(path, content, is_linked=bool(linked))
+
+
+@contextmanager
+def _undo_on_failure(
+    api: RouterClient, found: RunningContainer, name: str, specs: Sequence[AddressSpec]
+) -> Iterator[tuple[Cidr, ...] | None]:
+    """On errors and interrupts, restore the interface and release addresses that it did not have before.
+
+    Yields these earlier addresses; None if the container has no interface yet.
+    """
+    with naming_container(found.pid, name):
+        is_ours = is_in_our_namespace(found.pid)
+        before = None if is_ours else read_guest(found.pid)
+    if is_ours:
+        raise HostProblem(
+            "Container is running in the host network namespace, and therefore cannot be\n"
+            "connected to weave. Perhaps the container was started with --net=host.",
+            code=Code.CONTAINER_ON_HOST,
+        )
+    try:
+        yield before
+    except BaseException as problem:
+        with undoing(problem):
+            with suppress(HostProblem):
+                restore_guest(found.pid, before)
+            for cidr in find_obtained(api, found.id, specs):
+                if before is None or cidr not in before:
+                    with suppress(RouterProblem):
+                        api.release(found.id, cidr.address)
+                    with suppress(RouterProblem):
+                        api.remove_names(found.id, cidr.address)
+        raise
+
+
+def _kill(client: Docker, found: RunningContainer, on_failure: OnFailure) -> None:
+    if on_failure is OnFailure.KILL:
+        own_containers.kill_container(client, found.id)
+    elif on_failure is OnFailure.KILL_PROCESS:
+        with suppress(ProcessLookupError):
+            os.kill(found.pid, signal.SIGKILL)

@@ -1,0 +1,119 @@
+"""weaveDNS: options for `docker run`, and the names of attached containers.
+
+Some users run `dns-args` with every `docker run`, so this module imports little at the start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import HostProblem, RouterProblem
+from weave_cli.base.names import DEFAULT_DOMAIN
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.host.netlink.interfaces import find_dns_address
+from weave_cli.net.addresses import Cidr
+from weave_cli.router_api.endpoints import get_dns_listener
+from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+
+if TYPE_CHECKING:
+    from weave_cli.engine.facts import RunningContainer
+
+#: The kernel's limit.
+_LONGEST_HOSTNAME: Final = 64
+
+_DNS_PORT: Final = 53
+
+
+def _scan_run_arguments(words: Sequence[str]) -> dict[str, str]:
+    """The options of a `docker run` that concern names, with their values; the last of a kind wins."""
+    found = {}
+    rest = iter(words)
+    for word in rest:
+        option, equals, value = word.partition("=")
+        if option in ("--name", "--hostname", "-h", "--dns-search"):
+            found["--hostname" if option == "-h" else option] = value if equals else next(rest, "")
+        elif option == "--without-dns":
+            found[option] = ""
+    return found
+
+
+def make_dns_arguments(words: Sequence[str], settings: Settings, reporter: Reporter) -> str:
+    """Options such as `--dns=A --dns-search=D` for `docker run`; empty if weaveDNS is disabled.
+
+    words: other arguments of the same `docker run`, if the caller passes them.
+    """
+    given = _scan_run_arguments(words)
+    domain = None if "--without-dns" in given else _find_domain(settings)
+    if domain is None:
+        return ""
+    arguments = [f"--dns={get_dns_address(settings)}"]
+    is_named = "--hostname" in given
+    name = given.get("--name")
+    if name and not is_named:
+        hostname = f"{name}.{domain.rstrip('.')}"
+        if len(hostname) > _LONGEST_HOSTNAME:
+            reporter.notice(
+                f"Container name too long to be used as hostname: {name}", NoticeCode.NAME_TOO_LONG
+            )
+        else:
+            arguments.append(f"--hostname={hostname}")
+            is_named = True
+    if "--dns-search" not in given:
+        arguments.append("--dns-search=." if is_named else f"--dns-search={domain}")
+    return " ".join(arguments)
+
+
+def get_dns_address(settings: Settings) -> str:
+    """Where containers reach weaveDNS; raises HostProblem if Docker's bridge has no address."""
+    return find_dns_server(settings)[0]
+
+
+def find_dns_server(settings: Settings) -> tuple[str, int]:
+    """Address and port of weaveDNS: the router's answer, or port 53 on Docker's bridge."""
+    with suppress(RouterProblem):
+        host, _, port = RouterClient(settings.http_address).send(get_dns_listener()).rpartition(":")
+        if host != "0.0.0.0":
+            return host, int(port)
+    address = find_dns_address(settings.docker_bridge)
+    if address is None:
+        raise HostProblem(
+            f"the bridge {settings.docker_bridge} has no address",
+            hint="Is Docker running? Name its bridge in DOCKER_BRIDGE if it is another one.",
+            code=Code.BRIDGE_MISSING,
+        )
+    return address, _DNS_PORT
+
+
+def _find_domain(settings: Settings) -> str | None:
+    """The router's domain, the default one if it does not answer, or None if weaveDNS is disabled."""
+    try:
+        return RouterClient(settings.http_address).find_domain()
+    except RouterUnreachable:
+        return DEFAULT_DOMAIN
+
+
+def add_container_names(api: RouterClient, found: RunningContainer, cidrs: Sequence[Cidr]) -> None:
+    """Register the container's names for the addresses, unless there is no router or no weaveDNS."""
+    for fqdn in list_names(api, found):
+        for cidr in cidrs:
+            with suppress(RouterProblem):
+                api.add_name(found.id, cidr.address, fqdn, check_alive=True, is_hostname=fqdn == found.fqdn)
+
+
+def remove_container_names(api: RouterClient, container_id: str, cidrs: Sequence[Cidr]) -> None:
+    """Remove all of its names for the addresses, which other containers may get now."""
+    for cidr in cidrs:
+        with suppress(RouterProblem):
+            api.remove_names(container_id, cidr.address)
+
+
+def list_names(api: RouterClient, found: RunningContainer) -> tuple[str, ...]:
+    domain = None
+    if found.is_proxied:
+        with suppress(RouterProblem):
+            domain = api.find_domain()
+    return found.list_names(domain)

@@ -1,0 +1,96 @@
+"""Writes the /etc/hosts of containers that `weave attach` or the proxy attaches."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.net.addresses import Cidr, format_address
+
+_DEFAULTS: Final = """
+# default localhost entries
+127.0.0.1       localhost
+::1             ip6-localhost ip6-loopback
+fe00::0         ip6-localnet
+ff00::0         ip6-mcastprefix
+ff02::1         ip6-allnodes
+ff02::2         ip6-allrouters
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraHost:
+    """An argument of `--add-host NAME:ADDRESS`."""
+
+    name: str
+    address: str
+
+
+def parse_extra_host(text: str) -> ExtraHost:
+    """Parse `NAME:ADDRESS` as docker run does; the address may be IPv6. Raises UsageProblem."""
+    name, colon, address = text.partition(":")
+    # A line break would inject further lines.
+    if not (name and colon and address) or text.split() != [text]:
+        raise UsageProblem(
+            f"bad format for add-host: {text!r}", hint="Use NAME:ADDRESS.", code=Code.BAD_ADDRESS
+        )
+    return ExtraHost(name, address)
+
+
+def read_linked(path: Path, links: Collection[str]) -> tuple[str, ...]:
+    """The lines that Docker wrote into the container's /etc/hosts for `--link`; links: names that it gave."""
+    if not links:
+        return ()
+    try:
+        lines = path.read_text().splitlines()
+    except (OSError, UnicodeDecodeError):
+        return ()  # writing reports it
+    return tuple(line for line in lines if not set(links).isdisjoint(line.partition("#")[0].split()[1:]))
+
+
+def render_hosts(
+    hostname: str,
+    domainname: str,
+    cidrs: Sequence[Cidr],
+    extra: Sequence[ExtraHost] = (),
+    linked: Sequence[str] = (),
+) -> str:
+    """The container's own names, those of --add-host and --link, and localhost.
+
+    linked: from `read_linked`. They stay as they are, or Docker would not find them to update them.
+    """
+    fqdn = f"{hostname}.{domainname}".rstrip(".")
+    name = fqdn.partition(".")[0]
+    names = name if name == fqdn else f"{fqdn} {name}"
+    own = "".join(f"{format_address(cidr.address)}    {names}\n" for cidr in cidrs)
+    added = "".join(f"{one.address}     {one.name}\n" for one in extra)
+    added += "".join(f"{line}\n" for line in linked)
+    return (
+        f"# created by Weave - BEGIN\n# container hostname\n{own}\n"
+        f"# static names added with --add-host\n{added}{_DEFAULTS}# created by Weave - END\n"
+    )
+
+
+def rewrite_hosts(path: Path, content: str, *, is_linked: bool = False) -> None:
+    """Replace the container's /etc/hosts so that Docker cannot overwrite it.
+
+    The container keeps the inode that is mounted now, so that one gets the content. Docker later writes to
+    the path, which therefore gets a new file.
+
+    is_linked: Docker may write, because linked containers can get other addresses.
+    """
+    try:
+        path.write_text(content)
+        if is_linked:
+            return
+        path.unlink()
+        path.write_text(content)
+        path.chmod(0o644)
+    except OSError as problem:
+        raise DockerProblem(
+            f"cannot write {path}, the container's /etc/hosts: {problem.strerror}"
+        ) from problem

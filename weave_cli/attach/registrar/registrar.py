@@ -1,0 +1,273 @@
+"""Keeps the router's DNS names and addresses in step with containers that start, stop and are renamed.
+
+The router knows no containers. Plugin and proxy each run a Registrar, as either may run without the other;
+they differ in which containers they name, and in where they find the addresses of these.
+
+One queue serializes Docker's events and `resync`, which compares all names after each subscription and each
+return of the router. Work is delayed a little so that it does not compete with `docker run` for the
+processors: a container is inspected shortly after its start, and skipped if it has ended by then.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Set
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from weave_cli.attach.registrar.address_reaper import AddressReaper
+from weave_cli.attach.registrar.attached_addresses import claim_attached
+from weave_cli.attach.registrar.dns_names import DnsName, read_registered
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.daemon.program import supervise
+from weave_cli.daemon.tasks import cancel
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import list_running_networks
+from weave_cli.engine.events import ContainerEvent, Event
+from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.lookup import find_running
+from weave_cli.net.addresses import format_address
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.sync import RouterUnreachable
+
+log = logging.getLogger(__name__)
+
+#: Many containers end immediately; this delay saves naming them.
+_UPDATE_DELAY_S: Final = 0.05
+#: After this time `docker run --rm` has removed the container.
+_REMOVAL_DELAY_S: Final = 0.5
+_RETRY_S: Final = 5.0
+
+
+class Registrar(ABC):
+    """Give it Docker's subscriptions and events, and run it."""
+
+    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient, monitor: RouterMonitor) -> None:
+        self._docker = docker
+        self._router = router
+        self._monitor = monitor
+        self._reaper = AddressReaper(docker, router)
+        self._queue: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
+        self._has_retry = False
+        #: Containers to inspect once they run.
+        self._starting: set[str] = set()
+        self._died: set[str] = set()
+        #: Stopped containers for which somebody else may have registered names.
+        self._maybe_named: set[str] = set()
+        #: Stopped containers whose names the router was not told to remove. After a restart it answers with
+        #: former names for a while.
+        self._unreported: set[str] = set()
+        #: Containers that were renamed while the router was away, and their former names.
+        self._renamed: list[tuple[str, str]] = []
+        #: Names that we registered. Only these may be removed while a container runs.
+        self._names: dict[str, Set[DnsName]] = {}
+        monitor.add_listener(self.resync)
+
+    @abstractmethod
+    async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
+        """Those that may need names; running: ids of the networks of each container."""
+
+    @abstractmethod
+    async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
+        """The names that it should have."""
+
+    def _is_ours(self, container_id: str) -> bool:
+        """Whether we remove its names when it stops, also those that others registered."""
+        return True
+
+    def _has_names(self, container_id: str) -> bool:
+        return container_id in self._names
+
+    def _remember(self, container_id: str, names: Set[DnsName]) -> None:
+        self._names[container_id] = names
+
+    def on_event(self, event: Event) -> None:
+        self._reaper.on_event(event)
+        if self._is_ours(event.container_id):
+            self._queue.put_nowait(partial(self._handle, event))
+
+    def resync(self) -> None:
+        """Compare everything: events or the router's data may have been lost."""
+        self._reaper.resync()
+        self._queue.put_nowait(self._compare_all)
+
+    async def run(self) -> None:
+        reaping = supervise("addresses of stopped containers", self._reaper.run)
+        try:
+            while True:
+                work = await self._queue.get()
+                try:
+                    await work()
+                except DockerProblem as problem:
+                    log.warning("%s", problem)
+                    self._compare_later()  # the comparison finds whatever was missed
+        finally:
+            await cancel(reaping)
+
+    @property
+    def _domain(self) -> str | None:
+        """None if weaveDNS is off, and while the router is away: a resync follows its return."""
+        return None if self._monitor.contact is None else self._monitor.contact.domain
+
+    def _schedule(self, delay_s: float, work: Callable[[], Awaitable[None]]) -> None:
+        asyncio.get_running_loop().call_later(delay_s, self._queue.put_nowait, work)
+
+    def _compare_later(self) -> None:
+        if not self._has_retry:
+            self._has_retry = True
+            self._schedule(_RETRY_S, self._compare_all)
+
+    async def _handle(self, event: Event) -> None:
+        if not isinstance(event, ContainerEvent):
+            return
+        container_id = event.container_id
+        has_died = container_id in self._died
+        if event.action == "start":
+            self._died.discard(container_id)
+            await self._withdraw_maybe_named(container_id)  # now, because it may be named again soon
+            # It may have been restarted and named before its `die` event arrived.
+            if has_died or container_id in self._starting:
+                self._update_later(container_id, _UPDATE_DELAY_S)
+        elif event.action == "rename" and self._has_names(container_id):
+            await self._update(container_id, old_name=event.old_name)
+        elif event.action in ("die", "destroy"):
+            self._starting.discard(container_id)
+            (self._died.add if event.action == "die" else self._died.discard)(container_id)
+            if self._has_names(container_id):
+                await self._withdraw(container_id)
+            elif not has_died:
+                self._maybe_named.add(container_id)
+                self._schedule(_REMOVAL_DELAY_S, partial(self._withdraw_maybe_named, container_id))
+
+    def _update_later(self, container_id: str, delay_s: float) -> None:
+        """Update its names, unless that was done or it has ended by then."""
+
+        async def update() -> None:
+            if container_id in self._starting:
+                await self._update(container_id)
+
+        self._starting.add(container_id)
+        self._schedule(delay_s, update)
+
+    async def _update(self, container_id: str, *, old_name: str = "") -> None:
+        """Inspect one container and update its names."""
+        domain = self._domain
+        if old_name and self._monitor.contact is None:
+            self._renamed.append((container_id, old_name))
+        if domain is None or (found := await self._docker.call(find_running, container_id)) is None:
+            return
+        self._starting.discard(container_id)
+        wanted = await self._find_wanted(found, domain)
+        present = self._names.get(container_id, frozenset())
+        if old_name:  # `weave attach` may have registered it
+            present = present | (await self._find_wanted(replace(found, name=old_name), domain) - wanted)
+        self._remember(container_id, wanted)
+        kept = {name.address for name in wanted}
+        for name in sorted(present - wanted):
+            await self._remove(name, with_address=name.address not in kept)
+        for name in sorted(wanted - present):
+            await self._add(name)
+
+    async def _withdraw_maybe_named(self, container_id: str) -> None:
+        if container_id in self._maybe_named:
+            await self._withdraw(container_id)
+
+    async def _withdraw(self, container_id: str) -> None:
+        """Remove all names of a container, including those that commands registered."""
+        self._maybe_named.discard(container_id)
+        self._remember(container_id, frozenset())
+        del self._names[container_id]
+        if self._monitor.contact is None:
+            self._unreported.add(container_id)
+        elif self._domain is not None:
+            await self._remove_all(container_id)
+
+    async def _compare_all(self) -> None:
+        """Compare the names that should exist with those that the router has.
+
+        The router is asked first, or a container that starts in between would look dead.
+        """
+        self._has_retry = False
+        if self._monitor.contact is not None:
+            with self._logging_failure("register the addresses of attached containers"):
+                if not await claim_attached(self._docker, self._router):
+                    self._compare_later()
+        if (domain := self._domain) is None:
+            return
+        unreported, self._unreported = self._unreported, set()
+        for container_id in unreported:
+            await self._remove_all(container_id)
+        renamed, self._renamed = self._renamed, []
+        for container_id, old_name in renamed:
+            await self._update(container_id, old_name=old_name)
+        try:
+            present = await read_registered(self._router)
+        except RouterProblem as problem:
+            log.warning("cannot compare names: %s", problem)
+            self._monitor.report_failure()
+            return
+        named = {name.container for name in present if self._is_ours(name.container)}
+        running = await self._docker.call(list_running_networks)
+        wanted: dict[str, Set[DnsName]] = {}
+        for container_id in sorted(await self._select(running)):
+            if (found := await self._docker.call(find_running, container_id)) is not None:
+                wanted[container_id] = await self._find_wanted(found, domain)
+        await self._replace_all(present, wanted, stopped=named.difference(running))
+
+    async def _replace_all(
+        self, present: Set[DnsName], wanted: dict[str, Set[DnsName]], stopped: Set[str]
+    ) -> None:
+        """Add missing names; remove outdated ones of ours, and all names of stopped containers.
+
+        Other names of running containers come from `weave dns-add` and stay, as do names whose owner is no
+        container, such as weave:extern.
+        """
+        old, new = (set[DnsName]().union(*names.values()) for names in (self._names, wanted))
+        for container_id in self._names.keys() | wanted.keys():
+            self._remember(container_id, wanted.get(container_id, frozenset()))
+        self._names = wanted
+        for container_id in sorted(stopped):
+            await self._remove_all(container_id)
+        for name in sorted((old - new) & present):
+            await self._remove(name)
+        for name in sorted(new - present):
+            await self._add(name)
+
+    async def _add(self, name: DnsName) -> None:
+        with self._logging_failure(f"register {name.fqdn}"):
+            await self._router.add_name(
+                name.container,
+                name.address,
+                name.fqdn,
+                local_subnet=name.local_subnet,
+                is_hostname=name.is_hostname,
+            )
+            log.info("%s is %s at %s", name.fqdn, name.container[:12], format_address(name.address))
+
+    async def _remove(self, name: DnsName, *, with_address: bool = False) -> None:
+        """with_address: remove all names for the address, which another container may get now."""
+        with self._logging_failure(f"withdraw {name.fqdn}"):
+            fqdn = None if with_address else name.fqdn
+            await self._router.remove_names(name.container, name.address, fqdn=fqdn)
+
+    async def _remove_all(self, container_id: str) -> None:
+        with self._logging_failure(f"withdraw the names of {container_id[:12]}"):
+            try:
+                await self._router.remove_names(container_id)
+            except RouterUnreachable:
+                self._unreported.add(container_id)
+                raise
+
+    @contextmanager
+    def _logging_failure(self, doing: str) -> Iterator[None]:
+        try:
+            yield
+        except RouterProblem as problem:
+            log.warning("cannot %s: %s", doing, problem)
+            if isinstance(problem, RouterUnreachable):
+                self._monitor.report_failure()

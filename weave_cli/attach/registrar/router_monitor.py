@@ -1,0 +1,83 @@
+"""Watches whether the router answers, and waits for it while the host boots."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from weave_cli.base.errors import RouterProblem
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.responses import Contact
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+#: Seconds after our start during which the router may still be starting.
+_GRACE_S: Final = 60.0
+_PAUSE_S: Final = 0.1
+_INTERVAL_S: Final = 2.0
+
+
+class RouterMonitor:
+    """Notifies listeners when the router appears, returns, or changes its identity.
+
+    In all of these cases it may have lost what we registered.
+    """
+
+    def __init__(self, router: AsyncRouterClient, *, interval_s: float = _INTERVAL_S) -> None:
+        self._router = router
+        self._interval_s = interval_s
+        self._listeners: list[Callable[[], None]] = []
+        self.contact: Contact | None = None
+        """The router as last seen; None while it is away."""
+
+    def add_listener(self, on_return: Callable[[], None]) -> None:
+        self._listeners.append(on_return)
+
+    def report_failure(self) -> None:
+        """Another request to the router failed: treat its next answer as a return."""
+        self.contact = None
+
+    async def run(self) -> None:
+        is_lost = False
+        while True:
+            try:
+                contact = await self._router.contact()
+            except RouterProblem as problem:
+                if not is_lost:
+                    log.warning("router unavailable: %s", problem)
+                is_lost, self.contact = True, None
+            else:
+                if contact != self.contact:
+                    log.info("router is available%s", " again" if is_lost else "")
+                    is_lost, self.contact = False, contact
+                    for on_return in self._listeners:
+                        on_return()
+            # Poll faster while it is away: others wait for its return.
+            await asyncio.sleep(self._interval_s if self.contact else self._interval_s / 4)
+
+
+class StartupGrace:
+    """Retries while the router may still be starting.
+
+    At boot Docker starts the router, the plugin and all containers at the same time, and does not retry a
+    container that fails for want of an address or a bridge. Later a missing router is an error at once.
+    """
+
+    def __init__(self, *, grace_s: float = _GRACE_S, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._ends_at = clock() + grace_s
+
+    async def retry(self, begin: Callable[[], Awaitable[T]], absence: type[Exception]) -> T:
+        """Return what `begin` returns; repeat it while it raises `absence` during the grace period."""
+        while True:
+            try:
+                return await begin()
+            except absence:
+                if self._clock() >= self._ends_at:
+                    raise
+            await asyncio.sleep(_PAUSE_S)

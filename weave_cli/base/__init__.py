@@ -1,0 +1,1 @@
+"""Errors, settings, constants and logging. Imports nothing else from the package."""

@@ -1,0 +1,17 @@
+"""How operations report progress and warnings. They never print."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from weave_cli.base.error_codes import NoticeCode
+
+
+class Reporter(Protocol):
+    """Implemented by output/progress.py for terminals, and by fakes in tests."""
+
+    def progress(self, text: str) -> None:
+        """Show the current step until the next one."""
+
+    def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
+        """Show a warning or note; `code` is for -o json."""

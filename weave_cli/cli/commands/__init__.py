@@ -1,0 +1,1 @@
+"""Commands for containers, DNS names, networks and peers."""

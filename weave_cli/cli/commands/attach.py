@@ -1,0 +1,95 @@
+"""The commands attach and detach."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+
+import click
+
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.options import (
+    add_host_option,
+    addresses_and_container,
+    multicast_option,
+    split_container,
+)
+from weave_cli.cli.framework.output_options import answer_addresses, dry_run_option, print_dry_run
+from weave_cli.cli.framework.session import docker_session
+
+
+@command("attach")
+@click.option("--rewrite-hosts", is_flag=True, help="Write addresses and name to its /etc/hosts")
+@add_host_option
+@multicast_option
+@click.option("--without-dns", is_flag=True, help="Do not add its name to weaveDNS")
+@click.option("--or-die", is_flag=True, hidden=True, help="Kill the container if that fails")
+@click.option("--or-kill", is_flag=True, hidden=True, help="Kill its process instead")
+@addresses_and_container
+def attach_command(
+    *,
+    arguments: tuple[str, ...],
+    rewrite_hosts: bool,
+    add_host: tuple[str, ...],
+    no_multicast_route: bool,
+    without_dns: bool,
+    or_die: bool,
+    or_kill: bool,
+) -> None:
+    """Attach a running container to the weave network.
+
+    Prints the addresses. ADDRESS is one of: a CIDR such as 10.2.1.1/24; net:10.2.1.0/24 for a free address
+    in that subnet; net:default (the default) for a free address in the default subnet. A container can have
+    several addresses.
+    """
+    specs, container = split_container(arguments)
+    with docker_session() as (docker, settings, progress):
+        from weave_cli.attach.container import AttachOptions, OnFailure, attach
+        from weave_cli.attach.hosts_file import parse_extra_host
+
+        options = AttachOptions(
+            rewrites_hosts=rewrite_hosts,
+            extra_hosts=tuple(map(parse_extra_host, add_host)),
+            wants_multicast_route=not no_multicast_route,
+            wants_dns=not without_dns,
+            on_failure=(OnFailure.KILL if or_die else OnFailure.KILL_PROCESS if or_kill else OnFailure.LEAVE),
+        )
+        # 'weave run' on another machine has started it, and passes --or-die.
+        with explaining_early_exit(container) if or_die else nullcontext():
+            cidrs = attach(docker, settings, container, specs, options, progress)
+    answer_addresses(cidrs)
+
+
+@command("detach")
+@dry_run_option
+@addresses_and_container
+def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
+    """Remove weave addresses from a running container.
+
+    Prints the addresses. Use the same ADDRESS as for 'weave attach'. Without any address left, the container
+    loses its weave interface.
+    """
+    specs, container = split_container(arguments)
+    with docker_session() as (docker, settings, progress):
+        if dry_run:
+            from weave_cli.cli.commands.dry_run import plan_detach
+
+            print_dry_run(plan_detach(docker, settings, container, specs))
+            return
+        from weave_cli.attach.container import detach
+
+        cidrs = detach(docker, settings, container, specs, progress)
+    answer_addresses(cidrs)
+
+
+@contextmanager
+def explaining_early_exit(name: str) -> Iterator[None]:
+    """Say that a container ended as soon as it was started; to start it again would not help."""
+    from weave_cli.engine.facts import NotRunning
+
+    try:
+        yield
+    except NotRunning as problem:
+        raise NotRunning(
+            f"{name} container ended as soon as it was started.", hint=f"See 'docker logs {name}'."
+        ) from problem

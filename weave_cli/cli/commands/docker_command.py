@@ -1,0 +1,83 @@
+"""Runs the user's docker command, which parses the options of `docker run`."""
+
+from __future__ import annotations
+
+import subprocess
+import uuid
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.interrupts import Interrupted, undoing, uninterruptible
+from weave_cli.base.names import RUN_LABEL
+from weave_cli.deploy.own_containers import remove_container
+from weave_cli.engine.client import Docker, list_container_rows
+
+_PROGRAM: Final = "docker"
+_GRACE_S: Final = 1.0
+
+
+class DockerCommandFailed(DockerProblem):
+    """docker has printed the reason to stderr."""
+
+    def __init__(self, subcommand: str, status: int) -> None:
+        super().__init__(f"docker {subcommand} failed with status {status}", code=Code.DOCKER_COMMAND)
+        self.exit_status = status
+
+
+def new_run_label() -> str:
+    """A unique label, to find the container before its name or id is known."""
+    return f"{RUN_LABEL}={uuid.uuid4().hex}"
+
+
+def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str] = ()) -> str:
+    """Run `docker OPTIONS run -d ARGUMENTS` and return the container's id. Its messages go to stderr.
+
+    An interrupt may leave a container with this label. Raises DockerCommandFailed with the exit status, and
+    DockerProblem if there is no docker command.
+    """
+    command = [_PROGRAM, *options, "run", f"--label={label}", "--detach", *arguments]
+    process: subprocess.Popen[str] | None = None
+    try:
+        # An interrupt during Popen would leave an untracked process.
+        with uninterruptible():
+            # Ctrl-C must not reach it: a session of its own.
+            process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True)
+        output, _ = process.communicate()
+    except OSError as problem:
+        raise DockerProblem(
+            f"cannot run {_PROGRAM}: {problem.strerror}",
+            hint="Install Docker's command line.",
+            code=Code.DOCKER_COMMAND,
+        ) from problem
+    except BaseException as problem:
+        if process is not None:
+            with undoing(problem):
+                _end(process)
+        raise
+    if process.returncode != 0:
+        raise DockerCommandFailed("run", process.returncode)
+    return output.strip()
+
+
+@contextmanager
+def removed_on_interrupt(client: Docker, label: str) -> Iterator[None]:
+    """Remove containers with this label if an interrupt occurs."""
+    try:
+        yield
+    except (Interrupted, KeyboardInterrupt) as problem:
+        with undoing(problem):
+            for row in list_container_rows(client, all=True, filters={"label": label}):
+                remove_container(client, row["Id"])
+        raise
+
+
+def _end(process: subprocess.Popen[str]) -> None:
+    """Wait, as Docker finishes creating a container after its client has gone; a pull is cancelled."""
+    try:
+        process.communicate(timeout=_GRACE_S)
+    except subprocess.TimeoutExpired:
+        process.terminate()
+        process.communicate()

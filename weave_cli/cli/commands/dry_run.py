@@ -1,0 +1,115 @@
+"""Lists what detach, hide and rmpeer would do, for `--dry-run`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+
+from weave_cli.attach.address_claims import find_addresses
+from weave_cli.attach.bridge import firewall_facts
+from weave_cli.attach.container import naming_container
+from weave_cli.attach.dns import list_names
+from weave_cli.base.errors import RouterProblem
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
+from weave_cli.base.plan import PlannedAction, removal
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report
+from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker
+from weave_cli.host.devices.bridge import read_exposures
+from weave_cli.host.devices.guest import read_guest
+from weave_cli.host.firewall.rules import wanted_chains
+from weave_cli.host.netlink.netns import is_in_our_namespace
+from weave_cli.net.addresses import AddressSpec, Cidr, format_address
+from weave_cli.router_api.report.report_states import list_owners, living_names
+from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.sync import RouterClient
+
+
+def plan_takeover(
+    settings: Settings, peers: Sequence[str], tell: Callable[[str], None]
+) -> Iterator[PlannedAction]:
+    """Raises RouterProblem for a peer that is still in the mesh."""
+    report = read_report(settings)
+    for peer in dict.fromkeys(peers):
+        size, name = _find_owned(report, peer)
+        if size:
+            yield PlannedAction(act="take over", kind=f"{size} addresses", name=f"of {peer}", of=f"({name})")
+        else:
+            tell(f"{peer} owns no addresses.")
+
+
+def plan_detach(
+    client: Docker, settings: Settings, name: str, specs: Sequence[AddressSpec]
+) -> Iterator[PlannedAction]:
+    found = lookup.get_running(client, name)
+    api = RouterClient(settings.http_address)
+    allocated, cidrs = find_addresses(api, found.id, specs, settings)
+    with naming_container(found.pid, name):
+        there = None if is_in_our_namespace(found.pid) else read_guest(found.pid)
+    taken = [cidr for cidr in cidrs if cidr in (there or ())]
+    yield from (removal("address", str(cidr), f"from container {name}") for cidr in taken)
+    if there is not None and set(there) <= set(cidrs):
+        yield removal("interface", GUEST_LINK, f"of container {name}")
+    yield from _plan_address_release(api, settings, found.id, cidrs, allocated, list_names(api, found))
+
+
+def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[PlannedAction]:
+    api = RouterClient(settings.http_address)
+    allocated, cidrs = find_addresses(api, EXPOSE_OWNER, specs, settings)
+    before = read_exposures()
+    after = tuple(one for one in before if one.cidr not in cidrs)
+    yield from (removal("address", str(one.cidr), f"from {BRIDGE}") for one in before if one not in after)
+    kept = {chain.name: chain.rules for chain in wanted_chains(firewall_facts(settings, after))}
+    for chain in wanted_chains(firewall_facts(settings, before)):
+        for rule in chain.rules:
+            if rule not in kept[chain.name]:
+                yield removal("rule", rule, f"from chain {chain.name}")
+    yield from _plan_address_release(api, settings, EXPOSE_OWNER, cidrs, allocated)
+
+
+def _find_owned(report: Report, peer: str) -> tuple[int, str]:
+    """Size and name of a peer's share. Of two with the same name, the unreachable one, as in the router."""
+    own = report["Router"]["Name"]
+    owners = list_owners(report["IPAM"], own) if "IPAM" in report else []
+    meant = [owner for owner in owners if peer in (owner.nickname, owner.name) and owner.name != own]
+    found = min(meant, key=lambda owner: owner.is_reachable, default=None)
+    if found is None:
+        return 0, ""
+    if found.is_reachable:
+        raise RouterProblem(
+            f"{peer} is in the mesh, and its addresses may be in use",
+            hint="Reset or stop it first, and wait until 'weave status peers' no longer shows it.",
+        )
+    for one in report["Router"].get("UnreachablePeers", ()):
+        if one["Name"] == found.name and one["Refusal"]:
+            raise RouterProblem(
+                f"{peer} runs, and its addresses may be in use, but it cannot connect: {one['Refusal']}",
+                hint="Launch it with the password of this host.",
+            )
+    return found.size, found.name
+
+
+def _plan_address_release(
+    api: RouterClient,
+    settings: Settings,
+    owner: str,
+    cidrs: Sequence[Cidr],
+    allocated: Iterable[Cidr],
+    names: Collection[str] = (),
+) -> Iterator[PlannedAction]:
+    """Remove the owner's names for the addresses, then release the addresses."""
+    if not cidrs or not api.is_ready():
+        return
+    report = call_router(lambda _: read_report(settings), settings)
+    addresses = {format_address(cidr.address): cidr for cidr in cidrs}
+    is_container = owner != EXPOSE_OWNER
+    for entry in living_names(report["DNS"]) if "DNS" in report else ():
+        is_ours = entry["ContainerID"] == owner and entry["Origin"] == report["Router"]["Name"]
+        is_meant = not is_container or entry["Hostname"].rstrip(".") in names
+        if is_ours and is_meant and entry["Address"] in addresses:
+            yield removal("name", entry["Hostname"], f"of {entry['Address']}")
+    owned = set(allocated)
+    for cidr in cidrs:
+        if cidr in owned or cidr in api.find_owned(owner, Cidr(cidr.network.start, cidr.prefix_len)):
+            yield PlannedAction(act="release", kind="address", name=format_address(cidr.address))

@@ -1,0 +1,148 @@
+"""Commands that `weave help` does not list: steps of other commands, and retired commands."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import click
+
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.names import BRIDGE, JOINT_PREFIX, OTHER_JOINT_PREFIX
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.framework.command import WeaveCommand, command
+from weave_cli.cli.framework.location import Needs
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.session import root_session
+from weave_cli.deploy.router_call import call_router
+
+_DEVICES: Final = Path("/sys/class/net")
+_GO_DATAPATH: Final = "datapath"
+_LONGEST_NAME: Final = 15  # for network devices
+
+
+class RemovedCommand(WeaveCommand):
+    """Succeeds with any arguments, as in Weave Net, so that scripts go on."""
+
+    allow_extra_args = True
+    ignore_unknown_options = True
+
+
+@command("bridge-type", needs=Needs.ROUTER, hidden=True)
+def bridge_type() -> int:
+    """Print the type of the weave bridge; exit status 1 if there is none."""
+    found = find_bridge_type()
+    text = "" if found is None else f"{found}\n"
+    get_output().answer("BridgeType", {"type": found}, text=text)
+    return ExitStatus.FAILURE if found is None else ExitStatus.SUCCESS
+
+
+def find_bridge_type(*, devices: Path = _DEVICES) -> str | None:
+    """`bridge`, or `fastdp` or `bridged_fastdp` left by Weave Net; None without a bridge.
+
+    Raises HostProblem if they are mixed.
+    """
+    is_bridge = (devices / BRIDGE / "bridge").is_dir()
+    if (devices / _GO_DATAPATH).exists():
+        if not is_bridge or (devices / _GO_DATAPATH / "bridge").is_dir():
+            raise HostProblem(
+                "Inconsistent bridge state detected. Please do 'weave reset' and try again.",
+                hint="Use the weave version that created the device 'datapath'.",
+                code=Code.BRIDGE_FOREIGN,
+            )
+        return "bridged_fastdp"
+    if not (devices / BRIDGE).exists():
+        return None
+    return "bridge" if is_bridge else "fastdp"
+
+
+@command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True)
+def docker_bridge_ip() -> None:
+    """Print the address of Docker's bridge, without a newline."""
+    from weave_cli.attach.dns import get_dns_address
+
+    address = get_dns_address(read_settings())
+    get_output().answer("BridgeAddress", {"address": address}, text=address)
+
+
+@command("create-bridge", hidden=True)
+@click.option("--force", is_flag=True, hidden=True, expose_value=False, help="No effect; 1.9 asked for it")
+def create_bridge() -> None:
+    """Create the weave bridge, as 'weave launch' and 'weave attach' do."""
+    with root_session() as (settings, progress):
+        from weave_cli.attach.bridge import ensure_bridge
+        from weave_cli.base.lock import host_lock
+
+        with host_lock(progress):
+            ensure_bridge(settings, progress)
+
+
+@command("attach-bridge", hidden=True)
+@click.argument("bridge", required=False)
+def attach_bridge(*, bridge: str | None) -> None:
+    """Connect another bridge to the weave bridge (default: Docker's)."""
+    with root_session() as (settings, progress):
+        from weave_cli.attach.bridge import firewall_facts
+        from weave_cli.base.lock import host_lock
+        from weave_cli.host.devices.bridge import read_exposures
+        from weave_cli.host.devices.veth import join_bridges
+        from weave_cli.host.firewall.iptables import ensure_rules_without_router
+        from weave_cli.router_api.sync import RouterClient
+
+        other = settings.docker_bridge if bridge is None else bridge
+        if len(JOINT_PREFIX + other) > _LONGEST_NAME:
+            raise UsageProblem(
+                f"the bridge's name is too long: {other}",
+                hint=f"No more than {_LONGEST_NAME - len(JOINT_PREFIX)} characters fit.",
+            )
+        with host_lock(progress):
+            if find_bridge_type() is None:
+                raise HostProblem(
+                    "Weave bridge not found. Please run 'weave launch' and try again",
+                    code=Code.BRIDGE_MISSING,
+                )
+            join_bridges(f"{JOINT_PREFIX}{other}", f"{OTHER_JOINT_PREFIX}{other}", other)
+            # A running router adds the rules itself when it next checks the firewall.
+            if not RouterClient(settings.http_address).is_ready():
+                ensure_rules_without_router(firewall_facts(settings, read_exposures()))
+
+
+@command("attach-router", hidden=True)
+def attach_router() -> None:
+    """Register attached containers with the router again, as 'weave launch' does."""
+    with root_session() as (settings, progress):
+        from weave_cli.attach.router_restore import restore_router_state
+        from weave_cli.engine.client import open_docker
+        from weave_cli.router_api.sync import RouterClient
+
+        call_router(lambda api: api.get_status(), settings)
+        restore_router_state(open_docker(settings), RouterClient(settings.http_address), progress)
+
+
+@command("setup-cni", needs=Needs.NOTHING, hidden=True)
+def setup_cni() -> None:
+    """Explain that there is no CNI plugin."""
+    raise UsageProblem(
+        "There is no CNI plugin in this weave.",
+        hint="Docker's network plugin needs no setup: 'weave launch' starts it.",
+        code=Code.RETIRED,
+    )
+
+
+@command("launch-dns", kind=RemovedCommand, needs=Needs.NOTHING, hidden=True)
+def launch_dns() -> None:
+    """Say that the command was removed."""
+    get_output().tell(
+        "The 'launch-dns' command has been removed; DNS is launched as part of 'launch' and 'launch-router'.",
+        NoticeCode.DEPRECATED,
+    )
+
+
+@command("stop-dns", kind=RemovedCommand, needs=Needs.NOTHING, hidden=True)
+def stop_dns() -> None:
+    """Say that the command was removed."""
+    get_output().tell(
+        "The 'stop-dns' command has been removed; DNS is stopped as part of 'stop' and 'stop-router'.",
+        NoticeCode.DEPRECATED,
+    )

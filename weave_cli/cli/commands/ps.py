@@ -1,0 +1,90 @@
+"""The command ps."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import click
+
+from weave_cli.base.error_codes import ExitStatus
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.output_options import get_output, report_no_effect
+from weave_cli.cli.framework.suggestions import one_of, ps_owners
+from weave_cli.cli.output.drawing import format_list
+from weave_cli.net.addresses import Cidr
+
+
+class AttachedInterface(NamedTuple):
+    """A line of `weave ps`."""
+
+    owner: str
+    mac: str
+    addresses: tuple[Cidr, ...]
+    name: str = ""
+    """The container's name; empty for this host."""
+
+
+@command("ps")
+@click.argument("names", nargs=-1, metavar="[CONTAINER]...", shell_complete=one_of(ps_owners))
+def ps(*, names: tuple[str, ...]) -> int:
+    """List containers with their weave addresses.
+
+    Each line shows a container, the MAC address of its weave interface, and the IP addresses. 'weave:expose'
+    stands for this host. CONTAINER is an ID, a name or 'weave:expose' (default: all). On a terminal, the
+    list also has a header and the containers' names.
+    """
+    output = get_output()
+    interfaces, rows = [], []
+    for found in list_attached_interfaces(names, read_settings()):
+        addresses = [str(cidr) for cidr in found.addresses]
+        interfaces.append({"owner": found.owner, "mac": found.mac, "addresses": addresses})
+        if sys.stdout.isatty():
+            rows.append((found.owner, found.name or "(this host)", found.mac, " ".join(addresses)))
+        else:
+            output.show(" ".join([found.owner, found.mac, *addresses]))
+    table = format_list(("CONTAINER", "NAME", "MAC ADDRESS", "IP ADDRESSES"), rows) if rows else ""
+    output.answer("Interfaces", {"interfaces": interfaces}, text=table)
+    exit_status = ExitStatus.SUCCESS
+    for name in names:
+        if not any(one["owner"] == name for one in interfaces):
+            exit_status = report_no_effect(f"{name} is not a running container on the weave network.")
+    return exit_status
+
+
+def list_attached_interfaces(wanted: Sequence[str], settings: Settings) -> Iterator[AttachedInterface]:
+    """Interfaces of the given containers; by default, of this host and all running containers.
+
+    Leaves out containers that are unknown, stopped, on the host network, or not attached.
+    """
+    from weave_cli.engine import fast_lookup
+    from weave_cli.engine.facts import SHORT_ID_LENGTH
+
+    if not wanted:
+        yield from _list_interfaces(None, EXPOSE_OWNER)
+        for running in fast_lookup.list_running(settings):
+            if not running.is_on_host:
+                yield from _list_interfaces(running.pid, running.id[:SHORT_ID_LENGTH], running.name)
+    for name in wanted:
+        if name == EXPOSE_OWNER:
+            yield from _list_interfaces(None, name)
+            continue
+        found = fast_lookup.find_running(settings, name)
+        if found is not None and not found.is_on_host:
+            yield from _list_interfaces(found.pid, name, found.name)
+
+
+def _list_interfaces(pid: int | None, owner: str, name: str = "") -> Iterator[AttachedInterface]:
+    from weave_cli.host.netlink.netns import read_interfaces
+
+    with suppress(ProcessLookupError):
+        for interface in read_interfaces(pid):
+            is_ours = interface.name == BRIDGE if pid is None else interface.is_guest
+            if is_ours:
+                yield AttachedInterface(
+                    owner, interface.mac, (*interface.addresses, *interface.addresses6), name
+                )

@@ -1,0 +1,77 @@
+"""`weave rejoin`: brings a host back into the mesh whose name or addresses belong to another one now."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.attach.router_restore import registering_addresses
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import RouterProblem
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.cli.launch.stop import find_component
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.router_call import call_router
+from weave_cli.engine.client import Docker
+from weave_cli.host.system import systemd
+from weave_cli.router_api.rejoin import rejoin
+from weave_cli.router_api.rejoin_contract import Rejoined
+from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.sync import RouterClient
+
+_POLL_S: Final = 0.2
+_START_S: Final = 60.0
+_JOIN_S: Final = 60.0
+
+
+def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
+    """Claim the addresses of containers anew, and name those that lost theirs. False if nothing was wrong."""
+    done = call_router(lambda api: api.send(rejoin()), settings)
+    if done is Rejoined.NOTHING:
+        reporter.notice(
+            "Nothing to do: this host has a name and addresses of its own.", NoticeCode.NOTHING_TO_DO
+        )
+        return False
+    api = RouterClient(settings.http_address)
+    with registering_addresses(client, api, reporter):
+        if done is Rejoined.RENAMED:
+            _restart_router(client, settings, reporter)
+            _wait(api.is_ready, _START_S, "the router is not ready")
+        reporter.progress("waiting for another host")
+        _wait(lambda: _has_joined(api), _JOIN_S, "no other host is connected")
+    return True
+
+
+def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> None:
+    found = find_component(client, settings.router_container)
+    if found is None:
+        raise RouterProblem("the router is not running", hint="Start it with 'weave launch'.")
+    reporter.progress("restarting the router")
+    if found.is_service:
+        systemd.control("restart", found.id)
+    else:
+        own_containers.restart_container(client, found.id)
+
+
+def _has_joined(api: RouterClient) -> bool:
+    """Whether another host is connected, and we know who owns which addresses."""
+    with suppress(RouterProblem):
+        report: Report = json.loads(api.get_report())
+        is_connected = any(one["State"] == "established" for one in report["Router"]["Connections"])
+        return is_connected and ("IPAM" not in report or bool(report["IPAM"]["Entries"]))
+    return False
+
+
+def _wait(condition: Callable[[], bool], limit_s: float, obstacle: str) -> None:
+    deadline = time.monotonic() + limit_s
+    while not condition():
+        if time.monotonic() > deadline:
+            raise RouterProblem(
+                f"after {limit_s:.0f} s, {obstacle}",
+                hint="See 'weave status connections'. 'weave connect HOST' names another host.",
+            )
+        time.sleep(_POLL_S)

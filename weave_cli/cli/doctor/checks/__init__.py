@@ -1,0 +1,1 @@
+"""Read-only checks, one file per topic. Each yields findings."""

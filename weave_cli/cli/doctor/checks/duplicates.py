@@ -1,0 +1,101 @@
+"""Addresses that the allocator does not know, and that containers on several hosts have or may get."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Set
+
+from weave_cli.base.errors import RouterProblem
+from weave_cli.base.names import HOST_LINK_PREFIX
+from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.engine import lookup
+from weave_cli.engine.client import list_container_rows
+from weave_cli.engine.facts import read_endpoints
+from weave_cli.engine.networks import list_rows
+from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_bridge_addresses
+from weave_cli.net.addresses import format_address, parse_any_address
+from weave_cli.net.network_scope import list_uncoordinated_subnets
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.report.duplicate_addresses import (
+    IN_USE,
+    MAX_ADDRESSES,
+    UNIQUE_ADDRESSES_HINT,
+    make_key,
+    read_users,
+)
+from weave_cli.router_api.sync import RouterClient
+
+
+def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[Finding]:
+    """reported: addresses that already have a finding."""
+    if not any(peer.tells for peer in context.peers):
+        return
+    entries = [
+        entry for entry in list_bridge_addresses() if entry.port and entry.cidr.address not in reported
+    ]
+    try:
+        users = _find_other_users(context, entries)
+    except RouterProblem as error:  # the router is of an earlier release
+        yield note("containers.duplicate", f"addresses were not compared with other hosts: {error.message}")
+        return
+    if not users:
+        return
+    containers = list(lookup.list_running(context.docker))
+    attached = {f"{HOST_LINK_PREFIX}{container.pid}": container.name for container in containers}
+    connected = {
+        address: container.name
+        for container in containers
+        for endpoint in container.endpoints
+        for address in (endpoint.address, endpoint.address6)
+    }
+    for entry, hosts in users.items():
+        ip = format_address(entry.cidr.address)
+        name = attached.get(entry.port) or connected.get(ip, f"behind port {entry.port}")
+        yield failure(
+            "containers.duplicate",
+            f"container {name} has the address {ip}, which is also in use on {', '.join(sorted(hosts))}",
+            why="connections reach either of them",
+            mend=f"weave detach {entry.cidr} {name} && weave attach {name}"
+            if entry.port in attached
+            else f"give the container another address: {UNIQUE_ADDRESSES_HINT}",
+        )
+
+
+def _find_other_users(
+    context: Circumstances, entries: Iterable[BridgeAddress]
+) -> Mapping[BridgeAddress, Set[str]]:
+    api = RouterClient(context.settings.http_address)
+    by_key = {make_key(entry.bridge, entry.cidr.address): entry for entry in entries}
+    keys = list(by_key)
+    users: dict[BridgeAddress, set[str]] = defaultdict(set)
+    for start in range(0, len(keys), MAX_ADDRESSES):
+        batch = keys[start : start + MAX_ADDRESSES]
+        for key, host in read_users(api.send(endpoints.inquire(IN_USE, batch)), batch):
+            users[by_key[key]].add(host)
+    return users
+
+
+def check_docker_ipam(context: Circumstances) -> Iterator[Finding]:
+    """Networks that span hosts, with running containers whose addresses Docker has chosen."""
+    networks = {row["Name"]: list_uncoordinated_subnets(row) for row in list_rows(context.docker)}
+    if not any(networks.values()):
+        return
+    assigned = [
+        parse_any_address(address)
+        for container in list_container_rows(context.docker)
+        for endpoint in read_endpoints(container)
+        for address, is_fixed in (
+            (endpoint.address, endpoint.is_fixed),
+            (endpoint.address6, endpoint.is_fixed6),
+        )
+        if address and not is_fixed
+    ]
+    for name, subnets in networks.items():
+        if any(address in subnet.network for subnet in subnets for address in assigned):
+            yield (warning if context.peers else note)(
+                "containers.ipam",
+                f"Docker assigns the addresses of network {name} without regard to other hosts",
+                why="containers there can get the same ones, so names on it are known on this host only",
+                mend=UNIQUE_ADDRESSES_HINT,
+            )

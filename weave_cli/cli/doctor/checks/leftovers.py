@@ -1,0 +1,62 @@
+"""Leftovers of crashes, interrupted commands and Weave Net."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
+from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.engine.client import list_container_rows
+from weave_cli.host.netlink.messages import Link, list_links
+from weave_cli.net.networks import AUTOMATIC
+
+_GO_DEVICES: Final = ("datapath", "vethwe-")
+
+
+def check_leftovers(around: Circumstances) -> Iterable[Finding]:
+    rows = list_container_rows(around.docker, all=True, filters={"label": TEST_LABEL})
+    links = list_links()
+    found = find_leftovers(
+        links, [row["Names"][0].removeprefix("/") for row in rows], is_launched=around.is_launched
+    )
+    return list(found) or [ok("leftovers.none", "nothing is left behind")]
+
+
+def find_leftovers(
+    links: Sequence[Link], test_containers: Sequence[str], *, is_launched: bool
+) -> Iterator[Finding]:
+    in_use = {link.master for link in links if link.name not in AUTOMATIC.uplinks}
+    for link in links:
+        pid = link.name.removeprefix(HOST_LINK_PREFIX)
+        if link.name.startswith(HOST_LINK_PREFIX) and pid.isdigit() and not os.path.exists(f"/proc/{pid}"):
+            yield warning(
+                "leftovers.pair",
+                f"network device {link.name} belongs to a process that has ended",
+                why="left by an interrupted command; harmless unless many accumulate",
+                mend=f"ip link del {quote_word(link.name)}",
+            )
+        elif link.name.startswith(_GO_DEVICES):
+            yield failure(
+                "leftovers.foreign",
+                f"network device {link.name} belongs to another weave router",
+                why="the routers cannot run at the same time",
+                mend=f"weave reset (with that installation), or ip link del {quote_word(link.name)}",
+            )
+        elif link.name == BRIDGE and not is_launched and link.index not in in_use:
+            yield warning(
+                "leftovers.bridge",
+                "there is a weave bridge without router or containers",
+                why="a reset was interrupted, or somebody removed the router's container",
+                mend="weave launch, or weave reset",
+            )
+    for container in test_containers:
+        yield warning(
+            "leftovers.test",
+            f"container {container} is left from an interrupted connectivity test",
+            why="it keeps an address",
+            mend=f"docker rm -f {container}",
+        )

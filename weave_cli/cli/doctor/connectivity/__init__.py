@@ -1,0 +1,1 @@
+"""`weave connectivity test`: sends packets between temporary containers."""

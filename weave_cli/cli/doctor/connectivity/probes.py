@@ -1,0 +1,199 @@
+"""Probes from inside a container's network namespace. Blocking."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import struct
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from weave_cli.base.names import TEST_GROUP, TEST_PORT
+from weave_cli.cli.doctor.connectivity.results import Probe, ProbeResult
+from weave_cli.host.devices.arp import is_neighbour_known
+from weave_cli.host.netlink.ip_sockets import (
+    PMTUDISC_DO,
+    family_of,
+    make_socket_address,
+    read_path_mtu,
+    set_fragmentation,
+)
+from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
+from weave_cli.net.addresses import format_address, is_ipv6
+from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.overlays import IPV6_OVERHEAD
+from weave_cli.router_api.dns_question import BadAnswer, make_question, read_addresses
+
+_TRIES: Final = 3
+_PATIENCE_S: Final = 0.8
+_NAME_PATIENCE_S: Final = 4.0
+
+_IP_AND_UDP_HEADERS: Final = 28
+
+
+class Prober:
+    """Sends probes from the container of process `pid`, which has the address `own`."""
+
+    def __init__(self, pid: int, own: str) -> None:
+        self._pid = pid
+        self._own = own
+        self._is_ipv6 = is_ipv6(own)
+
+    def ping(self, address: str) -> ProbeResult:
+        """ICMP echo."""
+        number = os.getpid() & 0xFFFF
+        protocol = socket.IPPROTO_ICMPV6 if self._is_ipv6 else socket.IPPROTO_ICMP
+        request, reply = (b"\x80\x00", b"\x81") if self._is_ipv6 else (b"\x08\x00", b"\x00")
+        with self._socket(socket.SOCK_RAW, protocol) as opened:
+
+            def once(payload: bytes) -> None:
+                body = struct.pack(">HH", number, 1) + payload
+                checksum = internet_checksum(request + body).to_bytes(2, "big")  # in IPv6 the kernel sets it
+                opened.sendto(request + checksum + body, (address, 0))
+
+            def fits(received: bytes, sender: str, payload: bytes) -> bool:
+                message = received if self._is_ipv6 else received[(received[0] & 15) * 4 :]
+                return sender == address and message[:1] == reply and message[8:] == payload
+
+            return _try("address", opened, once, fits)
+
+    def udp(self, address: str) -> ProbeResult:
+        """A small datagram."""
+        return self._send_datagrams("udp", address, size=0)
+
+    def full_size(self, address: str, mtu: int) -> ProbeResult:
+        """A datagram of this size, unfragmented; a smaller one if the kernel reports a lower path MTU."""
+        result = self._send_datagrams("mtu", address, size=mtu)
+        told = self._find_path_mtu(address)
+        if result.passed or told >= mtu:
+            return result
+        smaller = self._send_datagrams("mtu", address, size=told)
+        if not smaller.passed:
+            return result
+        return replace(
+            smaller, detail=f"{smaller.detail}, {told} bytes: senders are told that {mtu} are too many"
+        )
+
+    def _send_datagrams(self, probe: Probe, address: str, *, size: int) -> ProbeResult:
+        filling = b"x" * (size - _IP_AND_UDP_HEADERS - IPV6_OVERHEAD * self._is_ipv6)
+        with self._socket(socket.SOCK_DGRAM) as opened:
+            set_fragmentation(opened, address, PMTUDISC_DO)
+            return _try(
+                probe,
+                opened,
+                lambda payload: opened.sendto(payload + filling[len(payload) :], (address, TEST_PORT)),
+                lambda received, sender, payload: sender == address and received.startswith(payload),
+            )
+
+    def _find_path_mtu(self, address: str) -> int:
+        """The path MTU that the kernel knows by now."""
+        with self._socket(socket.SOCK_DGRAM) as opened:
+            opened.connect((address, TEST_PORT))
+            return read_path_mtu(opened)
+
+    def tcp(self, address: str) -> ProbeResult:
+        """Connect, send a line, and expect it back."""
+        started = time.monotonic()
+        with self._socket(socket.SOCK_STREAM) as opened:
+            opened.settimeout(_TRIES * _PATIENCE_S)
+            try:
+                opened.connect((address, TEST_PORT))
+                line = os.urandom(8).hex().encode()
+                opened.sendall(line)
+                if opened.recv(100) != line:
+                    return ProbeResult(probe="tcp", passed=False, detail="something else came back")
+            except OSError as problem:
+                return ProbeResult(probe="tcp", passed=False, detail=problem.strerror or str(problem))
+        return _passed("tcp", started)
+
+    def multicast(self, expected: Sequence[str]) -> dict[str, ProbeResult]:
+        """Send one datagram to the group and collect the answers of the expected hosts."""
+        started, answered = time.monotonic(), dict[str, ProbeResult]()
+        with self._socket(socket.SOCK_DGRAM) as opened:
+            group = self._aim_at_group(opened)
+            problem = "no answer"
+            for _ in range(_TRIES):
+                try:
+                    opened.sendto(b"who is there", group)
+                except OSError as refusal:
+                    problem = refusal.strerror or str(refusal)
+                deadline = time.monotonic() + _PATIENCE_S
+                while not answered.keys() >= set(expected) and _is_readable(opened, deadline):
+                    sender = opened.recvfrom(2048)[1][0]
+                    answered.setdefault(sender, _passed("multicast", started))
+        lost = ProbeResult(probe="multicast", passed=False, detail=problem)
+        return {address: answered.get(address, lost) for address in expected}
+
+    def _aim_at_group(self, opened: socket.socket) -> tuple[Any, ...]:
+        """Let the socket send multicast into our network; returns where to."""
+        if not self._is_ipv6:
+            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(self._own))
+            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 1)
+            return format_address(TEST_GROUP), TEST_PORT
+        opened.bind((self._own, 0))  # so that the answers come from the addresses that we know
+        device = next(one.name for one in read_interfaces(self._pid) if one.is_guest)
+        return call_in_namespace(self._pid, lambda: make_socket_address(f"ff02::1%{device}", TEST_PORT))
+
+    def name(self, fqdn: str, address: str, server: str) -> ProbeResult:
+        """Ask the DNS server; names of other hosts may take a moment to arrive. Raises BadName."""
+        started = time.monotonic()
+        ident = int.from_bytes(os.urandom(2), "big")
+        question = make_question(fqdn, ident, ipv6=self._is_ipv6)
+        detail = f"{server} does not answer"
+        with self._socket(socket.SOCK_DGRAM, towards=server) as opened:
+            while time.monotonic() < started + _NAME_PATIENCE_S:
+                try:
+                    opened.sendto(question, (server, 53))
+                    if not _is_readable(opened, time.monotonic() + _PATIENCE_S):
+                        continue
+                    found = read_addresses(opened.recv(2048), ident)
+                except OSError as problem:
+                    detail = problem.strerror or str(problem)
+                except BadAnswer as problem:
+                    detail = f"{server} is not understood: {problem}"
+                else:
+                    if address in found:
+                        return _passed("name", started)
+                    detail = f"{server} does not know {fqdn}"
+                time.sleep(0.1)
+        return ProbeResult(probe="name", passed=False, detail=detail)
+
+    def knows_mac(self, address: str) -> bool:
+        return call_in_namespace(self._pid, lambda: is_neighbour_known(address))
+
+    def _socket(self, kind: int, protocol: int = 0, *, towards: str = "") -> socket.socket:
+        family = family_of(towards or self._own)
+        return call_in_namespace(self._pid, lambda: socket.socket(family, kind, protocol))
+
+
+def _try(
+    probe: Probe,
+    opened: socket.socket,
+    send: Callable[[bytes], object],
+    fits: Callable[[bytes, str, bytes], bool],
+) -> ProbeResult:
+    detail = "no answer"
+    for _ in range(_TRIES):
+        started, payload = time.monotonic(), os.urandom(12)
+        try:
+            send(payload)
+            deadline = started + _PATIENCE_S
+            while _is_readable(opened, deadline):
+                received, (sender, *_) = opened.recvfrom(65_536)
+                if fits(received, sender, payload):
+                    return _passed(probe, started)
+        except OSError as problem:
+            detail = problem.strerror or str(problem)
+            time.sleep(0.1)
+    return ProbeResult(probe=probe, passed=False, detail=detail)
+
+
+def _passed(probe: Probe, started: float) -> ProbeResult:
+    return ProbeResult(probe=probe, passed=True, detail=f"{(time.monotonic() - started) * 1000:.1f} ms")
+
+
+def _is_readable(opened: socket.socket, deadline: float) -> bool:
+    return bool(select.select([opened], [], [], max(0.0, deadline - time.monotonic()))[0])

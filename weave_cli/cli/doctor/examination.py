@@ -1,0 +1,66 @@
+"""Runs all checks by category. A check that cannot run is a finding too. Changes nothing."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final
+
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.settings import Settings
+from weave_cli.cli.doctor.checks import (
+    access,
+    connections,
+    containers,
+    daemons,
+    docker,
+    host,
+    leftovers,
+    peers,
+)
+from weave_cli.cli.doctor.checks.firewall import check_firewall
+from weave_cli.cli.doctor.checks.gateway import check_gateway
+from weave_cli.cli.doctor.checks.plugin import check_plugin
+from weave_cli.cli.doctor.context import Circumstances, NeedsDocker, read_circumstances
+from weave_cli.cli.doctor.findings import Finding, Findings, failure, note
+from weave_cli.cli.doctor.firewall_facts import read_firewall
+from weave_cli.host.bridge_probe import try_kernel
+
+#: In order of dependency: a problem in one category can cause those in later ones.
+CATEGORIES: Final[Mapping[str, Callable[[Circumstances], Iterable[Finding]]]] = {
+    "kernel": lambda _: host.check_kernel(platform.release(), try_kernel()),
+    "docker": docker.check_docker,
+    "image": docker.check_image,
+    "daemons": daemons.check_daemons,
+    "ports": host.check_ports,
+    "firewall": lambda around: check_firewall(read_firewall(around)),
+    "access": access.check_access,
+    "ranges": host.check_ranges,
+    "connections": connections.check_mesh,
+    "clocks": lambda around: peers.check_clocks(around.peers, around.report),
+    "names": peers.check_names,
+    "plugin": check_plugin,
+    "gateway": check_gateway,
+    "containers": containers.check_containers,
+    "leftovers": leftovers.check_leftovers,
+}
+
+
+def examine(settings: Settings) -> Findings:
+    """All categories that have findings."""
+    around = read_circumstances(settings)
+    return {name: found for name in CATEGORIES if (found := list(run_check(name, around)))}
+
+
+def run_check(name: str, around: Circumstances) -> Iterator[Finding]:
+    try:
+        yield from CATEGORIES[name](around)
+    except NeedsDocker:
+        yield note(f"{name}.unchecked", "not checked: needs Docker")
+    except (WeaveError, OSError) as problem:
+        yield failure(
+            f"{name}.seen",
+            f"cannot check: {problem}",
+            why="problems there would stay hidden",
+            mend=(problem.hint if isinstance(problem, WeaveError) else None) or "WEAVE_DEBUG=1 weave doctor",
+        )

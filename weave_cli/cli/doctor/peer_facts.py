@@ -1,0 +1,62 @@
+"""What other routers report about themselves; ignores impossible values."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.settings import Settings
+from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.router_api.sync import RouterClient
+
+_DEVICE: Final = re.compile(r"[\w.@:-]{1,15}", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerFacts:
+    """Another host. skew_s: its clock minus ours; None if it does not report its clock."""
+
+    name: str
+    nickname: str
+    skew_s: float | None
+    overlaps: tuple[tuple[Cidr, str], ...] = ()
+    """Its routes that overlap with the allocation range, with their devices."""
+    tells: bool = False
+    """Whether it answers questions about itself."""
+
+
+def read_peers(settings: Settings) -> Iterator[PeerFacts]:
+    """All peers. Go routers do not answer, which takes a few seconds."""
+    try:
+        answers = RouterClient(settings.http_address).inquire("facts")
+    except RouterProblem:
+        return
+    for answer in answers:
+        content: dict[str, Any] = answer["content"] or {}
+        yield PeerFacts(
+            name=answer["name"],
+            nickname=escape_line(answer["nickname"] or answer["name"]),
+            skew_s=_find_skew(content),
+            overlaps=tuple(_parse_overlaps(content.get("overlappingRoutes"))),
+            tells=answer["content"] is not None,
+        )
+
+
+def _find_skew(content: dict[str, Any]) -> float | None:
+    skew_s = content.get("skewS")
+    return float(skew_s) if isinstance(skew_s, int | float) and math.isfinite(skew_s) else None
+
+
+def _parse_overlaps(told: Any) -> Iterator[tuple[Cidr, str]]:
+    for one in told if isinstance(told, list) else ():
+        match one:
+            case {"route": str(route), "device": str(device)} if _DEVICE.fullmatch(device):
+                try:
+                    yield parse_cidr(route), device
+                except UsageProblem:
+                    continue

@@ -1,0 +1,1 @@
+"""What all commands share: argument parsing, common options, sessions and remote execution."""

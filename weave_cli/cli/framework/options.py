@@ -1,0 +1,96 @@
+"""Options and arguments that several commands share, and their parsers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from weave_cli.base.durations import looks_like_duration, parse_duration
+from weave_cli.base.errors import UsageProblem
+from weave_cli.cli.framework.arguments import OptionalValue
+from weave_cli.cli.framework.suggestions import (
+    addresses_then_container,
+    running_containers,
+    stopped_containers,
+)
+from weave_cli.net.addresses import AddressSpec, explain_invalid_address, is_address_spec, split_address_specs
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+def parsed_by(parse: Callable[[str], object]) -> Callable[[click.Context, click.Parameter, Any], object]:
+    """A callback that parses the value of an option, and names the option in errors."""
+
+    def callback(_: click.Context, option: click.Parameter, text: str | None) -> object:
+        try:
+            return None if text is None else parse(text)
+        except UsageProblem as problem:
+            message = f"{option.opts[0]}: {problem.message}"
+            raise UsageProblem(message, hint=problem.hint, code=problem.code) from problem
+
+    return callback
+
+
+def duration_option(name: str, *, bare: str, help: str) -> Callable[[Function], Function]:  # noqa: A002
+    """An option for a duration in seconds; bare: the value if the option is given without one."""
+    return click.option(
+        name,
+        cls=OptionalValue,
+        bare=bare,
+        takes=looks_like_duration,
+        metavar="[TIME]",
+        # At least 0.1, so that nobody polls the router without pause.
+        callback=parsed_by(lambda text: max(0.1, parse_duration(text))),
+        help=help,
+    )
+
+
+addresses_argument = click.argument("arguments", nargs=-1, metavar="[ADDRESS]...")
+addresses_and_container = click.argument(
+    "arguments",
+    nargs=-1,
+    metavar="[ADDRESS]... CONTAINER",
+    shell_complete=addresses_then_container(running_containers),
+)
+addresses_and_stopped = click.argument(
+    "arguments",
+    nargs=-1,
+    metavar="[ADDRESS]... CONTAINER",
+    shell_complete=addresses_then_container(stopped_containers),
+)
+
+add_host_option = click.option(
+    "--add-host",
+    multiple=True,
+    metavar="NAME:ADDRESS",
+    help="Extra line for the rewritten /etc/hosts; repeatable",
+)
+multicast_option = click.option("--no-multicast-route", is_flag=True, help="Do not add a multicast route")
+
+
+def split_container(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ...], str]:
+    specs, rest = split_address_specs(arguments)
+    if not rest:
+        raise click.UsageError("missing container", click.get_current_context())
+    if len(rest) > 1:
+        first, *others = rest
+        if advice := explain_invalid_address(first):
+            raise UsageProblem(f"invalid address: {first}", hint=advice)
+        behind = [word for word in others if is_address_spec(word)]
+        if behind == others:
+            line = f"weave {click.get_current_context().info_name} {' '.join(behind)} {first}"
+            raise UsageProblem(f"address after the container: {others[0]}", hint=f"Type: {line}")
+        raise click.UsageError(f"more than one container: {' '.join(rest)}", click.get_current_context())
+    return specs, rest[0]
+
+
+def split_addresses_only(arguments: Sequence[str]) -> tuple[AddressSpec, ...]:
+    """Parse addresses where no other argument is allowed."""
+    specs, rest = split_address_specs(arguments)
+    if rest and (advice := explain_invalid_address(rest[0])):
+        raise UsageProblem(f"invalid address: {rest[0]}", hint=advice)
+    if rest:
+        raise click.UsageError(f"invalid address: {rest[0]}", click.get_current_context())
+    return specs

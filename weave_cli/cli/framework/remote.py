@@ -1,0 +1,200 @@
+"""Runs a command on the host that Docker is on, with this machine's terminal, input and variables."""
+
+from __future__ import annotations
+
+import json
+import platform
+import shutil
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final
+from urllib.parse import quote
+
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.base.errors import DockerProblem, HostProblem, WeaveError
+from weave_cli.base.names import CONTENT_LABEL, PLUGIN_CONTAINER, image_name
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings, forwarded_environment
+from weave_cli.cli.framework.location import Needs, RemoteCommand
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.output.console import write_file
+from weave_cli.cli.output.progress import Progress
+from weave_cli.deploy.extra_options import resolve_variables
+from weave_cli.deploy.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
+from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.image.recipe import content_id
+from weave_cli.engine.engine_http import call
+
+#: Machine names of the kernel -> those of Docker.
+_ARCHITECTURES: Final = {
+    "x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm", "armv6l": "arm",
+}  # fmt: skip
+
+
+class RemoteCommandFailed(DockerProblem):
+    """The command has already reported the reason on stderr."""
+
+    def __init__(self, name: str, status: int) -> None:
+        super().__init__(
+            f"weave {name} failed with status {status} on the Docker host", code=Code.DOCKER_COMMAND
+        )
+        self.exit_status = status
+
+
+def pass_on(stream: int, data: bytes) -> None:
+    """Write output of the remote command to our stdout (1) or stderr (2)."""
+    target = sys.stderr if stream == 2 else sys.stdout
+    target.flush()
+    target.buffer.write(data)
+    target.buffer.flush()
+
+
+def forward(
+    settings: Settings, needs: Needs, command: RemoteCommand, *, on_output: OnOutput = pass_on
+) -> int:
+    """Run the command there, show its output here, and return its exit status."""
+    if command.output_path is not None:
+        status, output = _capture(settings, needs, replace(command, output_path=None))
+        if status == ExitStatus.SUCCESS:
+            write_file(command.output_path, output)
+        return status
+    terminals = frozenset(name for name in ("stdout", "stderr") if getattr(sys, name).isatty())
+    environment = resolve_variables(forwarded_environment())
+    if terminals:
+        size = shutil.get_terminal_size()
+        environment |= {"COLUMNS": str(size.columns), "LINES": str(size.lines)}
+    request = HelperRequest(
+        words=tuple(command.arguments), environment=environment, input=command.stdin, terminals=terminals
+    )
+    with Progress(get_output().tell) as progress:
+
+        def show(stream: int, data: bytes) -> None:
+            progress.clear()
+            on_output(stream, data)
+
+        return run_on_docker_host(settings, request, show, progress, needs_host=needs is Needs.HOST)
+
+
+def run_remotely(settings: Settings, needs: Needs, arguments: Sequence[str]) -> str:
+    """Return what a command prints; raises RemoteCommandFailed, or KeyboardInterrupt if interrupted."""
+    status, output = _capture(settings, needs, RemoteCommand(arguments=arguments))
+    if status == ExitStatus.INTERRUPTED:
+        raise KeyboardInterrupt
+    if status != ExitStatus.SUCCESS:
+        raise RemoteCommandFailed(arguments[0], status)
+    return output.decode()
+
+
+def run_remotely_as_json(
+    settings: Settings, needs: Needs, arguments: Sequence[str], *, tell: Callable[[str, NoticeCode], None]
+) -> dict[str, Any]:
+    """Return the data of a command's JSON answer; repeats its notices and raises its error here."""
+    command = RemoteCommand(arguments=("--output=json", *arguments))
+    status, output = _capture(settings, needs, command)
+    try:
+        document = json.loads(output)
+    except ValueError:
+        raise RemoteCommandFailed(arguments[0], status) from None
+    # Another version may use codes that this one does not know.
+    notices, codes = {str(one): one for one in NoticeCode}, {str(one): one for one in Code}
+    for text, code in zip(document["notices"], document["noticeCodes"], strict=True):
+        tell(text, notices.get(code, NoticeCode.NOTE))
+    problem = document["error"]
+    if problem is not None:
+        raise WeaveError(problem["message"], hint=problem["hint"], code=codes.get(problem["code"]))
+    data: dict[str, Any] = document["data"]
+    return data
+
+
+def _capture(settings: Settings, needs: Needs, command: RemoteCommand) -> tuple[int, bytes]:
+    """Exit status and stdout; stderr is shown here."""
+    found: list[bytes] = []
+
+    def take(stream: int, data: bytes) -> None:
+        if stream == STDOUT:
+            found.append(data)
+        else:
+            pass_on(stream, data)
+
+    return forward(settings, needs, command, on_output=take), b"".join(found)
+
+
+def run_on_docker_host(
+    settings: Settings, request: HelperRequest, on_output: OnOutput, reporter: Reporter, *, needs_host: bool
+) -> int:
+    """Run the request and return its exit status.
+
+    Requests that do not need the whole host run in the plugin's container, which is much faster, if that was
+    made from the same installation.
+    """
+    content = _find_content()
+    if not needs_host and content is not None and _is_plugin_of(settings, content):
+        # In that container, Docker's socket is always at the default path.
+        environment = {name: text for name, text in request.environment.items() if name != "DOCKER_HOST"}
+        inside = replace(request, environment=environment)
+        status = run_in_container(settings, PLUGIN_CONTAINER, inside, on_output)
+        if status is not None:
+            return status
+    image = _find_image(settings, content) or _make_image(settings, content, reporter)
+    return run_in_helper(settings, image, request, on_output)
+
+
+def _find_content() -> str | None:
+    """The content ID of the image for this installation; None if this machine cannot build one."""
+    try:
+        return content_id()
+    except HostProblem:
+        return None
+
+
+def _is_plugin_of(settings: Settings, content: str) -> bool:
+    status, facts = call(settings, "GET", f"/containers/{PLUGIN_CONTAINER}/json")
+    return bool(
+        status == 200
+        and facts["State"]["Status"] == "running"
+        and (facts["Config"].get("Labels") or {}).get(CONTENT_LABEL) == content
+    )
+
+
+def _find_image(settings: Settings, content: str | None) -> str | None:
+    """The image of this installation; if this machine cannot build one, the image of the same version."""
+    filters: Mapping[str, Any] = (
+        {"reference": [image_name()]} if content is None else {"label": [f"{CONTENT_LABEL}={content}"]}
+    )
+    status, found = call(settings, "GET", f"/images/json?filters={quote(json.dumps(filters))}")
+    if status != 200:
+        raise DockerProblem(f"Docker cannot list images: {(found or {}).get('message', status)}")
+    return str(found[0]["Id"]) if found else None
+
+
+def _make_image(settings: Settings, content: str | None, reporter: Reporter) -> str:
+    """Build the image here and import it into Docker, over the network if necessary."""
+    # Imported late: the Docker SDK is slow to import.
+    from weave_cli.deploy.image.builder import build_image
+    from weave_cli.engine.client import open_docker
+
+    if content is None:
+        raise HostProblem(
+            f"Docker at {settings.docker_place} lacks image {image_name()}, which this machine cannot build",
+            hint="Run 'weave setup' on that host, with the same version of weave.",
+            code=Code.IMAGE,
+        )
+    client = open_docker(settings)
+    check_architecture(str(client.version().get("Arch") or ""), platform.machine())
+    reporter.notice(
+        f"Building image {image_name()} in Docker at {settings.docker_place}, once for this installation.",
+        NoticeCode.IMAGE_MADE,
+    )
+    return build_image(client, reporter.progress)
+
+
+def check_architecture(engine: str, machine: str) -> None:
+    """Raise HostProblem if the Docker host cannot run programs of this machine."""
+    ours = _ARCHITECTURES.get(machine, machine)
+    if engine and engine != ours:
+        raise HostProblem(
+            f"this machine can only build an image for {ours}, but Docker runs on {engine}",
+            hint="Run 'weave setup' on that host, with the same version of weave.",
+            code=Code.IMAGE,
+        )

@@ -1,0 +1,68 @@
+"""Settings, progress display and Docker client for commands, after checking that this machine qualifies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from weave_cli.base import interrupts
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.framework.location import Needs, runs_remotely
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.output.progress import Progress
+
+if TYPE_CHECKING:
+    from weave_cli.engine.client import Docker
+
+
+@contextmanager
+def root_session() -> Iterator[tuple[Settings, Progress]]:
+    """For commands that need root on Linux, but not Docker."""
+    from weave_cli.deploy.preflight import check_machine
+
+    settings = read_settings()
+    interrupts.listen()
+    with Progress(get_output().tell) as progress:
+        check_machine(progress)
+        yield settings, progress
+        interrupts.finish()
+
+
+@contextmanager
+def docker_session() -> Iterator[tuple[Docker, Settings, Progress]]:
+    """For commands that need root and Docker, and take the lock of this host later or not at all."""
+    with root_session() as (settings, progress):
+        yield _open_docker(settings), settings, progress
+
+
+@contextmanager
+def exclusive_session(*, waits_for_docker: bool = False) -> Iterator[tuple[Docker, Settings, Progress]]:
+    """The same, holding the lock of this host; waits_for_docker: Docker may be restarting."""
+    from weave_cli.base.lock import host_lock
+
+    with root_session() as (settings, progress), host_lock(progress):
+        if waits_for_docker:
+            from weave_cli.cli.framework.docker_retry import wait_for_docker
+
+            yield wait_for_docker(settings, progress), settings, progress
+        else:
+            yield _open_docker(settings), settings, progress
+
+
+@contextmanager
+def any_docker_session() -> Iterator[tuple[Docker, Settings, Progress]]:
+    """For commands that need only Docker, which may be on another host."""
+    settings = read_settings()
+    if not runs_remotely(Needs.HOST, settings):
+        with exclusive_session() as given:
+            yield given
+        return
+    with Progress(get_output().tell) as progress:
+        yield _open_docker(settings), settings, progress
+
+
+def _open_docker(settings: Settings) -> Docker:
+    from weave_cli.engine.client import open_docker
+
+    return open_docker(settings)

@@ -1,0 +1,82 @@
+"""Program of the helper container: runs one weave command on the Docker host for a user elsewhere.
+
+    python -m weave_cli.cli.helper_main < request
+
+Stdin carries the request, then the numbers of signals to deliver: see containers/helper_request.py.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import signal
+import sys
+import threading
+from typing import Final
+
+from weave_cli.base.error_codes import ExitStatus
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.settings import adopt_environment
+from weave_cli.cli.output.console import tell, tell_problem
+from weave_cli.cli.root import run
+from weave_cli.deploy.helper_request import read_request
+
+_STDIN: Final = 0
+
+#: The helper shares the host's process IDs, so its init process leads to the host's files.
+_HOST_ROOT: Final = "/proc/1/root"
+
+
+def main() -> int:
+    """Run the requested command and return its exit status."""
+    try:
+        request = read_request(lambda most: os.read(_STDIN, most))
+    except UsageProblem as problem:
+        tell_problem(problem)
+        return problem.exit_status
+    adopt_environment(request.environment, root=_HOST_ROOT)
+    attach_terminals(request.terminals, request.input)
+    try:
+        threading.Thread(target=_deliver_signals, name="signals", daemon=True).start()
+        return run(["--local", *request.words])
+    except KeyboardInterrupt:  # before the command began
+        tell("interrupted")
+        return ExitStatus.INTERRUPTED
+
+
+def attach_terminals(names: frozenset[str], typed: bytes) -> None:
+    """Treat these streams as terminals, with `typed` as the whole input."""
+    sys.stdin = io.TextIOWrapper(io.BytesIO(typed))
+    for name in ("stdout", "stderr"):
+        stream = getattr(sys, name)
+        stream.flush()
+        kind = _Terminal if name in names else io.TextIOWrapper
+        setattr(
+            sys,
+            name,
+            kind(
+                stream.detach(),
+                encoding="utf-8",
+                errors="surrogateescape" if name == "stdout" else "backslashreplace",
+                # as Python does: stderr and terminals are line buffered
+                line_buffering=name in names or name == "stderr",
+            ),
+        )
+
+
+class _Terminal(io.TextIOWrapper):
+    """A pipe that ends at a terminal."""
+
+    def isatty(self) -> bool:
+        return True
+
+
+def _deliver_signals() -> None:
+    """The end of stdin means that the user's side is gone, like a closed terminal."""
+    while number := os.read(_STDIN, 1):
+        os.kill(os.getpid(), number[0])
+    os.kill(os.getpid(), signal.SIGHUP)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

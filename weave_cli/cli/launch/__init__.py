@@ -1,0 +1,1 @@
+"""Commands that start, stop, reset and install the daemons."""

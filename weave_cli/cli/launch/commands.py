@@ -1,0 +1,138 @@
+"""The commands launch, launch-router and launch-plugin."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.settings import Settings
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.output_options import answer_launched, get_output
+from weave_cli.cli.framework.session import exclusive_session
+from weave_cli.cli.launch.command_class import LaunchCommand
+from weave_cli.cli.launch.options import (
+    daemon_options,
+    peers_argument,
+    plugin_options,
+    proxy_among_others_options,
+    router_options,
+    wait_option,
+)
+from weave_cli.cli.output.progress import Progress
+from weave_cli.net.ipam_init import choose_ipam_init
+from weave_cli.net.peer_targets import split_target
+
+if TYPE_CHECKING:
+    from weave_cli.deploy.launch_options import Component, LaunchOptions
+
+
+@command("launch", kind=LaunchCommand)
+@router_options
+@plugin_options
+@proxy_among_others_options
+@daemon_options
+@wait_option
+@peers_argument
+def launch(**values: Any) -> None:
+    """Start the router, network plugin and Docker API proxy.
+
+    PEER is the address or name of another host, with :PORT if that is not 6783. A plugin or proxy that is
+    already running is left as it is. Without PEER, on a terminal, prints the command for other hosts to
+    join. Exits with status 4 if --wait times out; the daemons keep running and keep trying.
+    """
+    run_launch(values)
+
+
+@command("launch-router", kind=LaunchCommand)
+@router_options
+@daemon_options
+@wait_option
+@peers_argument
+def launch_router(**values: Any) -> None:
+    """Start the router only.
+
+    Prints the container ID. PEER is the address or name of another host, with :PORT if that is not 6783.
+    """
+    run_launch(values, only="router")
+
+
+@command("launch-plugin", kind=LaunchCommand)
+@click.option("--managed", is_flag=True, help="Install the managed plugin for Docker swarm instead")
+@plugin_options
+@daemon_options
+def launch_plugin(*, managed: bool, **values: Any) -> None:
+    """Start the network plugin only.
+
+    Prints the container ID. A plugin that is already running is left as it is.
+
+    With --managed, creates or updates Docker's managed plugin 'weave:swarm' from this installation, enables
+    it and prints its ID. Do this on every host of the swarm, then create networks for services and
+    containers on a manager: 'docker network create --driver weave:swarm --attachable NAME'. Both plugins
+    can run on one host.
+    """
+    if not managed:
+        run_launch(values, only="plugin")
+        return
+    options = _read_options(values)
+    for option, is_given in (
+        ("--mesh-network-name", options.mesh_network_name is not None),
+        ("--no-restart", options.no_restart),
+    ):
+        if is_given:
+            raise click.UsageError(
+                f"{option} cannot be used with --managed: Docker runs that plugin, without a network.",
+                click.get_current_context(),
+            )
+    with exclusive_session() as (docker, settings, progress):
+        from weave_cli.cli.launch.launch import launch_managed_plugin
+
+        plugin_id = launch_managed_plugin(docker, settings, options, progress)
+    answer_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
+
+
+def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
+    options = _read_options(values)
+    with exclusive_session() as (docker, settings, progress):
+        from weave_cli.cli.launch.launch import launch
+        from weave_cli.deploy.builds import warn_of_outdated
+
+        ids = launch(docker, settings, options, progress, only)
+        warn_of_outdated(settings, progress)
+    text = f"{ids[only]}\n" if only else ""
+    answer_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
+    if sys.stdout.isatty() and not (only or options.peers or options.resume):
+        _show_join_command(settings, options.host)
+    if options.wait is not None:  # without the lock of this host
+        from weave_cli.cli.launch.join_wait import wait_until_joined
+        from weave_cli.router_api.sync import RouterClient
+
+        api, port = RouterClient(settings.http_address), options.port or settings.port
+        with Progress(get_output().tell) as progress:
+            wait_until_joined(api, options.peers, port=port, limit_s=options.wait, reporter=progress)
+
+
+def _read_options(values: dict[str, Any]) -> LaunchOptions:
+    from weave_cli.deploy.launch_options import LaunchOptions
+
+    if (count := values.pop("init_peer_count", None)) is not None:
+        values["ipalloc_init"] = str(choose_ipam_init(values["ipalloc_init"], count))
+    options = LaunchOptions(**values)
+    if options.resume and options.peers:
+        message = f"--resume cannot be used with peers: {' '.join(options.peers)}"
+        raise click.UsageError(message, click.get_current_context())
+    for peer in options.peers:
+        split_target(peer)  # refuses words that name no peer, before anything is started
+    return options
+
+
+def _show_join_command(settings: Settings, host: str | None) -> None:
+    from weave_cli.cli.launch.join_command import make_join_command
+    from weave_cli.deploy.status import read_report
+
+    with suppress(WeaveError):  # the launch has succeeded, with or without this hint
+        if line := make_join_command(read_report(settings), host):
+            get_output().show(f"On other hosts: {line}")

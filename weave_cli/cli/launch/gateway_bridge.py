@@ -1,0 +1,144 @@
+"""Gives IPv6 to Docker's gateway bridge, through which containers on weave's networks reach the outside.
+
+Docker creates that bridge with IPv4 only. Its userland proxy then relays IPv6 clients of published ports, so
+they all appear to come from the bridge's own address.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from weave_cli import __version__
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.interrupts import uninterruptible
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER
+from weave_cli.base.plan import PlannedAction, removal
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import is_older
+from weave_cli.engine import networks
+from weave_cli.engine.client import Docker, list_container_rows, read_engine_facts
+from weave_cli.engine.gateway_network import create_gateway_network
+from weave_cli.host.firewall.iptables import docker_manages_ipv6
+from weave_cli.host.system.ipv6_forwarding import list_autoconfigured_interfaces
+from weave_cli.host.system.own_addresses import list_outer_ipv6
+
+CONSEQUENCE: Final = (
+    "published ports see all IPv6 clients as the bridge's IPv4 address, and containers have no IPv6 route out"
+)
+
+#: Unique local (RFC 4193), and masqueraded, so all hosts can have the same. Docker before 27 chooses none.
+_SUBNET6: Final = "fd77:6561:7665:6777::/64"
+#: On a bridge that replaced an existing one, which `weave reset` restores.
+_REPLACED_LABEL: Final = f"{LABEL}.replaced"
+_SYSCTL_FILE: Final = "/etc/sysctl.d/90-accept-ra.conf"
+
+
+class Obstacle(NamedTuple):
+    """Why the bridge cannot get IPv6 safely now, and what to do about it."""
+
+    reason: str
+    fix: str
+
+
+def needs_ipv6(client: Docker) -> bool:
+    """Whether this host and containers that reach the outside have IPv6, while the gateway bridge has not."""
+    rows = networks.list_rows(client)
+    with_ipv6 = [row for row in rows if row.get("EnableIPv6") and not row.get("Internal")]
+    return (
+        any(row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER) for row in with_ipv6)
+        and not any(row["Name"] == DOCKER_GATEWAY_BRIDGE for row in with_ipv6)
+        and bool(list_outer_ipv6())
+    )
+
+
+def list_obstacles(client: Docker) -> Iterator[Obstacle]:
+    engine = read_engine_facts(client)
+    if not docker_manages_ipv6():
+        experimental = ' and "experimental": true' if is_older(engine.version, "27") else ""
+        yield Obstacle(
+            "Docker does not manage ip6tables",
+            f'set "ip6tables": true{experimental} in /etc/docker/daemon.json, and restart Docker',
+        )
+    if devices := list_autoconfigured_interfaces():
+        settings = shlex.join(f"net/ipv6/conf/{device}/accept_ra=2" for device in devices)
+        yield Obstacle(
+            f"with IPv6 forwarding, {', '.join(devices)} would ignore router advertisements",
+            f"printf '%s\\n' {settings} >>{_SYSCTL_FILE}; sysctl -p {_SYSCTL_FILE}",
+        )
+    if engine.is_in_swarm:
+        yield Obstacle("the swarm uses it", "leave the swarm until the next step is done")
+    elif users := (_inspect(client) or {}).get("Containers"):
+        names = {row["Id"]: row["Names"][0].removeprefix("/") for row in list_container_rows(client)}
+        running = sorted(names.get(key, key[:12]) for key in users)
+        yield Obstacle("containers use it", f"docker stop {' '.join(running)}")
+
+
+def describe_fix(obstacles: list[Obstacle]) -> str:
+    return "; ".join([*(obstacle.fix for obstacle in obstacles), "weave launch-plugin"])
+
+
+def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
+    """Create or replace the bridge if that is needed and safe; otherwise warn."""
+    if not needs_ipv6(client):
+        return
+    obstacles = list(list_obstacles(client))
+    if not obstacles:
+        try:
+            _add_ipv6(client)
+        except DockerProblem as error:
+            obstacles = [Obstacle(error.message, "correct that")]
+        else:
+            reporter.notice(
+                f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it.",
+                NoticeCode.NOTE,
+            )
+            return
+    reporter.notice(
+        f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {CONSEQUENCE}.\n"
+        f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}.\n"
+        f"To change it: {describe_fix(obstacles)}",
+        NoticeCode.NOTE,
+    )
+
+
+def _add_ipv6(client: Docker) -> None:
+    old = _inspect(client)
+    labels = {LABEL: __version__, **({_REPLACED_LABEL: "true"} if old else {})}
+    with uninterruptible():
+        if old is not None:
+            networks.remove_network(client, old["Id"], name=DOCKER_GATEWAY_BRIDGE)
+        try:
+            create_gateway_network(client, old, labels, _SUBNET6)
+        except DockerProblem:
+            if old is not None and _inspect(client) is None:
+                create_gateway_network(client, old, {})
+            raise
+
+
+def restore_gateway_bridge(client: Docker, reporter: Reporter) -> None:
+    """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerProblem."""
+    bridge = _inspect(client)
+    if bridge is None or LABEL not in (bridge.get("Labels") or {}) or bridge.get("Containers"):
+        return
+    reporter.progress(f"removing network {DOCKER_GATEWAY_BRIDGE}")
+    with uninterruptible():
+        networks.remove_network(client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
+        if _REPLACED_LABEL in bridge["Labels"]:
+            create_gateway_network(client, bridge, {})
+
+
+def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
+    """What `restore_gateway_bridge` does once weave's containers are disconnected."""
+    labels = (_inspect(client) or {}).get("Labels") or {}
+    if LABEL in labels and not read_engine_facts(client).is_in_swarm:
+        if _REPLACED_LABEL in labels:
+            yield removal("subnet", _SUBNET6, f"from network {DOCKER_GATEWAY_BRIDGE}")
+        else:
+            yield removal("network", DOCKER_GATEWAY_BRIDGE)
+
+
+def _inspect(client: Docker) -> dict[str, Any] | None:
+    return networks.inspect_network(client, DOCKER_GATEWAY_BRIDGE)

@@ -1,0 +1,58 @@
+"""Gives the default network its IPv6 subnet after `weave launch --ipv6`. Docker can only make it anew."""
+
+from __future__ import annotations
+
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.interrupts import uninterruptible
+from weave_cli.base.names import MESH_DRIVER
+from weave_cli.base.reporter import Reporter
+from weave_cli.engine import networks
+from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.recovery import list_disconnected, reconnect
+from weave_cli.net.addresses import Cidr
+
+
+def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) -> None:
+    """Warns if containers are in the way. The plugin has to run."""
+    old = next((one for one in list_driver_networks(client) if one.name == name), None)
+    if old is None or old.driver != MESH_DRIVER or old.subnet6 == str(subnet6):
+        return
+    lack = f"has the IPv6 subnet {old.subnet6} instead of {subnet6}" if old.subnet6 else "has no IPv6"
+    if steps := _list_steps(client, name, old.id):
+        reporter.notice(
+            f"WARNING: network {name} {lack}, and Docker cannot change it while containers use it.\n"
+            f"To change it: {'; '.join(steps)}; weave launch-plugin",
+            NoticeCode.NETWORK_STAYS,
+        )
+        return
+    with uninterruptible():
+        networks.remove_network(client, old.id, name=name)
+        networks.create_network(
+            client, name, driver=MESH_DRIVER, subnet=old.subnet, subnet6=str(subnet6), options=old.options
+        )
+        for container in list(list_disconnected(client, name)):
+            try:
+                reconnect(client, container, name)
+            except DockerProblem as problem:
+                reporter.notice(
+                    f"WARNING: {problem.message}\nTo do it by hand: {container.describe_connecting(name)}",
+                    NoticeCode.NOTE,
+                )
+    reporter.notice(f"Network {name} was created anew, with the IPv6 subnet {subnet6}.", NoticeCode.NOTE)
+
+
+def _list_steps(client: Docker, name: str, network_id: str) -> list[str]:
+    """Commands that clear the way; none if it is clear."""
+    found = networks.find_our_network(client, network_id)
+    running = [] if found is None else sorted(one.name for one in found.attached)
+    # Docker starts these on no other network.
+    by_id = sorted(
+        row["Names"][0].removeprefix("/")
+        for row in list_container_rows(client, all=True)
+        if (mode := (row.get("HostConfig") or {}).get("NetworkMode"))
+        and mode != name
+        and network_id.startswith(mode)
+    )
+    return [f"docker {verb} {' '.join(names)}" for verb, names in (("stop", running), ("rm", by_id)) if names]

@@ -1,0 +1,88 @@
+"""Chooses the password of the network. It never appears in a message."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.password_file import (
+    describe_unseen,
+    join_passwords,
+    read_password,
+    read_password_file,
+    split_passwords,
+)
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.launch_options import LaunchOptions
+
+_STANDARD_INPUT: Final = "-"
+
+#: Asks for the password, and keeps it out of the shell's history.
+_WRITE: Final = """(umask 077; read -rsp 'Password: ' word; printf '%s\\n' "$word" >{})"""
+
+
+def read_passwords_elsewhere(paths: Sequence[str]) -> bytes:
+    """Read password files for a command that runs on another machine, as its standard input."""
+    return _join([password for _, password in _read_files(paths)]) + b"\n"
+
+
+def choose_password(options: LaunchOptions, settings: Settings, reporter: Reporter) -> bytes | None:
+    """Return the content of the router's password file, or None for a network without; raises UsageProblem.
+
+    Options take precedence over WEAVE_PASSWORD; an empty --password means none. Invisible bytes stay part of
+    the password, because running networks may use them on all hosts, but cause a notice.
+    """
+    found = _read(options, settings)
+    for path, password in found:
+        if (unseen := describe_unseen(password)) is None:
+            continue
+        source, file = ("the password", "FILE") if path is None else (f"password file {path}", path)
+        reporter.notice(
+            f"{source} {unseen}. Every byte counts: hosts with a clean password are refused.\n"
+            f"To write a clean file for all hosts, in bash: {_WRITE.format(shlex.quote(file))}",
+            NoticeCode.PASSWORD_UNCLEAN,
+        )
+    return _join([password for _, password in found]) if found else None
+
+
+def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, bytes]]:
+    """The passwords, the new one first, each with the path of its file if it has one."""
+    if options.password_file:
+        if options.password is not None:
+            raise UsageProblem(
+                "--password and --password-file contradict each other",
+                hint="Give one of them.",
+                code=Code.BAD_PASSWORD,
+            )
+        return _read_files(options.password_file)
+    text = settings.password if options.password is None else options.password
+    # Restores the bytes of arguments that are not valid UTF-8.
+    return [(None, text.encode("utf-8", "surrogateescape"))] if text else []
+
+
+def _read_files(paths: Sequence[str]) -> list[tuple[str | None, bytes]]:
+    if len(paths) > 2:
+        raise UsageProblem(
+            f"--password-file is given {len(paths)} times, but a host has two passwords at most",
+            hint="While you change the password, give the new one first, then the old one.",
+            code=Code.BAD_PASSWORD,
+        )
+    found: list[tuple[str | None, bytes]] = []
+    for path in paths:
+        if path == _STANDARD_INPUT:
+            # A command on another machine may have sent two.
+            sent = split_passwords(read_password(sys.stdin.buffer, "standard input"))
+            found += ((None, password) for password in sent if password is not None)
+        else:
+            found.append((path, read_password_file(path)))
+    return found
+
+
+def _join(passwords: Sequence[bytes]) -> bytes:
+    new, *others = passwords
+    return join_passwords(new, others[0] if others else None)

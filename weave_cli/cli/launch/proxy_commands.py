@@ -1,0 +1,123 @@
+"""The commands `launch-proxy`, `env` and `config`."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import click
+
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import RouterProblem, UsageProblem, WeaveError
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.settings import Settings, read_settings
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.location import Needs, runs_remotely
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.launch.command_class import LaunchCommand
+from weave_cli.cli.launch.options import daemon_options, proxy_options
+
+_NO_PROXY: Final = "There is no proxy to point to: 'weave launch-proxy' starts it."
+
+
+@command("launch-proxy", kind=LaunchCommand)
+@proxy_options
+@daemon_options
+def launch_proxy(**values: Any) -> None:
+    """Start the Docker API proxy only.
+
+    Containers created through it, as after 'eval $(weave env)', are on the network before their programs
+    start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
+    """
+    from weave_cli.cli.launch.commands import run_launch
+
+    run_launch(values, only="proxy")
+
+
+@command("env", needs=Needs.NOTHING)
+@click.option("--restore", is_flag=True, help="Print the command that goes back to Docker itself.")
+def env(*, restore: bool) -> None:
+    """Print the shell command that points docker at the proxy.
+
+    As in: eval $(weave env). Without a proxy, nothing is printed but a message on stderr.
+    """
+    output, settings = get_output(), read_settings()
+    if restore:
+        _restore(settings)
+        return
+    try:
+        address = _find_address(settings)
+    except WeaveError as problem:
+        if problem.code is not Code.PROXY_ABSENT:
+            raise
+        output.tell("\n".join(filter(None, (problem.message, problem.hint))), NoticeCode.PROXY_ABSENT)
+        output.answer("Environment", {"variables": {}})
+        return
+    variables = {"DOCKER_HOST": address}
+    if settings.client_host != address:
+        variables["ORIG_DOCKER_HOST"] = settings.client_host
+    text = " ".join(f"{name}={quote_word(value)}" for name, value in variables.items())
+    output.answer("Environment", {"variables": variables}, text=f"export {text}\n")
+
+
+def _restore(settings: Settings) -> None:
+    original = settings.original_docker_host
+    if original is None:
+        raise UsageProblem(
+            "cannot restore: ORIG_DOCKER_HOST is not set",
+            hint="The environment was not changed by 'weave env'.",
+            code=Code.BAD_SETTING,
+        )
+    variables = {"DOCKER_HOST": original}
+    get_output().answer("Environment", {"variables": variables}, text=f"DOCKER_HOST={quote_word(original)}\n")
+
+
+@command("config", needs=Needs.NOTHING)
+def config() -> None:
+    """Print the option that points docker at the proxy.
+
+    As in: docker $(weave config) run. Without a proxy, nothing is printed but a message on stderr, and the
+    exit status is 1.
+    """
+    option = f"-H={_find_address(read_settings())}"
+    get_output().answer("DockerOptions", {"options": [option]}, text=f"{option}\n")
+
+
+def _find_address(settings: Settings) -> str:
+    """The first address of the proxy; raises RouterProblem if there is no proxy."""
+    from weave_cli.net.proxy_listeners import advertise, parse_place
+
+    if runs_remotely(Needs.ROUTER, settings):
+        from weave_cli.cli.framework.remote import run_remotely_as_json
+
+        told = run_remotely_as_json(settings, Needs.ROUTER, ("config",), tell=get_output().tell)
+        # Of the host of Docker, whose answer goes into a shell here.
+        address = str(parse_place(str(told["options"][0]).removeprefix("-H=")))
+        if address.startswith("unix://") and not settings.endpoint.is_socket:
+            raise RouterProblem(
+                f"The proxy listens at {address} only, which no other host reaches.",
+                hint="Give it a port: 'weave stop-proxy', then 'weave launch-proxy -H tcp://IP:12375'.",
+                code=Code.PROXY_ABSENT,
+            )
+        return address
+    from weave_cli.deploy.proxy_beacon import find_older_proxy, find_proxy
+
+    addresses = find_proxy() or find_older_proxy(settings)
+    if not addresses:
+        raise RouterProblem(_NO_PROXY, code=Code.PROXY_ABSENT)
+    return advertise(addresses[0], settings.proxy_name)
+
+
+@command("proxy-env", needs=Needs.NOTHING, hidden=True)
+@click.pass_context
+def proxy_env(context: click.Context) -> None:
+    """Do what 'weave env' does."""
+    get_output(context).tell("Warning: proxy-env is deprecated; please use env", NoticeCode.DEPRECATED)
+    context.invoke(env, restore=False)
+
+
+@command("proxy-config", needs=Needs.NOTHING, hidden=True)
+@click.pass_context
+def proxy_config(context: click.Context) -> None:
+    """Do what 'weave config' does."""
+    get_output(context).tell("Warning: proxy-config is deprecated; please use config", NoticeCode.DEPRECATED)
+    context.invoke(config)

@@ -1,0 +1,207 @@
+"""`weave reset`: leaves the mesh and removes everything that weave created."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Final
+
+from weave_cli.attach.bridge import list_bridge_removals, tear_down
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
+from weave_cli.base.plan import PlannedAction, Step, removal, removals
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.cli.framework.docker_retry import DockerRetry
+from weave_cli.cli.launch.gateway_bridge import list_gateway_removal, restore_gateway_bridge
+from weave_cli.cli.launch.stop import find_component, plan_end, warn_about_proxied
+from weave_cli.cli.launch.swarm_plugin import (
+    list_disconnections,
+    list_managed_plugin_removal,
+    remove_managed_plugin,
+)
+from weave_cli.deploy import own_containers, services
+from weave_cli.deploy.plugin_fallback import list_failfast_specs, remove_failfast_spec
+from weave_cli.deploy.plugin_sockets import answer_for_plugin, list_sockets, remove_dead_sockets
+from weave_cli.deploy.resumer import list_resumers, remove_resumers
+from weave_cli.deploy.status import read_report
+from weave_cli.engine import lookup, networks
+from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.facts import OurContainer, RunningContainer
+from weave_cli.host.devices.guest import read_guest
+from weave_cli.router_api.report.report_states import list_owners
+from weave_cli.router_api.sync import RouterClient
+
+#: Time for the router's last gossip to reach other hosts.
+_LAST_GOSSIP_S: Final = 0.5
+
+
+def plan_reset(client: Docker, settings: Settings, reporter: Reporter, *, force: bool) -> list[Step]:
+    """Leave the mesh and remove everything that weave created.
+
+    force: disconnect attached containers, and do not hand addresses over. If Docker restarts meanwhile,
+    failed steps are repeated.
+    """
+    retry = DockerRetry(client, reporter)
+    steps = retry.run(lambda: list(_plan_reset(client, settings, reporter, retry, force=force)))
+    return [Step(partial(retry.run, step.run), step.actions) for step in steps]
+
+
+def _plan_reset(
+    client: Docker, settings: Settings, reporter: Reporter, retry: DockerRetry, *, force: bool
+) -> Iterator[Step]:
+    router = find_component(client, settings.router_container)
+    plugin = find_component(client, PLUGIN_CONTAINER) if settings.wants_plugin else None
+    proxy = find_component(client, PROXY_CONTAINER)
+    gossip_ends_at = 0.0
+
+    def leave() -> None:
+        nonlocal gossip_ends_at
+        reporter.progress("handing addresses over")
+        try:
+            RouterClient(settings.http_address).leave()
+            gossip_ends_at = time.monotonic() + _LAST_GOSSIP_S
+        except RouterProblem as problem:
+            warning = f"WARNING: addresses were not handed over to other hosts: {problem.message}"
+            reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
+
+    if not force:
+        if settings.wants_plugin:
+            _check_unused(client)
+        if router is not None:
+            _check_running(router)
+            yield Step(leave, _list_handover(settings, reporter))
+        elif own_containers.has_volume(client, settings.state_volume) or services.list_files():
+            reporter.notice(
+                "The router is not running, so this host's addresses were not handed over to other hosts.",
+                NoticeCode.NOT_HANDED_OVER,
+            )
+    _warn_about_disconnected(client, reporter)
+
+    def attempt(act: Callable[[Docker, Reporter], None]) -> None:
+        """Warn of what cannot be removed, and go on."""
+        try:
+            retry.run(partial(act, client, reporter))
+        except DockerProblem as problem:
+            reporter.notice(f"WARNING: {problem.message}", NoticeCode.NETWORK_STAYS)
+
+    if plugin is not None:
+        yield plan_end(client, plugin, reporter)
+    if settings.wants_plugin:
+        yield Step(partial(attempt, _remove_networks), _list_network_removals(client))
+        yield Step(partial(attempt, remove_managed_plugin), list_managed_plugin_removal(client))
+        yield Step(partial(attempt, restore_gateway_bridge), list_gateway_removal(client))
+        yield Step(remove_dead_sockets, removals("socket", list_sockets))
+    yield Step(lambda: time.sleep(max(0.0, gossip_ends_at - time.monotonic())))
+    for found in (router, proxy):
+        if found is not None:
+            yield plan_end(client, found, reporter)
+    yield Step(partial(remove_resumers, client), removals("container", partial(list_resumers, client)))
+    yield Step(partial(warn_about_proxied, client, reporter))
+    now = time.time()
+    helpers = removals("container", partial(own_containers.list_stale_helpers, client, now))
+    yield Step(partial(own_containers.remove_stale_helpers, client, now), helpers)
+    yield Step(partial(reporter.progress, "removing volumes, interfaces and firewall rules"))
+    state = settings.state_volume
+    volumes = removals("volume", lambda: [state] if own_containers.has_volume(client, state) else [])
+    yield Step(partial(own_containers.remove_volume, client, state), volumes)
+    yield Step(partial(own_containers.remove_unused_volume, client, WAIT_VOLUME), _list_wait_volume(client))
+    yield Step(remove_failfast_spec, removals("file", list_failfast_specs))
+    yield Step(partial(tear_down, reporter), list_bridge_removals())
+    yield Step(services.uninstall, removals("file", services.list_files))  # last, because it may fail
+
+
+def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
+    """The proxy's volume is removed unless containers created through the proxy still use it."""
+    users = list_container_rows(client, all=True, filters={"volume": WAIT_VOLUME})
+    if own_containers.has_volume(client, WAIT_VOLUME) and all(
+        f"/{PROXY_CONTAINER}" in row["Names"] for row in users
+    ):
+        yield removal("volume", WAIT_VOLUME)
+
+
+def _check_unused(client: Docker) -> None:
+    """Raise DockerProblem with the containers that a reset would disconnect."""
+    found = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
+    members = [(network.name, network.describe_members()) for network in found]
+    lines = [f"  network {name}: {words}" for name, words in members if words]
+    if lines:
+        raise DockerProblem(
+            "\n".join(["attached containers would lose their network for good:", *lines]),
+            hint="Remove them first, or disconnect them: weave reset --force"
+            " (it does not hand this host's addresses over to other hosts)",
+            code=Code.CONTAINERS_ATTACHED,
+        )
+
+
+def _check_running(router: OurContainer) -> None:
+    if not router.is_running:
+        raise RouterProblem(
+            "cannot leave the cluster: the router is not running",
+            hint="Launch it again and repeat, or go without handing over addresses: weave reset --force",
+            code=Code.ROUTER_STOPPED,
+        )
+
+
+def _list_handover(settings: Settings, reporter: Reporter) -> Iterator[PlannedAction]:
+    try:
+        report = read_report(settings)
+    except RouterProblem as problem:
+        reporter.notice(
+            f"WARNING: addresses would not be handed over to other hosts: {problem.message}",
+            NoticeCode.NOT_HANDED_OVER,
+        )
+        return
+    if "IPAM" in report and "Refusal" in report["IPAM"]:
+        return  # its addresses belong to others already
+    own = report["Router"]["Name"]
+    owners = list_owners(report["IPAM"], own) if "IPAM" in report else []
+    size = sum(owner.size for owner in owners if owner.name == own)
+    if size and any(entry["Name"] != own for entry in report["Router"]["Peers"]):
+        yield PlannedAction(act="hand over", kind=f"{size} addresses", name="to another host")
+
+
+def _warn_about_disconnected(client: Docker, reporter: Reporter) -> None:
+    """Name containers that lose their connection with the bridge."""
+    names = sorted(found.name for found in lookup.list_running(client) if _is_attached_by_hand(found))
+    if names:
+        reporter.notice(f"Disconnected until 'weave attach': {', '.join(names)}.", NoticeCode.CUT_OFF)
+
+
+def _is_attached_by_hand(found: RunningContainer) -> bool:
+    if not found.has_own_network:
+        return False
+    try:
+        return bool(read_guest(found.pid))
+    except ProcessLookupError:
+        return False
+
+
+def _remove_networks(client: Docker, reporter: Reporter) -> None:
+    """Disconnect all containers and remove our networks, while a fallback server answers Docker."""
+    found = networks.list_our_networks(client)
+    if not found:
+        return
+    with answer_for_plugin():
+        for network in found:
+            if network.describe_members():
+                reporter.notice(
+                    f"Disconnected from network {network.name}: {network.describe_members()}.",
+                    NoticeCode.CUT_OFF,
+                )
+            reporter.progress(f"removing network {network.name}")
+            for attached in network.attached:
+                networks.disconnect(client, network, attached)
+            networks.remove_network(client, network.id, name=network.name)
+
+
+def _list_network_removals(client: Docker) -> Iterator[PlannedAction]:
+    for network in networks.list_our_networks(client):
+        yield from list_disconnections(network)
+        for name in network.stopped:
+            yield PlannedAction(
+                act="cut off", kind="stopped container", name=name, of=f"from network {network.name}"
+            )
+        yield removal("network", network.name)

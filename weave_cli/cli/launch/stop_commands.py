@@ -1,0 +1,115 @@
+"""The commands stop, stop-router, stop-plugin, stop-proxy and reset."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING
+
+import click
+
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.output_options import dry_run_option, get_output, print_dry_run
+from weave_cli.cli.framework.session import docker_session, exclusive_session
+
+if TYPE_CHECKING:
+    from weave_cli.base.plan import Step
+    from weave_cli.base.settings import Settings
+    from weave_cli.cli.output.progress import Progress
+    from weave_cli.engine.client import Docker
+
+
+@command("stop")
+@dry_run_option
+def stop(*, dry_run: bool) -> None:
+    """Stop the router, plugin and proxy.
+
+    Containers keep their interfaces and addresses, and those on this host can still reach each other. The
+    Docker network 'weave' is removed unless a container, running or stopped, is attached to it. It is no
+    error if nothing is running.
+
+    'docker start weave' starts all of them again, with the same options and build. After an upgrade, the
+    image for the next launch is built before anything stops.
+    """
+    from weave_cli.cli.launch.stop import plan_resumable_stop
+
+    _apply(plan_resumable_stop, dry_run=dry_run, expects_relaunch=True)
+
+
+@command("stop-router")
+@dry_run_option
+def stop_router(*, dry_run: bool) -> None:
+    """Stop the router only."""
+    from weave_cli.cli.launch.stop import plan_stop_router
+
+    _apply(plan_stop_router, dry_run=dry_run, expects_relaunch=True)
+
+
+@command("stop-plugin")
+@dry_run_option
+def stop_plugin(*, dry_run: bool) -> None:
+    """Stop the network plugin only.
+
+    Removes the Docker network 'weave' first, unless containers are attached to it.
+    """
+    from weave_cli.cli.launch.stop import plan_stop_plugin
+
+    _apply(plan_stop_plugin, dry_run=dry_run)
+
+
+@command("stop-proxy")
+@dry_run_option
+def stop_proxy(*, dry_run: bool) -> None:
+    """Stop the Docker API proxy only."""
+    from weave_cli.cli.launch.stop import plan_stop_proxy
+
+    _apply(plan_stop_proxy, dry_run=dry_run)
+
+
+@command("reset")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Disconnect attached containers, and do not hand addresses over",
+)
+@dry_run_option
+def reset(*, force: bool, dry_run: bool) -> None:
+    """Leave the mesh and remove everything weave created.
+
+    Hands this host's addresses over to other hosts, then removes the router, plugin, proxy and their state,
+    the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a container, running or
+    stopped, is attached to one of the plugin's networks, because it would lose that network for good.
+    """
+    from weave_cli.cli.launch.reset import plan_reset
+
+    _apply(partial(plan_reset, force=force), dry_run=dry_run, waits_for_docker=True)
+
+
+def _apply(
+    plan: Callable[[Docker, Settings, Progress], Iterable[Step]],
+    *,
+    dry_run: bool,
+    waits_for_docker: bool = False,
+    expects_relaunch: bool = False,
+) -> None:
+    """Carry the plan out, or only print it."""
+    from weave_cli.base.plan import carry_out
+    from weave_cli.cli.launch.upgrade import prepare_relaunch
+    from weave_cli.deploy.proxy_beacon import points_to_proxy
+
+    if dry_run:
+        with docker_session() as (docker, settings, progress):
+            print_dry_run(action for step in plan(docker, settings, progress) for action in step.actions)
+        return
+    with exclusive_session(waits_for_docker=waits_for_docker) as (docker, settings, progress):
+        if expects_relaunch:
+            prepare_relaunch(docker, settings, progress)
+        used_proxy = points_to_proxy(settings)
+        carry_out(plan(docker, settings, progress))
+        has_lost_proxy = used_proxy and not points_to_proxy(settings)
+    if has_lost_proxy:
+        # on stdout, as the original script did
+        get_output().show(
+            "WARNING: DOCKER_HOST points to the proxy, which is being stopped: 'eval $(weave env --restore)'"
+            " goes back to Docker itself."
+        )

@@ -1,0 +1,149 @@
+"""All commands: where their functions are, in which group `weave help` shows them, and what typos mean.
+
+Each module is imported when its command runs, so that `weave dns-args` does not load the code of `weave
+launch`. The summaries repeat the first line of each command's help; a test compares them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import UsageProblem
+
+
+class Entry(NamedTuple):
+    """Where a command is, and its line in `weave help`."""
+
+    module: str
+    function: str
+    summary: str = ""
+
+
+GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
+    "Start and stop": {
+        "launch": Entry("launch.commands", "launch", "Start the router, network plugin and Docker API proxy"),
+        "stop": Entry("launch.stop_commands", "stop", "Stop the router, plugin and proxy"),
+        "reset": Entry("launch.stop_commands", "reset", "Leave the mesh and remove everything weave created"),
+        "launch-router": Entry("launch.commands", "launch_router", "Start the router only"),
+        "launch-plugin": Entry("launch.commands", "launch_plugin", "Start the network plugin only"),
+        "launch-proxy": Entry("launch.proxy_commands", "launch_proxy", "Start the Docker API proxy only"),
+        "stop-router": Entry("launch.stop_commands", "stop_router", "Stop the router only"),
+        "stop-plugin": Entry("launch.stop_commands", "stop_plugin", "Stop the network plugin only"),
+        "stop-proxy": Entry("launch.stop_commands", "stop_proxy", "Stop the Docker API proxy only"),
+    },
+    "Containers": {
+        "run": Entry("commands.run", "run", "Run a container in the background on the weave network"),
+        "attach": Entry(
+            "commands.attach", "attach_command", "Attach a running container to the weave network"
+        ),
+        "detach": Entry(
+            "commands.attach", "detach_command", "Remove weave addresses from a running container"
+        ),
+        "ps": Entry("commands.ps", "ps", "List containers with their weave addresses"),
+        "start": Entry("commands.run", "start", "Start a stopped container and attach it to the network"),
+        "restart": Entry("commands.run", "restart", "Restart a container and keep its addresses"),
+        "network": Entry(
+            "commands.network", "network", "Create, list or remove networks shared by all hosts"
+        ),
+        "expose": Entry("commands.expose", "expose", "Give this host addresses on the weave network"),
+        "hide": Entry("commands.expose", "hide", "Remove this host's addresses on the weave network"),
+        "env": Entry(
+            "launch.proxy_commands", "env", "Print the shell command that points docker at the proxy"
+        ),
+        "config": Entry(
+            "launch.proxy_commands", "config", "Print the option that points docker at the proxy"
+        ),
+    },
+    "Names": {
+        "dns-lookup": Entry("commands.dns", "dns_lookup", "Look up a name in weaveDNS"),
+        "dns-add": Entry("commands.dns", "dns_add", "Add a name to weaveDNS"),
+        "dns-remove": Entry("commands.dns", "dns_remove", "Remove names from weaveDNS"),
+        "dns-args": Entry("commands.dns", "dns_args", "Print the 'docker run' options that enable weaveDNS"),
+    },
+    "State": {
+        "status": Entry("status.command", "status", "Show the state of the router, plugin and proxy"),
+        "doctor": Entry("doctor.command", "doctor", "Find problems on this host and between hosts"),
+        "connectivity": Entry(
+            "doctor.connectivity.command", "connectivity", "Test connections between containers"
+        ),
+        "report": Entry("status.report", "report", "Print the full state of the router as JSON"),
+    },
+    "Mesh": {
+        "connect": Entry("commands.peers", "connect", "Add peers to connect to"),
+        "forget": Entry("commands.peers", "forget", "Stop trying to connect to peers"),
+        "rmpeer": Entry(
+            "commands.peers", "rmpeer", "Take over the addresses of hosts that are gone for good"
+        ),
+        "rejoin": Entry("commands.rejoin", "rejoin", "Bring a copied or removed host back into the mesh"),
+        "prime": Entry("commands.peers", "prime", "Wait until addresses can be allocated"),
+    },
+    "Service": {
+        "install-service": Entry(
+            "launch.service_command", "install_service", "Run the router and plugin as systemd services"
+        ),
+        "setup": Entry("setup", "setup", "Build the image for the router, plugin and proxy"),
+        "version": Entry("setup", "version", "Show the versions of weave and its daemons"),
+        "completion": Entry("setup", "completion", "Print the completion script for a shell"),
+        "help": Entry("setup", "show_help", "Show help for weave or a command"),
+    },
+}
+
+#: Name -> entry, in the order of `weave help`.
+COMMANDS: Final[Mapping[str, Entry]] = {
+    name: entry for group in GROUPS.values() for name, entry in group.items()
+}
+
+#: Commands that `weave help` does not list: steps of other commands, and retired ones that say so.
+HIDDEN: Final[Mapping[str, Entry]] = {
+    "setup-cni": Entry("commands.hidden", "setup_cni"),
+    "create-bridge": Entry("commands.hidden", "create_bridge"),
+    "attach-bridge": Entry("commands.hidden", "attach_bridge"),
+    "attach-router": Entry("commands.hidden", "attach_router"),
+    "bridge-type": Entry("commands.hidden", "bridge_type"),
+    "docker-bridge-ip": Entry("commands.hidden", "docker_bridge_ip"),
+    "proxy-env": Entry("launch.proxy_commands", "proxy_env"),
+    "proxy-config": Entry("launch.proxy_commands", "proxy_config"),
+    "launch-dns": Entry("commands.hidden", "launch_dns"),
+    "stop-dns": Entry("commands.hidden", "stop_dns"),
+}
+
+#: Commands of docker, tailscale, cilium, linkerd and Kubernetes -> the weave command that does the same.
+ALIASES: Final[Mapping[str, str]] = {
+    "check": "doctor", "diagnose": "doctor", "health": "doctor",
+    "connections": "status connections", "ipam": "status ipam", "peers": "status peers",
+    "targets": "status targets", "topology": "status topology", "dns": "status dns",
+    "disconnect": "forget", "join": "connect",
+    "down": "stop", "up": "launch", "init": "launch", "install": "launch",
+    "info": "status", "inspect": "report", "ls": "ps", "list": "ps", "ip": "ps",
+    "kill": "stop", "leave": "reset", "uninstall": "reset",
+    "lookup": "dns-lookup", "resolve": "dns-lookup", "nslookup": "dns-lookup",
+    "net": "network", "networks": "network ls",
+    "ping": "connectivity test", "netcheck": "connectivity test", "test": "connectivity test",
+    "pull": "setup", "upgrade": "setup", "update": "setup",
+    "service": "install-service", "systemd": "install-service",
+    "proxy": "launch-proxy", "plugin": "launch-plugin", "router": "launch-router",
+}  # fmt: skip
+
+
+def suggest_command(name: str) -> str | None:
+    """The command line that was probably meant, such as `weave status`."""
+    name = name.lower()
+    if name in ("log", "logs"):
+        return "docker logs weave"
+    meant = ALIASES.get(name)
+    if meant is None:
+        from difflib import get_close_matches  # only typos need it
+
+        close = get_close_matches(name, list(COMMANDS), n=1, cutoff=0.7)
+        meant = close[0] if close else None
+    return None if meant is None else f"weave {meant}"
+
+
+def unknown_command(name: str) -> UsageProblem:
+    """The error for a command that does not exist."""
+    meant = suggest_command(name)
+    suggestion = f"Did you mean '{meant}'?\n" if meant else ""
+    hint = f"{suggestion}Run 'weave --help' for a list of commands."
+    return UsageProblem(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)

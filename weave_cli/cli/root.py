@@ -1,0 +1,185 @@
+"""The command `weave`: runs a subcommand, and turns errors into messages and exit statuses."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+from typing import TYPE_CHECKING, NoReturn
+
+import click
+
+from weave_cli.base.error_codes import Code, ExitStatus
+from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.interrupts import Interrupted
+from weave_cli.base.settings import wants_trace
+from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, help_option
+from weave_cli.cli.framework.output_options import asks_for_json, get_output, output_option
+from weave_cli.cli.output.console import DEFECT_HINT, describe_defect, tell, tell_defect
+from weave_cli.cli.output.result import Output
+from weave_cli.cli.registry import COMMANDS, GROUPS, HIDDEN, unknown_command
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+
+class CommandTree(click.Group):
+    """Imports the module of a subcommand only when it is needed."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[ARGUMENTS] = tuple(args)
+        try:
+            return super().parse_args(ctx, args)
+        except click.UsageError as problem:
+            problem.ctx = problem.ctx or ctx
+            raise
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return list(COMMANDS)
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        entry = COMMANDS.get(cmd_name.lower()) or HIDDEN.get(cmd_name.lower())
+        if entry is None:
+            return None
+        command: WeaveCommand = getattr(import_module(f"weave_cli.cli.{entry.module}"), entry.function)
+        return command
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(map(len, COMMANDS))  # so that the summaries of all groups are aligned
+        for title, group in GROUPS.items():
+            with formatter.section(title):
+                formatter.write_dl([(f"{name:{width}}", entry.summary) for name, entry in group.items()])
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        if incomplete.startswith("-"):
+            return super().shell_complete(ctx, incomplete)
+        from weave_cli.cli.framework.suggestions import command_names
+
+        return command_names(ctx, self.params[0], incomplete)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        # Shell completion must not print errors.
+        if args[0].lower() not in {*COMMANDS, *HIDDEN} and not ctx.resilient_parsing:
+            raise unknown_command(args[0])
+        return super().resolve_command(ctx, [args[0].lower(), *args[1:]])
+
+
+def _refuse_missing(context: click.Context) -> NoReturn:
+    if get_output(context).is_json:
+        raise UsageProblem("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
+    tell(context.get_help())
+    context.exit(ExitStatus.FAILURE)
+
+
+def _show_version(context: click.Context, _: click.Parameter, is_asked: bool) -> None:
+    if is_asked and not context.resilient_parsing:
+        from weave_cli.cli.setup import show_versions
+
+        show_versions(needs_docker=False)
+        context.exit(ExitStatus.SUCCESS)
+
+
+def _set_local(context: click.Context, _: click.Parameter, is_asked: bool) -> None:
+    context.meta[LOCAL] = is_asked
+
+
+@click.group(
+    cls=CommandTree,
+    name="weave",
+    invoke_without_command=True,
+    add_help_option=False,
+    context_settings={"max_content_width": 100},
+)
+@help_option
+@output_option
+@click.option(
+    "--version",
+    is_flag=True,
+    expose_value=False,
+    callback=_show_version,
+    help="Show versions, like 'weave version'",
+)
+@click.option(
+    "--local",
+    is_flag=True,
+    hidden=True,
+    expose_value=False,
+    callback=_set_local,
+    help="Run on this host, wherever Docker is",
+)
+@click.pass_context
+def weave(context: click.Context) -> None:
+    """Connect containers on many Docker hosts to one network.
+
+    Run 'weave COMMAND --help' for details of a command.
+    """
+    if context.invoked_subcommand is None:
+        _refuse_missing(context)
+
+
+def run(arguments: Sequence[str]) -> int:
+    """Run one command and return its exit status; errors are printed on stderr, or as JSON."""
+    _open_closed_streams()
+    output = Output()
+    try:
+        status = _run(arguments, output)
+        output.finish()
+        sys.stdout.flush()
+        return status
+    except BrokenPipeError:
+        # The reader is gone. The interpreter flushes stdout once more when it exits.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return ExitStatus.FAILURE
+    except OSError as problem:
+        # The interpreter flushes stdout once more when it exits, which would fail again.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        tell(f"cannot write output: {problem.strerror or problem}")
+        return ExitStatus.FAILURE
+
+
+def _open_closed_streams() -> None:
+    """With `>&-` in a shell, Python sets the stream to None: discard what is written."""
+    for name in ("stdout", "stderr"):
+        if getattr(sys, name) is None:
+            setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))
+
+
+def _run(arguments: Sequence[str], output: Output) -> int:
+    try:
+        status = weave.main(list(arguments), prog_name="weave", standalone_mode=False, obj=output)
+        return status if isinstance(status, int) else ExitStatus.SUCCESS
+    except click.UsageError as problem:
+        # click may fail before it has parsed --output.
+        output.is_json = output.is_json or asks_for_json(arguments)
+        _report_usage_error(problem, output)
+    except WeaveError as problem:
+        output.is_json = output.is_json or asks_for_json(arguments)
+        output.fail(problem)
+        return problem.exit_status
+    except (click.Abort, KeyboardInterrupt):
+        output.fail(WeaveError("interrupted", code=Code.INTERRUPTED))
+        return ExitStatus.INTERRUPTED
+    except BrokenPipeError:
+        raise
+    except Interrupted as end:
+        output.fail(WeaveError(f"interrupted: {end.outcome}", code=Code.INTERRUPTED))
+        return end.status
+    except UnicodeEncodeError as problem:
+        word = ascii(problem.object[problem.start : problem.end])
+        output.fail(UsageProblem(f"argument is not valid UTF-8: {word}"))
+    except Exception as defect:  # users see a traceback only with WEAVE_DEBUG
+        if output.is_json:
+            output.fail(WeaveError(describe_defect(defect), hint=DEFECT_HINT, code=Code.DEFECT))
+        if not output.is_json or wants_trace():
+            tell_defect(defect, wants_trace=wants_trace())
+    return ExitStatus.FAILURE
+
+
+def _report_usage_error(problem: click.UsageError, output: Output) -> None:
+    usage = None if problem.ctx is None else problem.ctx.get_usage()
+    help_hint = None if problem.ctx is None else f"Try '{problem.ctx.command_path} --help'."
+    hint = "\n".join(line for line in (usage, help_hint) if line)
+    output.fail(UsageProblem(problem.format_message(), hint=hint or None))

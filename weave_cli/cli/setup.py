@@ -1,0 +1,112 @@
+"""The commands setup, version, completion and help."""
+
+from __future__ import annotations
+
+import click
+
+from weave_cli import __version__
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.framework.command import command
+from weave_cli.cli.framework.location import Needs
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.session import any_docker_session
+from weave_cli.cli.framework.suggestions import command_names
+from weave_cli.cli.output.progress import Progress
+from weave_cli.cli.output.result import Output
+from weave_cli.cli.registry import unknown_command
+
+
+@command("setup", needs=Needs.NOTHING)
+def setup() -> None:
+    """Build the image for the router, plugin and proxy.
+
+    It is built from this installation; nothing is downloaded. 'weave launch' and 'weave stop' do this by
+    themselves if the image is missing or outdated.
+    """
+    with any_docker_session() as (docker, _, progress):
+        from weave_cli.cli.launch.supervisors import ensure_image
+
+        ensure_image(docker, progress)
+
+
+@command("version", needs=Needs.NOTHING)
+def version() -> None:
+    """Show the versions of weave and its daemons.
+
+    Also reports daemons that run another build than this command, even if the version is the same.
+    """
+    show_versions()
+
+
+def show_versions(*, needs_docker: bool = True) -> None:
+    """Print all versions; needs_docker: fail if Docker does not answer."""
+    output = get_output()
+    output.show(f"weave script {__version__}")
+    versions: dict[str, str | None] = {
+        "script": __version__,
+        "router": None,
+        "plugin": None,
+        "proxy": None,
+        "swarmPlugin": None,
+    }
+    outdated: list[str] = []
+    try:
+        outdated = _read_versions(output, versions)
+    except WeaveError:
+        if needs_docker:
+            raise
+    output.answer("Versions", {**versions, "outdated": outdated})
+
+
+def _read_versions(output: Output, versions: dict[str, str | None]) -> list[str]:
+    """Print and store the daemons' versions, and return the keys of outdated ones.
+
+    Raises WeaveError if Docker does not answer.
+
+    The router's line is as in Weave Net 2, since programs read it. Others follow only if they differ.
+    """
+    from weave_cli.deploy.builds import SWARM_PLUGIN, warn_of_outdated
+    from weave_cli.deploy.status import list_versions
+
+    settings, keys = read_settings(), {SWARM_PLUGIN: "swarmPlugin"}
+    with Progress(output.tell) as progress:
+        for component, number in list_versions(settings, progress):
+            versions[keys.get(component, component)] = number
+            if component == "router":
+                output.show(f"weave {number}")
+            elif number != versions["router"]:
+                output.show(f"weave {component} {number}")
+        return [keys.get(component, component) for component in warn_of_outdated(settings, progress)]
+
+
+@command("completion", needs=Needs.NOTHING)
+@click.argument("shell", type=click.Choice(("bash", "zsh", "fish")))
+def completion(*, shell: str) -> None:
+    """Print the completion script for a shell."""
+    from weave_cli.cli.completion import render
+
+    script = render(shell)
+    get_output().answer("CompletionScript", {"text": script}, text=script)
+
+
+@command("help", needs=Needs.NOTHING)
+@click.argument("name", metavar="[COMMAND]", required=False, shell_complete=command_names)
+# One page covers all subcommands of a command, as in `weave help network create`.
+@click.argument("subcommand", required=False, expose_value=False)
+@click.pass_context
+def show_help(context: click.Context, *, name: str | None) -> None:
+    """Show help for weave or a command."""
+    root = context.find_root()
+    if name is None:
+        _answer_help(root.get_help())
+        return
+    assert isinstance(root.command, click.Group)
+    found = root.command.get_command(root, name)
+    if found is None:
+        raise unknown_command(name)
+    _answer_help(found.get_help(click.Context(found, info_name=name, parent=root)))
+
+
+def _answer_help(text: str) -> None:
+    get_output().answer("Help", {"text": text}, text=f"{text}\n")

@@ -1,0 +1,1 @@
+"""`weave status` and `weave report`."""

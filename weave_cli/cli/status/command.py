@@ -1,0 +1,241 @@
+"""The command status. Pipes get the router's own pages, which scripts parse; status_json.py has `-o json`.
+
+Tables and drawings are imported late: the plain pages must be fast.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import click
+
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
+from weave_cli.base.errors import RouterProblem, UsageProblem, WeaveError
+from weave_cli.base.names import SWARM_DRIVER
+from weave_cli.base.settings import Settings, has_desktop, read_settings, wants_ascii
+from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, command, replace_file
+from weave_cli.cli.framework.location import Needs, RemoteCommand, runs_remotely
+from weave_cli.cli.framework.options import duration_option
+from weave_cli.cli.framework.output_options import get_output
+from weave_cli.cli.framework.suggestions import single_choice
+from weave_cli.cli.output.console import choose_paint, show, show_raw, tell, tell_wrapped, write_file
+from weave_cli.cli.output.drawing import choose_characters, color_states
+from weave_cli.cli.output.result import Output
+from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report, read_services
+
+_PAGES: Final = ("targets", "connections", "peers", "dns", "ipam", "topology")
+
+
+class _StatusCommand(WeaveCommand):
+    def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
+        """--svg names a local file."""
+        arguments: Sequence[str] = ctx.meta[ARGUMENTS]
+        path = ctx.params.get("svg")
+        if path in (None, "-"):
+            return RemoteCommand(arguments=arguments)
+        return RemoteCommand(arguments=replace_file(arguments, "--svg"), output_path=path)
+
+    def invoke(self, ctx: click.Context) -> object:
+        if ctx.params["web"]:  # the browser is here, wherever Docker is
+            ctx.meta[LOCAL] = True
+        return super().invoke(ctx)
+
+
+@command("status", kind=_StatusCommand, needs=Needs.SOCKETS)
+@duration_option("--watch", bare="2s", help="Refresh at this interval until Ctrl-C (default 2s)")
+@click.option(
+    "--svg",
+    type=click.Path(dir_okay=False, allow_dash=True),
+    metavar="FILE",
+    help="Topology: write an SVG picture to FILE; -: stdout",
+)
+@click.option("--dot", is_flag=True, help="Topology: print it in Graphviz format")
+@click.option("--web", is_flag=True, help="Show the whole network in a browser")
+@click.argument(
+    "topics",
+    type=str.lower,
+    nargs=-1,
+    metavar=f"[{'|'.join(_PAGES)}]",
+    shell_complete=single_choice(*_PAGES),
+)
+def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot: bool, web: bool) -> int:
+    """Show the state of the router, plugin and proxy.
+
+    On a terminal it begins with the hosts that have problems.
+
+    Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
+    shows which hosts are missing. Exit status 1 if the router does not answer or is not ready.
+    """
+    settings, output, page = read_settings(), get_output(), "/".join(topics)
+    is_drawn, is_ready = svg is not None or dot, True
+    if web and (page or is_drawn or watch is not None or output.is_json):
+        raise click.UsageError("--web takes no page and no other option")
+    if is_drawn and page != "topology":
+        raise click.UsageError("--svg and --dot are for 'weave status topology'")
+    if watch is not None and (is_drawn or output.is_json):
+        raise click.UsageError("--watch shows text only")
+    if page and page not in _PAGES:
+        raise UsageProblem(
+            f"unknown status page: {page}", hint=f"Pages: {', '.join(_PAGES)}.", code=Code.UNKNOWN_PAGE
+        )
+    if web:
+        _open_web_page(settings)
+    elif output.is_json:
+        from weave_cli.cli.status.json_output import answer_status
+
+        is_ready = answer_status(page, settings, output)
+    elif watch is not None:
+        from weave_cli.cli.status.watch import watch_page
+
+        watch_page(
+            partial(_read_watched, page, settings), title=f"weave status {page}".strip(), every_s=watch
+        )
+    elif is_drawn:
+        _draw_picture(settings, svg, wants_dot=dot)
+    elif page:
+        is_ready, text = _read_page(page, settings)
+        (show_raw if is_ready else tell)(text)
+    else:
+        is_ready, verdict, text = _read_overview(settings)
+        show(verdict)
+        (show if is_ready else tell_wrapped)(text)
+        show("\n".join([*_list_services(settings), ""]))
+        if "PROBLEMS" in (headline := verdict.partition("\n")[0]):
+            show(headline)  # again: in a small window, the beginning has scrolled away
+    if page == "connections" and watch is None:
+        _warn_of_firewall(settings, output)
+    return ExitStatus.SUCCESS if is_ready else ExitStatus.FAILURE
+
+
+def _read_overview(settings: Settings) -> tuple[bool, str, str]:
+    """Whether the router is ready, the states of all hosts if a person is reading, and its page or error."""
+    try:
+        reply = call_router(lambda api: api.get_status(), settings)
+    except WeaveError as problem:
+        return False, "", _describe(problem)
+    verdict = ""
+    if reply.is_success and sys.stdout.isatty():
+        with suppress(RouterProblem):  # it has ended just now
+            verdict = _draw("", settings)
+    return reply.is_success, verdict, reply.text.rstrip("\n")
+
+
+def _list_services(settings: Settings) -> Iterator[str]:
+    """Sections for proxy and plugin, which the original script printed after the router's page."""
+    found = read_services(settings)
+    if found.proxy:
+        yield f"\n        Service: proxy\n        Address: {' '.join(found.proxy)}"
+    if found.has_plugin:
+        leaks = str(found.leaks or "")
+        line = f"\n          Leaks: {leaks}" if leaks else ""
+        yield f"\n        Service: plugin\n     DriverName: weave{line}"
+    if found.has_swarm_plugin:
+        yield f"\n        Service: swarm plugin\n     DriverName: {SWARM_DRIVER}"
+
+
+def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
+    """Whether the router is ready, and the text."""
+    from weave_cli.router_api.responses import NoAllocator, NoDns
+
+    if page == "topology" or (page == "connections" and sys.stdout.isatty()):
+        return True, _draw(page, settings)
+    reply = call_router(lambda api: api.get_status([page]), settings)
+    if reply.status == 500 and page in ("dns", "ipam"):  # the router runs without that part
+        raise NoDns if page == "dns" else NoAllocator
+    if reply.status not in (200, 503):
+        raise RouterProblem(
+            f"the router has no status page {page}: {reply.text.strip() or reply.status}",
+            hint="It may be disabled. See 'weave status'.",
+            code=Code.UNKNOWN_PAGE,
+        )
+    return reply.is_success, color_states(reply.text, choose_paint())
+
+
+def _read_watched(page: str, settings: Settings) -> str:
+    """--watch goes on while the router is down."""
+    if not page:
+        _, verdict, text = _read_overview(settings)
+        return "\n".join(filter(None, [verdict, text, *_list_services(settings)]))
+    try:
+        return _read_page(page, settings)[1]
+    except RouterProblem as problem:
+        return _describe(problem)
+
+
+def _describe(problem: WeaveError) -> str:
+    return "\n".join(line for line in (problem.message, problem.hint) if line)
+
+
+def _draw(page: str, settings: Settings) -> str:
+    """The topology, the table of connections, or that of hosts."""
+    from shutil import get_terminal_size
+
+    report, encoding, paint = read_report(settings), sys.stdout.encoding or "ascii", choose_paint()
+    width = get_terminal_size(fallback=(100, 24)).columns
+    if page == "topology":
+        from weave_cli.cli.status.topology import read_topology
+        from weave_cli.cli.status.topology_text import draw_topology
+
+        signs = choose_characters(None if wants_ascii() else encoding)
+        lines = draw_topology(read_topology(report), width=width, signs=signs, paint=paint)
+    else:
+        from weave_cli.cli.status.host_table import draw_connections, draw_hosts
+
+        lines = list((draw_connections if page else draw_hosts)(report, width=width, paint=paint))
+    # Replace letters of nicknames that this terminal cannot show.
+    return "\n".join([*lines, ""]).encode(encoding, "replace").decode(encoding)
+
+
+def _draw_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> None:
+    from weave_cli.cli.status.topology import read_topology
+    from weave_cli.cli.status.topology_picture import draw_dot, draw_svg
+
+    topology = read_topology(read_report(settings))
+    if svg == "-":
+        show_raw(draw_svg(topology))
+    elif svg is not None:
+        write_file(svg, draw_svg(topology).encode())
+    if wants_dot:
+        show_raw(draw_dot(topology))
+
+
+def _open_web_page(settings: Settings) -> None:
+    """Print its address, and open it on a desktop."""
+    host, _, port = settings.http_address.rpartition(":")
+    host = "127.0.0.1" if host in ("", "0.0.0.0") else host
+    tunnel = f"ssh -L {port}:{host}:{port} HOST"
+    if runs_remotely(Needs.ROUTER, settings):
+        show(f"http://127.0.0.1:{port}/")
+        tell_wrapped(f"The router is on Docker's host. Open a tunnel to it first: {tunnel}")
+        return
+    if "SilentPeers" not in read_report(settings)["Router"]:  # came with the page
+        raise RouterProblem(
+            "the running router is of an earlier version, which has no web page",
+            hint="Run 'weave stop', then 'weave launch' with the same options as before.",
+        )
+    url = f"http://{host}:{port}/"
+    show(url)
+    if sys.stdout.isatty():
+        import webbrowser
+
+        # Without a desktop it would start a text browser, which runs no scripts.
+        if not (has_desktop() and webbrowser.open(url)):
+            tell_wrapped(f"To see it from another machine, open a tunnel there: {tunnel}")
+
+
+def _warn_of_firewall(settings: Settings, output: Output) -> None:
+    """Where a connection is missing or slow, tell if this host's firewall is what keeps others away."""
+    from weave_cli.router_api.report.report_states import may_be_blocked
+
+    with suppress(WeaveError):  # which was told already
+        report = read_report(settings)
+        if may_be_blocked(report["Router"]["Connections"]):
+            from weave_cli.cli.doctor.firewall_warnings import examine_firewall
+
+            for one in examine_firewall(settings, report):
+                output.tell(f"WARNING: {one.seen}\nTo change that: {one.mend}", NoticeCode.FIREWALL)

@@ -1,1 +1,0 @@
-"""The program weave: click declarations and nothing else."""

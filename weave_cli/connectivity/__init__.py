@@ -1,1 +1,0 @@
-"""`weave connectivity test`: sends packets between containers of its own."""

@@ -1,1 +1,0 @@
-"""Everything that talks to Docker, and descriptions of weave's containers."""

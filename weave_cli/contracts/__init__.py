@@ -1,1 +1,0 @@
-"""What the programs agree on: documents, names and files that one writes and another reads."""

@@ -1,0 +1,1 @@
+"""Code shared by the router, plugin and proxy daemons."""

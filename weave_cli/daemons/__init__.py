@@ -1,1 +1,0 @@
-"""What the long-running programs (router, plugin, proxy) have in common."""

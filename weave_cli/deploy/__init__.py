@@ -1,0 +1,1 @@
+"""How the daemons are run: container specs, systemd units and the image."""

@@ -1,0 +1,270 @@
+"""Runs a weave command on the host where Docker runs: in a new helper container, or in the plugin's
+container.
+
+The helper container has the access that commands need, and leaves nothing behind: no log, no writable files.
+Docker removes it when it ends, even if the caller is gone. It reads the request from stdin, and its output is
+passed on immediately.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import select
+import signal
+import socket
+import struct
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from typing import Any, Final
+from urllib.parse import quote
+
+from weave_cli import __version__
+from weave_cli.base.control_socket import ROUTER_DIRECTORY
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.names import COMPONENT_LABEL, LABEL, PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.extra_options import add_to_host_config, parse_extra_options
+from weave_cli.deploy.helper_request import HelperRequest, pack_request
+from weave_cli.deploy.specs import STOP_GRACE_S
+from weave_cli.engine.engine_http import call, open_connection, open_stream, send
+
+#: Called with 1 (stdout) or 2 (stderr), and the output.
+OnOutput = Callable[[int, bytes], None]
+
+_PROGRAM: Final = ("python", "-m", "weave_cli.cli.helper_main")
+
+_CAPABILITIES: Final = (
+    "NET_ADMIN",  # bridge, veth pairs, firewall
+    "NET_RAW",  # gratuitous ARP
+    "NET_BIND_SERVICE",  # doctor tries port 53 on a copy of the firewall
+    "SYS_ADMIN",  # enter the network namespaces of containers
+    "SYS_PTRACE",  # find them, and the host's files, in /proc
+    "KILL",  # attach --or-kill
+    "DAC_OVERRIDE",  # /etc/hosts of containers; another user owns it with userns-remap
+    "FOWNER",  # and its permissions
+)
+#: A helper enters containers with any security profile, and uses Docker's socket.
+_SECURITY: Final = ("apparmor=unconfined", "label=disable")
+
+_FRAME: Final = struct.Struct(">BxxxI")
+STDOUT: Final = 1
+STDERR: Final = 2
+_STREAMS: Final = "stream=1&stdin=1&stdout=1&stderr=1"
+_FORWARDED_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_MAX_INTERRUPTS: Final = 3  # interrupts until we stop waiting
+_OK, _CREATED, _NO_CONTENT = 200, 201, 204
+
+
+class HelperConnectionLost(DockerProblem):
+    """The connection to the helper broke."""
+
+
+def run_in_helper(settings: Settings, image: str, request: HelperRequest, on_output: OnOutput) -> int:
+    """Run a command in a new container and return its exit status; the container is removed.
+
+    Interrupts are forwarded to the helper, which cleans up. Raises DockerProblem if it cannot be started.
+    """
+    with forwarded_signals() as caught:
+        return _run_in_new(settings, _create(settings, image), request, on_output, caught)
+
+
+def _run_in_new(
+    settings: Settings, container_id: str, request: HelperRequest, on_output: OnOutput, caught: int
+) -> int:
+    is_started = False
+    try:
+        with (
+            closing(open_stream(settings, f"/containers/{container_id}/attach?{_STREAMS}")) as stream,
+            closing(open_connection(settings)) as waiting,
+        ):
+            # Docker sends the headers once it is waiting, and the exit status at the end.
+            answer = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
+            _expect(_OK, answer.status, "wait for the helper container", None)
+            _start(settings, container_id)
+            is_started = True
+            forward_streams(stream, request, on_output, caught)
+            return _read_status(answer)
+    finally:
+        if not is_started:
+            with suppress(DockerProblem):
+                call(settings, "DELETE", f"/containers/{container_id}?force=1")
+
+
+def run_in_container(
+    settings: Settings, container: str, request: HelperRequest, on_output: OnOutput
+) -> int | None:
+    """Run a command in an existing container; None if that is not possible."""
+    config = {"AttachStdin": True, "AttachStdout": True, "AttachStderr": True, "Cmd": _PROGRAM}
+    status, made = call(settings, "POST", f"/containers/{quote(container, safe='')}/exec", config)
+    if status != _CREATED:
+        return None
+    where = f"/exec/{made['Id']}"
+    with (
+        forwarded_signals() as caught,
+        closing(open_stream(settings, f"{where}/start", {"Detach": False, "Tty": False})) as stream,
+    ):
+        forward_streams(stream, request, on_output, caught)
+    status, facts = call(settings, "GET", f"{where}/json")
+    if status != _OK or facts.get("ExitCode") is None:
+        raise HelperConnectionLost(
+            f"container {container} stopped while a command was running in it", hint="Try again."
+        )
+    return int(facts["ExitCode"])
+
+
+def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
+    """Body of Docker's request to create the container."""
+    extra = parse_extra_options("WEAVEEXEC_DOCKER_ARGS", settings.helper_arguments)
+    request: dict[str, Any] = {
+        "Image": image,
+        "Cmd": _PROGRAM,
+        "Env": [
+            "WEAVE_CIDR=none",  # so that a proxy leaves it alone
+            *(f"{name}={value}" for name, value in extra.environment.items()),
+        ],
+        "Labels": {**extra.labels, LABEL: __version__, COMPONENT_LABEL: "helper"},
+        "AttachStdin": True,
+        "AttachStdout": True,
+        "AttachStderr": True,
+        "OpenStdin": True,
+        "StdinOnce": True,  # ends its stdin when we are gone
+        "StopTimeout": STOP_GRACE_S,  # time for cleaning up
+        "HostConfig": {
+            "AutoRemove": True,
+            "RestartPolicy": {"Name": "no"},
+            "NetworkMode": "host",
+            "PidMode": "host",
+            "UTSMode": "host",
+            "UsernsMode": "host",
+            "CapDrop": ["ALL"],
+            "CapAdd": _CAPABILITIES,
+            "SecurityOpt": _SECURITY,
+            # /dev/net/tun, to test it. This rule also works on hosts without the device.
+            "DeviceCgroupRules": ["c 10:200 rwm"],
+            "ReadonlyRootfs": True,
+            "LogConfig": {"Type": "none"},
+            # Docker creates a missing source directory for a bind, but not for a mount: right for the
+            # plugins' sockets, wrong for Docker's own.
+            "Binds": [
+                f"{PLUGIN_SOCKET_DIRECTORY}:{PLUGIN_SOCKET_DIRECTORY}",
+                f"/proc/sys/net:{SYSCTL_NET_MOUNT}",
+                f"{ROUTER_DIRECTORY}:{ROUTER_DIRECTORY}",  # the lock of iptables
+            ],
+            "Mounts": [
+                {"Type": "bind", "Source": settings.docker_socket, "Target": settings.docker_socket},
+            ],
+        },
+    }
+    add_to_host_config(request["HostConfig"], extra)
+    return request
+
+
+def _create(settings: Settings, image: str) -> str:
+    name = f"weavehelper-{uuid.uuid4().hex[:12]}"
+    request = make_container_config(settings, image)
+    status, answer = call(settings, "POST", f"/containers/create?name={name}", request)
+    _expect(_CREATED, status, "create the helper container", answer)
+    return str(answer["Id"])
+
+
+def _start(settings: Settings, container_id: str) -> None:
+    status, answer = call(settings, "POST", f"/containers/{container_id}/start")
+    _expect(_NO_CONTENT, status, "start the helper container", answer)
+
+
+def _expect(wanted: int, status: int, action: str, answer: Any) -> None:
+    if status != wanted:
+        reason = answer.get("message") if isinstance(answer, dict) else None
+        raise DockerProblem(
+            f"cannot {action}: {reason or f'Docker answered with status {status}'}",
+            hint="See the log of that Docker engine.",
+        )
+
+
+def forward_streams(opened: socket.socket, request: HelperRequest, on_output: OnOutput, caught: int) -> None:
+    """Send the request, then forward output to the caller and signals to the helper until the connection
+    ends.
+
+    caught: file descriptor from which the caught signals' numbers are read.
+    """
+    opened.sendall(pack_request(request))
+    frames = FrameReader(on_output)
+    interrupts = 0
+    pending = getattr(opened, "pending", lambda: 0)  # select does not see data in TLS buffers
+    while True:
+        ready: list[object] = [opened] if pending() else _wait_for(opened, caught)
+        if caught in ready:
+            numbers = os.read(caught, 64)
+            interrupts += numbers.count(signal.SIGINT)
+            if interrupts >= _MAX_INTERRUPTS:
+                raise KeyboardInterrupt
+            opened.sendall(bytes(number for number in numbers if number in _FORWARDED_SIGNALS))
+        if opened in ready:
+            raw = opened.recv(65536)
+            if not raw:
+                return
+            frames.receive(raw)
+
+
+def _wait_for(opened: socket.socket, caught: int) -> list[object]:
+    waiting: list[Any] = [opened, caught]
+    return list(select.select(waiting, [], [])[0])
+
+
+class FrameReader:
+    """Splits Docker's multiplexed stream: 1 or 2, three zero bytes, the length, the output."""
+
+    def __init__(self, on_output: OnOutput) -> None:
+        self._on_output = on_output
+        self._buffer = b""
+
+    def receive(self, data: bytes) -> None:
+        """Pass on complete frames."""
+        self._buffer += data
+        while len(self._buffer) >= _FRAME.size:
+            stream, length = _FRAME.unpack_from(self._buffer)
+            end = _FRAME.size + length
+            if len(self._buffer) < end:
+                return
+            self._on_output(STDERR if stream == STDERR else STDOUT, self._buffer[_FRAME.size : end])
+            self._buffer = self._buffer[end:]
+
+
+@contextmanager
+def forwarded_signals() -> Iterator[int]:
+    """Catch signals and yield a file descriptor from which their numbers can be read."""
+    reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+    before = {
+        number: handler
+        for number in _FORWARDED_SIGNALS
+        if (handler := signal.getsignal(number)) not in (signal.SIG_IGN, None)  # nohup ignores one
+    }
+    former = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
+    try:
+        for number in before:
+            signal.signal(number, _do_nothing)
+        yield reader
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        signal.set_wakeup_fd(former)
+        os.close(reader)
+        os.close(writer)
+
+
+def _do_nothing(*_: object) -> None:
+    """The wakeup file descriptor already has the signal's number."""
+
+
+def _read_status(answer: http.client.HTTPResponse) -> int:
+    try:
+        found = json.loads(answer.read())
+        return int(found["StatusCode"])
+    except (OSError, http.client.HTTPException, ValueError, KeyError) as problem:
+        raise HelperConnectionLost(
+            "Docker closed the connection while a command was running in its helper container",
+            hint="Check what the command has done, then try again.",
+        ) from problem

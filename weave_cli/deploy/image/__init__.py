@@ -1,0 +1,1 @@
+"""Builds the image for the daemons from the running installation."""

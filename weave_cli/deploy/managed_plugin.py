@@ -1,0 +1,154 @@
+"""Creates, enables, disables and removes the managed plugin. All operations are idempotent, and nothing is
+pulled.
+
+Docker creates a plugin from a tar archive with `config.json` and `rootfs/`. The root file system is exported
+from weave's image.
+"""
+
+from __future__ import annotations
+
+import copy
+import io
+import json
+import tarfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from docker.errors import APIError, NotFound
+
+from weave_cli import __version__
+from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
+from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
+
+#: Docker's limit for a call to the plugin, in seconds; our own is ten (plugin/server.py).
+_CALL_LIMIT_S: Final = 30
+#: Labels of the exported container; if we are killed, it is removed like a stale helper.
+_LABELS: Final = {LABEL: __version__, COMPONENT_LABEL: "helper"}
+_CHUNK_SIZE: Final = 1 << 20
+#: Files that Docker adds to each container, and its mount points.
+_EXCLUDED: Final = frozenset({".dockerenv", "dev/console", "dev/pts", "dev/shm"})
+
+
+def find_managed(client: Docker) -> ManagedPlugin | None:
+    with docker_errors(f"inspect plugin {SWARM_DRIVER}"):
+        try:
+            facts = cast("Any", client.api).inspect_plugin(SWARM_DRIVER)
+        except NotFound:
+            return None
+    return read_managed(facts)
+
+
+def find_ours(client: Docker) -> ManagedPlugin | None:
+    """None also if somebody else's has its name."""
+    found = find_managed(client)
+    return None if found is None or found.version is None else found
+
+
+def create_managed(client: Docker, config: Mapping[str, Any], *, image: str) -> None:
+    """Create the plugin from the image, disabled. Takes a few seconds."""
+    with docker_errors(f"make plugin {SWARM_DRIVER}"):
+        container: str = client.api.create_container(image, command=["true"], labels=_LABELS)["Id"]
+        try:
+            exported = cast("Iterator[bytes]", client.api.export(container, chunk_size=_CHUNK_SIZE))
+            # The SDK only supports directories here.
+            api = cast("Any", client.api)
+            answer = api._post(
+                api._url("/plugins/create"),
+                params={"name": SWARM_DRIVER},
+                data=pack_plugin(config, exported),
+                headers={"Content-Type": "application/x-tar"},
+            )
+            api._raise_for_status(answer)
+        finally:
+            with suppress(NotFound):
+                client.api.remove_container(container, force=True)
+
+
+def enable_managed(client: Docker) -> None:
+    """Returns once the plugin listens. Raises DockerProblem with Docker's message."""
+    with docker_errors(f"enable plugin {SWARM_DRIVER}"):
+        try:
+            client.api.enable_plugin(SWARM_DRIVER, timeout=_CALL_LIMIT_S)
+        except APIError as problem:
+            if "already enabled" not in str(problem.explanation):
+                raise
+
+
+def disable_managed(client: Docker) -> None:
+    """Also while networks use it."""
+    with docker_errors(f"disable plugin {SWARM_DRIVER}"):
+        try:
+            client.api.disable_plugin(SWARM_DRIVER, force=True)
+        except NotFound:
+            return
+        except APIError as problem:
+            if "already disabled" not in str(problem.explanation):
+                raise
+
+
+def remove_managed(client: Docker) -> None:
+    """Also while it is enabled."""
+    with docker_errors(f"remove plugin {SWARM_DRIVER}"), suppress(NotFound):
+        client.api.remove_plugin(SWARM_DRIVER, force=True)
+
+
+def pack_plugin(config: Mapping[str, Any], exported: Iterator[bytes]) -> Iterator[bytes]:
+    """Build the archive for Docker; exported: the root file system as tar. Both are streamed."""
+    written = io.BytesIO()
+    with tarfile.open(fileobj=written, mode="w|", format=tarfile.PAX_FORMAT) as packed:
+        text = json.dumps(config).encode()
+        entry = tarfile.TarInfo("config.json")
+        entry.size, entry.mode = len(text), 0o644
+        packed.addfile(entry, io.BytesIO(text))
+        root = tarfile.TarInfo("rootfs")
+        root.type, root.mode = tarfile.DIRTYPE, 0o755
+        packed.addfile(root)
+        with tarfile.open(fileobj=io.BufferedReader(_ChunkReader(exported)), mode="r|") as files:
+            for member in files:
+                name = member.name.strip("/")
+                if not name or name in _EXCLUDED:
+                    continue
+                content = files.extractfile(member) if member.isreg() else None
+                packed.addfile(_moved(member, name), content)
+                if written.tell() >= _CHUNK_SIZE:
+                    yield _drain(written)
+    yield _drain(written)
+
+
+def _moved(member: tarfile.TarInfo, name: str) -> tarfile.TarInfo:
+    moved = copy.copy(member)  # TarInfo.replace came with Python 3.11.4, Debian 12 has 3.11.2
+    moved.name = f"rootfs/{name}"
+    if member.islnk():
+        moved.linkname = f"rootfs/{member.linkname.strip('/')}"
+    return moved
+
+
+def _drain(written: io.BytesIO) -> bytes:
+    taken = written.getvalue()
+    written.seek(0)
+    written.truncate()
+    return taken
+
+
+class _ChunkReader(io.RawIOBase):
+    """A stream of bytes as a readable file."""
+
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks = chunks
+        self._rest = b""
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: WriteableBuffer) -> int:
+        self._rest = self._rest or next(self._chunks, b"")
+        wanted = memoryview(buffer)
+        taken = self._rest[: len(wanted)]
+        wanted[: len(taken)] = taken
+        self._rest = self._rest[len(taken) :]
+        return len(taken)

@@ -1,0 +1,209 @@
+"""Creates, starts, stops and removes weave's containers and volumes.
+
+All operations are idempotent. Everything gets weave's labels, so that `weave reset` finds it.
+"""
+
+from __future__ import annotations
+
+import io
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+from docker.errors import APIError, NotFound
+from docker.types import LogConfig
+from docker.types import Mount as DockerMount
+from docker.utils import version_lt
+
+from weave_cli import __version__
+from weave_cli.base.error_codes import Code, ExitStatus
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, STATE_VOLUME
+from weave_cli.base.settings import RESTARTED
+from weave_cli.deploy.extra_options import add_to_host_config
+from weave_cli.deploy.specs import (
+    LOG_LIMITS,
+    MAPPED_CAPABILITIES,
+    PLUGIN_STOP_GRACE_S,
+    STOP_GRACE_S,
+    ContainerSpec,
+    Mount,
+)
+from weave_cli.engine.client import Docker, docker_errors, list_container_rows, read_engine_facts
+
+_CONFLICT: Final = 409
+#: API version of engine 19.03, the first with non-recursive binds.
+_NONRECURSIVE_SINCE: Final = "1.40"
+#: No engine takes longer between creating and starting a container.
+_START_LIMIT_S: Final = 60
+
+
+class NameTaken(DockerProblem):
+    """A foreign container has one of weave's names."""
+
+    exit_status = ExitStatus.NOT_RUNNING
+    code = Code.NAME_TAKEN
+
+
+class AlreadyRunning(DockerProblem):
+    code = Code.ALREADY_RUNNING
+
+
+class Restarting(DockerProblem):
+    exit_status = ExitStatus.RESTARTING
+    code = Code.RESTARTING
+
+
+def create_container(client: Docker, spec: ContainerSpec) -> str:
+    """Create a container with its password file, but do not start it. Returns the full id."""
+    for volume in spec.volumes:
+        ensure_volume(client, volume)
+    mapped = MAPPED_CAPABILITIES if read_engine_facts(client).maps_user_ids else ()
+    policy = {"Name": "always" if spec.restarts else "no", "MaximumRetryCount": 0}
+    is_restarted = spec.extra.host_config.get("RestartPolicy", policy)["Name"] in ("always", "unless-stopped")
+    environment = {**({RESTARTED: "yes"} if is_restarted else {}), **dict(spec.environment)}
+    with docker_errors(f"create container {spec.name}"):
+        host_config = client.api.create_host_config(
+            network_mode="host",
+            pid_mode="host" if spec.sees_host else None,
+            userns_mode="host",  # with userns-remap, required for the host's network
+            security_opt=list(spec.security_options),
+            restart_policy=policy,
+            cap_drop=["ALL"],
+            cap_add=sorted({*spec.capabilities, *mapped}),
+            devices=[f"{device}:{device}:rwm" for device in spec.devices],
+            binds=[str(mount) for mount in spec.mounts if not mount.is_nonrecursive],
+            mounts=[_nonrecursive_mount(client, mount) for mount in spec.mounts if mount.is_nonrecursive],
+            tmpfs=dict.fromkeys(spec.hidden, "ro"),
+            log_config=LogConfig(type=LogConfig.types.JSON, config=LOG_LIMITS),
+        )
+        add_to_host_config(host_config, spec.extra)
+        answer: dict[str, Any] = client.api.create_container(
+            spec.image,
+            command=list(spec.command),
+            name=spec.name,
+            labels={**spec.extra.labels, **spec.labels},
+            environment={**environment, **spec.extra.environment},
+            stop_timeout=PLUGIN_STOP_GRACE_S if spec.component == "plugin" else STOP_GRACE_S,
+            host_config=host_config,
+        )
+        container_id = str(answer["Id"])
+        if spec.password is not None:
+            # The reader strips one newline, so the password itself may end with one.
+            write_file(client, container_id, PASSWORD_FILE, spec.password + b"\n")
+        return container_id
+
+
+def start_container(client: Docker, container_id: str, *, name: str) -> None:
+    with docker_errors(f"start container {name}"):
+        client.api.start(container_id)
+
+
+def restart_container(client: Docker, container_id: str) -> None:
+    with docker_errors(f"restart container {container_id}"):
+        client.api.restart(container_id, timeout=STOP_GRACE_S)
+
+
+def stop_container(client: Docker, name: str) -> None:
+    """Stop a container, or kill it after the grace period."""
+    with docker_errors(f"stop container {name}"), suppress(NotFound):
+        client.api.stop(name, timeout=STOP_GRACE_S)
+
+
+def kill_container(client: Docker, container_id: str) -> None:
+    with docker_errors(f"kill container {container_id}"), suppress(NotFound):
+        with _conflict_ignored():  # it is not running
+            client.api.kill(container_id)
+
+
+def remove_container(client: Docker, name_or_id: str) -> None:
+    with docker_errors(f"remove container {name_or_id}"):
+        try:
+            client.api.remove_container(name_or_id, force=True, v=True)
+        except NotFound:
+            return
+        except APIError as problem:
+            if problem.status_code != _CONFLICT or "already in progress" not in str(problem.explanation):
+                raise
+
+
+def end_container(client: Docker, container_id: str) -> None:
+    stop_container(client, container_id)
+    remove_container(client, container_id)
+
+
+def ensure_volume(client: Docker, name: str) -> str:
+    """Create the volume if necessary, and return its path on the host."""
+    with docker_errors(f"create volume {name}"):
+        made: dict[str, Any] = client.api.create_volume(name, labels={LABEL: __version__})
+    return str(made["Mountpoint"])
+
+
+def remove_volume(client: Docker, name: str = STATE_VOLUME) -> None:
+    """Delete the state of router and plugin."""
+    with docker_errors(f"remove volume {name}"), suppress(NotFound):
+        client.api.remove_volume(name, force=True)
+
+
+def remove_unused_volume(client: Docker, name: str) -> None:
+    """Remove a volume unless containers use it."""
+    with docker_errors(f"remove volume {name}"), suppress(NotFound), _conflict_ignored():
+        client.api.remove_volume(name)
+
+
+@contextmanager
+def _conflict_ignored() -> Iterator[None]:
+    """Docker answers so when something is in use, or not running."""
+    try:
+        yield
+    except APIError as problem:
+        if problem.status_code != _CONFLICT:
+            raise
+
+
+def has_volume(client: Docker, name: str = STATE_VOLUME) -> bool:
+    """Is there state from an earlier launch?"""
+    with docker_errors(f"inspect volume {name}"):
+        try:
+            client.api.inspect_volume(name)
+        except NotFound:
+            return False
+        return True
+
+
+def _nonrecursive_mount(client: Docker, mount: Mount) -> DockerMount:
+    """A bind without the mounts below it. Old engines lack that; there, follow the host's unmounts."""
+    made = DockerMount(mount.target, mount.source, type="bind", read_only=mount.is_read_only)
+    is_old = version_lt(client.api.api_version, _NONRECURSIVE_SINCE)
+    made["BindOptions"] = {"Propagation": "rslave"} if is_old else {"NonRecursive": True}
+    return made
+
+
+def write_file(client: Docker, container_id: str, path: str, data: bytes) -> None:
+    """Write a file that only root can read. Its directory must exist."""
+    directory, _, name = path.rpartition("/")
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
+        entry = tarfile.TarInfo(name)
+        entry.size, entry.mode = len(data), 0o600
+        archive.addfile(entry, io.BytesIO(data))
+    client.api.put_archive(container_id, directory, packed.getvalue())
+
+
+def list_stale_helpers(client: Docker, now: float) -> list[str]:
+    """Names of helper containers whose creator was killed before their start; Docker removes all others.
+
+    now: Unix time by the engine's clock.
+    """
+    rows = list_container_rows(client, all=True, filters={"label": f"{COMPONENT_LABEL}=helper"})
+    return [
+        row["Names"][0].removeprefix("/")
+        for row in rows
+        if row["State"] == "created" and now - row["Created"] > _START_LIMIT_S and row["Names"]
+    ]
+
+
+def remove_stale_helpers(client: Docker, now: float) -> None:
+    for name in list_stale_helpers(client, now):
+        remove_container(client, name)

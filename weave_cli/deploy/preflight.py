@@ -1,0 +1,310 @@
+"""Checks before anything is changed: root, Linux, peers, ports and address ranges. Does not use Docker."""
+
+from __future__ import annotations
+
+import os
+import platform
+import re
+import socket
+from collections.abc import Iterator, Sequence
+from typing import Final, Literal, NamedTuple
+
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.host_files import on_host
+from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import LOWEST_KERNEL, Settings, is_older
+from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.host.devices.tap import is_tun_present
+from weave_cli.host.devices.underlay import read_underlay_mtu
+from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address, resolve_host
+from weave_cli.host.netlink.routes import list_routes
+from weave_cli.host.system.listeners import UNSEEN_OWNER, find_listener
+from weave_cli.host.system.own_addresses import is_own_address
+from weave_cli.net.addresses import (
+    Cidr,
+    is_ipv6,
+    is_loopback,
+    join_host_port,
+    parse_cidr,
+    parse_trusted_subnets,
+)
+from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
+from weave_cli.net.kernel_ports import choose_ports, list_kernel_ports
+from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
+from weave_cli.net.peer_targets import split_target
+
+Protocol = Literal["tcp", "udp"]
+
+_PROTOCOLS: Final[tuple[Protocol, ...]] = ("tcp", "udp")
+_OTHER_PORT: Final = "choose another port with WEAVE_PORT, the same on all hosts"
+
+
+class NeededPort(NamedTuple):
+    """A port that the router listens on; address: None for all addresses.
+
+    instead: what the user can do if the port is in use. is_optional: the router can do without it.
+    """
+
+    protocol: Protocol
+    port: int
+    address: str | None
+    purpose: str
+    instead: str
+    is_optional: bool = False
+
+
+def check_machine(reporter: Reporter) -> None:
+    """Raise HostProblem without root or on another system than Linux; warn about an old kernel."""
+    if platform.system() != "Linux":
+        raise HostProblem(
+            f"weave cannot run on {platform.system()}",
+            hint="Run it on the Linux host that Docker runs on.",
+            code=Code.NOT_LINUX,
+        )
+    if os.geteuid() != 0:
+        raise HostProblem("weave must be run as root", hint="Try again with sudo.", code=Code.NOT_ROOT)
+    release = platform.release()
+    if is_older(release, LOWEST_KERNEL):
+        reporter.notice(
+            f"WARNING: kernel {release} is older than {LOWEST_KERNEL}; things may not work.",
+            NoticeCode.KERNEL_OLD,
+        )
+
+
+def check_tun() -> None:
+    """Raise HostProblem without /dev/net/tun; Docker's own error would be hard to understand."""
+    if not is_tun_present(str(on_host(TUN_CONTROL))):
+        raise HostProblem(
+            f"this host has no {TUN_CONTROL}, which the router needs for overlay sleeve",
+            hint="Load the kernel's module with `modprobe tun`, then launch again.",
+            code=Code.KERNEL_FEATURE,
+        )
+
+
+def check_ipv6(settings: Settings, *, has_password: bool) -> None:
+    """Raise HostProblem or UsageProblem if containers cannot have IPv6 addresses."""
+    if not has_ipv6():
+        raise HostProblem(
+            "cannot give containers IPv6 addresses: the kernel of this host has no IPv6",
+            hint="Boot it without ipv6.disable=1, or launch without --ipv6.",
+            code=Code.KERNEL_FEATURE,
+        )
+    hint = (
+        f"Launch without --ipv6, or with WEAVE_MTU={MIN_IPV6_MTU} on all hosts. Packets that are too large"
+        " for the path between hosts then use sleeve, which is slower."
+    )
+    if settings.mtu_bytes is not None:
+        check_ipv6_mtu(settings.mtu_bytes, "WEAVE_MTU", hint)
+        return
+    underlay = read_underlay_mtu()
+    overhead = VXLAN_OVERHEAD + WIREGUARD_OVERHEAD * (has_password and settings.wants_fastdp)
+    subject = f"this host's MTU of {underlay} less {overhead} bytes of headers"
+    check_ipv6_mtu(underlay - overhead, subject, hint)
+
+
+def check_host(address: str | None) -> None:
+    """Raise UsageProblem if --host names another host, such as a peer."""
+    if address is not None and not is_own_address(address):
+        raise UsageProblem(
+            f"--host {address} is not an address of this host",
+            hint="Peers are named without an option: 'weave launch PEER'.",
+            code=Code.BAD_ADDRESS,
+        )
+
+
+def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
+    """Report what weaveDNS answers to other machines; raise UsageProblem for clients that it cannot have."""
+    address, allowed = options.dns_listen_address, options.dns_allow_recursion
+    if allowed and is_ipv6(allowed):
+        raise UsageProblem(
+            f"--dns-allow-recursion {allowed} has an IPv6 subnet, but weaveDNS listens on IPv4 only",
+            hint="Give IPv4 subnets, such as 192.168.1.0/24.",
+            code=Code.BAD_ADDRESS,
+        )
+    if options.no_dns or address is None or is_loopback(address.rpartition(":")[0]):
+        if allowed:
+            reporter.notice(
+                "WARNING: --dns-allow-recursion has no effect without an outside --dns-listen-address.",
+                NoticeCode.IGNORED,
+            )
+    elif any(subnet.prefix_len == 0 for subnet in parse_trusted_subnets(allowed or "")):
+        reporter.notice(
+            f"WARNING: weaveDNS is an open resolver for all machines that reach {address}, and can be used to"
+            " flood others. Limit --dns-allow-recursion to your own subnets.",
+            NoticeCode.NOTE,
+        )
+    else:
+        reporter.notice(
+            f"All machines that reach {address} can look up containers in weaveDNS. It resolves other names"
+            f" only for this host, its containers and {allowed or 'subnets in --dns-allow-recursion'}.",
+            NoticeCode.NOTE,
+        )
+
+
+def list_needed_ports(
+    port: int,
+    http_address: str,
+    dns_address: str | None,
+    clear_sources: Sequence[Cidr] | None = None,
+    *,
+    mesh_address: str | None = None,
+) -> Iterator[NeededPort]:
+    """All ports of the router. mesh_address: that for peers; None for all.
+
+    dns_address: where weaveDNS listens, with `:PORT` if that is not 53; None if it is disabled.
+    clear_sources: networks of hosts that send frames in clear; None for everybody.
+    """
+    wireguard = choose_ports(port, clear_sources).wireguard
+    http_host, _, http_port = http_address.rpartition(":")
+    yield NeededPort("tcp", port, mesh_address, "the mesh", _OTHER_PORT)
+    yield NeededPort("udp", port, mesh_address, "overlay sleeve", _OTHER_PORT)
+    for each in list_kernel_ports(port, clear_sources):
+        purpose = "WireGuard" if each == wireguard else "VXLAN"
+        yield NeededPort("udp", each, None, purpose, _OTHER_PORT, is_optional=each == wireguard)
+    instead = "choose another address with WEAVE_HTTP_ADDR"
+    yield NeededPort("tcp", int(http_port), http_host, "the HTTP API", instead)
+    if dns_address is not None:
+        dns_host, _, dns_port = dns_address.partition(":")
+        for protocol in _PROTOCOLS:
+            yield NeededPort(protocol, int(dns_port or 53), dns_host, "weaveDNS", "launch with --no-dns")
+
+
+def check_port(needed: NeededPort) -> None:
+    protocol, port, address = needed.protocol, needed.port, needed.address
+    owner = find_listener(protocol, port, address)
+    # A UDP socket without process belongs to the VXLAN device that a stopped router leaves behind.
+    if owner is not None and not (protocol == "udp" and owner == UNSEEN_OWNER):
+        place = (
+            f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
+        )
+        raise HostProblem(
+            f"cannot use {place} for {needed.purpose}: in use by {owner}",
+            hint=f"Stop that program, or {needed.instead}.",
+            code=Code.PORT_IN_USE,
+        )
+
+
+def check_range(given: str | None, reporter: Reporter) -> None:
+    """Compare the allocation range with the host's routes.
+
+    An overlap is an error for the default range, and a warning for one that the user chose.
+    """
+    if given == "":
+        return
+    wanted = parse_cidr(DEFAULT_RANGE if given is None else given)
+    clash = find_overlap(wanted)
+    if clash is None:
+        return
+    route, device = clash
+    if given is None:
+        network = find_network_id(device)
+        removal = f" Or remove that Docker network: docker network rm {network}" if network else ""
+        raise HostProblem(
+            f"the default address range {wanted} overlaps with the route {route} of this host ({device})",
+            hint=f"Choose another range with --ipalloc-range, the same one on all hosts.{removal}",
+            code=Code.RANGE_OVERLAP,
+        )
+    reporter.notice(
+        f"WARNING: the address range {wanted} overlaps with the route {route} of this host ({device}).\n"
+        "Containers may be unable to reach the machines behind that route.",
+        NoticeCode.RANGE_OVERLAP,
+    )
+
+
+def warn_of_overlap(cidr: Cidr, reporter: Reporter) -> None:
+    """Warn if this host routes the address or network elsewhere."""
+    wanted = cidr if cidr.is_network else Cidr(cidr.address, 32)
+    clash = find_overlap(wanted)
+    if clash is not None:
+        route, device = clash
+        reporter.notice(
+            f"WARNING: {cidr} overlaps with the route {route} of this host ({device}).",
+            NoticeCode.RANGE_OVERLAP,
+        )
+
+
+def check_subnet(given: str | None, subnet: str | None) -> None:
+    """Raise UsageProblem if the default subnet is outside the allocation range."""
+    if subnet is None:
+        return
+    if given == "":
+        raise UsageProblem(
+            f"--ipalloc-default-subnet {subnet} needs an allocation range",
+            hint="Leave it out, or give --ipalloc-range.",
+        )
+    whole = parse_cidr(DEFAULT_RANGE if given is None else given)
+    if not whole.network.overlaps(parse_cidr(subnet).network):
+        raise UsageProblem(
+            f"the default subnet {subnet} does not overlap with the allocation range {whole}",
+            hint="Give both --ipalloc-range and --ipalloc-default-subnet, the second inside the first.",
+            code=Code.BAD_ADDRESS,
+        )
+
+
+def check_first_ring(given: str | None, init: str | None) -> None:
+    """Raise UsageProblem for --ipalloc-init without an allocation range."""
+    if given == "" and init is not None:
+        raise UsageProblem(
+            f"--ipalloc-init {init} needs an allocation range",
+            hint="Leave it out, or give --ipalloc-range.",
+        )
+
+
+def find_overlap(wanted: Cidr) -> tuple[Cidr, str] | None:
+    """The first route that overlaps, with its device; neither the default route nor one of our bridge."""
+    for route, device in list_routes():
+        if route.network.overlaps(wanted.network):
+            return route, device
+    return None
+
+
+def check_peers(peers: Sequence[str], settings: Settings) -> None:
+    """Raise UsageProblem only for peers that the router would refuse as well."""
+    names = []
+    for host, _ in map(split_target, peers):
+        if re.fullmatch(r"\d+(\.\d+)+", host):
+            _check_address(host)
+        elif is_ipv6(host):
+            _check_ipv6(host)
+        else:
+            names.append(host)
+    # WEAVE_DOCKER_ARGS can give the router names that this host does not know.
+    if not settings.router_arguments:
+        _check_names(names)
+
+
+def _check_address(host: str) -> None:
+    try:
+        socket.inet_aton(host)
+    except OSError:
+        raise _bad_peer(f"invalid peer address: {host}") from None
+
+
+def _check_ipv6(host: str) -> None:
+    try:
+        make_socket_address(host, 0)
+    except OSError:
+        raise _bad_peer(f"invalid peer address: {host}: this host has no such interface") from None
+
+
+def _check_names(names: Sequence[str]) -> None:
+    for name in names:
+        try:
+            resolve_host(name)
+        except UnicodeError:
+            raise _bad_peer(f"invalid peer name: {name}") from None
+        except OSError as problem:
+            if problem.errno == socket.EAI_NONAME:
+                raise _bad_peer(f"lookup {name}: no such host") from None
+            return  # at boot, the name server may be up by the time the router asks
+
+
+def _bad_peer(message: str) -> UsageProblem:
+    # Scripts see the same code whether we or the router refuse the peer.
+    return UsageProblem(
+        message,
+        hint="Give the IP address of another host, or a name that resolves.",
+        code=Code.START_FAILED,
+    )

@@ -1,0 +1,122 @@
+"""Finds, stops and removes the systemd services of router and plugin.
+
+A service is described as an `OurContainer` whose ID is the name of the unit, so callers need no second case.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from weave_cli import __version__
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
+from weave_cli.base.settings import host_root
+from weave_cli.deploy.service_units import (
+    DROP_IN,
+    PLUGIN_UNIT,
+    ROUTER_UNIT,
+    SERVICE_STATE,
+    SOCKET_UNIT,
+    read_command,
+)
+from weave_cli.host.system import systemd
+
+if TYPE_CHECKING:
+    from weave_cli.engine.facts import OurContainer
+
+#: The router's unit is removed last, because are_installed() looks for it.
+_ALL_UNITS: Final = (DROP_IN, SOCKET_UNIT, PLUGIN_UNIT, ROUTER_UNIT)
+
+#: Unit states -> container states.
+_STATES: Final = {"active": "running", "reloading": "running", "activating": "restarting"}
+
+
+def are_installed() -> bool:
+    """Whether `weave install-service` was run on this host."""
+    return systemd.read_unit(ROUTER_UNIT) is not None
+
+
+def find_service(name: str) -> OurContainer | None:
+    """The service that replaces the container of that name; None if there is none or it is disabled.
+
+    Raises HostProblem in a helper container, which cannot ask systemd.
+    """
+    if name == PROXY_CONTAINER:
+        return None  # the proxy always runs in a container, because it needs Docker
+    unit = PLUGIN_UNIT if name == PLUGIN_CONTAINER else ROUTER_UNIT
+    text = systemd.read_unit(unit)
+    if text is None:
+        return None
+    check_place()
+    from weave_cli.engine.facts import OurContainer
+
+    facts = systemd.read_properties(unit, "ActiveState", "UnitFileState", "NRestarts")
+    state = _STATES.get(facts.get("ActiveState", ""), "exited")
+    if state == "exited" and facts.get("UnitFileState") != "enabled":
+        return None
+    return OurContainer(
+        id=unit,
+        name=unit,
+        status=state,
+        image="",
+        version=__version__,
+        command=read_command(text),
+        restart_count=int(facts.get("NRestarts") or 0),
+    )
+
+
+def stop(unit: str) -> None:
+    """Stop and disable a unit, the plugin with its sockets."""
+    units = (SOCKET_UNIT, PLUGIN_UNIT) if unit == PLUGIN_UNIT else (unit,)
+    systemd.control("disable", "--now", *units)
+    with suppress(HostProblem):  # units that did not fail have nothing to reset
+        systemd.control("reset-failed", *units)
+
+
+def stop_all() -> None:
+    for unit in (PLUGIN_UNIT, ROUTER_UNIT):
+        if systemd.read_unit(unit) is not None:
+            stop(unit)
+
+
+def uninstall() -> None:
+    """Stop the services, and remove units and state; raises HostProblem for files that cannot be removed."""
+    import shutil
+
+    if are_installed():
+        check_place()
+        stop_all()
+        systemd.remove_units(*_ALL_UNITS)
+        systemd.control("daemon-reload")
+    try:
+        shutil.rmtree(SERVICE_STATE)
+    except FileNotFoundError:
+        pass
+    except OSError as problem:
+        raise HostProblem(
+            f"cannot remove {problem.filename or SERVICE_STATE}: {problem.strerror}",
+            hint=f"Remove {SERVICE_STATE} by hand: the password of the network may be in it.",
+        ) from problem
+
+
+def list_units() -> list[str]:
+    return [name for name in _ALL_UNITS if systemd.read_unit(name) is not None]
+
+
+def list_files() -> list[str]:
+    """Paths of the installed units and of their state."""
+    state = [SERVICE_STATE] if Path(SERVICE_STATE).is_dir() else []
+    return [*(str(systemd.UNITS / name) for name in list_units()), *state]
+
+
+def check_place() -> None:
+    """Raise HostProblem in a helper container, which cannot ask systemd."""
+    if host_root() is not None:
+        raise HostProblem(
+            "router and plugin are systemd services, which a container cannot control",
+            hint="Run the command on the host itself, as root.",
+            code=Code.HOST,
+        )

@@ -1,0 +1,269 @@
+"""Describes the containers of router, plugin and proxy: command, capabilities, mounts.
+
+Least privilege: never `--privileged`, and only the listed capabilities.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from weave_cli import __version__
+from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
+from weave_cli.base.names import (
+    COMPONENT_LABEL,
+    DOCKER_DIRECTORY,
+    HOST_PROCESSES,
+    LABEL,
+    MESH_NETWORK,
+    PASSWORD_FILE,
+    PLUGIN_CONTAINER,
+    PLUGIN_SOCKET_DIRECTORY,
+    PLUGIN_STATE,
+    PROXY_CONTAINER,
+    STATE_DIRECTORY,
+    SYSCTL_NET_MOUNT,
+    TUN_CONTROL,
+    WAIT_DIRECTORY,
+    WAIT_VOLUME,
+    image_name,
+)
+from weave_cli.base.settings import HOST_ROOT, Settings
+from weave_cli.deploy.extra_options import ExtraOptions, parse_extra_options
+
+if TYPE_CHECKING:
+    from weave_cli.deploy.launch_options import Daemon
+
+#: The host's files appear in the router's container under this directory.
+HOST_FILES: Final = "/weave/host"
+
+_ROUTER_CAPABILITIES: Final = (
+    "NET_ADMIN",  # bridge, VXLAN and TAP devices, forwarding entries, firewall
+    "NET_RAW",  # gratuitous ARP
+    "NET_BIND_SERVICE",  # port 53 on Docker's bridge
+    # The process that carries frames gives up root; to end it takes a right, then.
+    "SETUID",
+    "SETGID",
+    "KILL",
+)
+_PLUGIN_CAPABILITIES: Final = (
+    "NET_ADMIN",  # veth pairs
+    "NET_RAW",  # gratuitous ARP
+)
+_PROXY_CAPABILITIES: Final = (
+    "NET_ADMIN",  # veth pairs
+    "NET_RAW",  # gratuitous ARP
+    "SYS_ADMIN",  # enter the network namespaces of containers
+    "SYS_PTRACE",  # find them, and the host's files, in /proc
+    "KILL",  # end a container that cannot be attached
+    "DAC_OVERRIDE",  # /etc/hosts of containers; another user owns it with userns-remap
+    "FOWNER",  # and its permissions
+    "CHOWN",  # its socket gets the owner of Docker's
+    "NET_BIND_SERVICE",  # any port it is told to listen on
+)
+
+#: With userns-remap, volumes and files in containers belong to another user than root.
+MAPPED_CAPABILITIES: Final = ("DAC_OVERRIDE",)
+
+#: Seconds until a stopping container is killed. Set explicitly, as the engine's default-stop-timeout may be
+#: shorter.
+STOP_GRACE_S: Final = 10
+#: The plugin's, when Docker shuts down: that waits as long, and hundreds of containers need it to disconnect.
+PLUGIN_STOP_GRACE_S: Final = 80
+
+#: By default Docker's logs grow without limit.
+LOG_LIMITS: Final = {"max-size": "10m", "max-file": "3"}
+
+
+class Mount(NamedTuple):
+    """A bind mount; or a named volume if the source has no slash."""
+
+    source: str
+    target: str
+    is_read_only: bool = False
+    is_nonrecursive: bool = False
+    """Omit mounts below the directory, which could not be unmounted while we hold them."""
+    is_shared: bool = False
+    """Other containers use it, too: Docker gives it the SELinux label that lets them."""
+
+    def __str__(self) -> str:
+        mode = "ro" if self.is_read_only else "rw"
+        return f"{self.source}:{self.target}:{mode}{',z' if self.is_shared else ''}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContainerSpec:
+    name: str
+    component: str
+    image: str
+    command: tuple[str, ...]
+    environment: tuple[tuple[str, str], ...]
+    capabilities: tuple[str, ...]
+    mounts: tuple[Mount, ...]
+    hidden: tuple[str, ...] = ()
+    """Directories within mounts that are empty and read-only for it."""
+    devices: tuple[str, ...] = ()
+    """Device files of the host, available at the same paths."""
+
+    restarts: bool = True
+    """Does Docker restart it after a crash or reboot?"""
+    sees_host: bool = False
+    """Shares the host's processes and user ids, and so has access to its files, regardless of security
+    profiles.
+    """
+
+    password: bytes | None = field(default=None, repr=False)
+    """Goes into a file, because `docker inspect` shows command line and environment."""
+    extra: ExtraOptions = field(default_factory=ExtraOptions)
+    """Options that the user adds through variables."""
+
+    @property
+    def volumes(self) -> tuple[str, ...]:
+        return tuple(mount.source for mount in self.mounts if "/" not in mount.source)
+
+    @property
+    def security_options(self) -> tuple[str, ...]:
+        """Docker's security options; the user's own replace ours of the same kind.
+
+        SELinux would deny access to Docker's socket, the plugins' sockets and network sysctls; AppArmor to
+        other containers. Hosts without SELinux ignore its option.
+        """
+        ours = ("label=disable", *(["apparmor=unconfined"] if self.sees_host else []))
+        given = {re.split("[=:]", word)[0] for word in self.extra.host_config.get("SecurityOpt", ())}
+        return tuple(word for word in ours if word.partition("=")[0] not in given)
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return {LABEL: __version__, COMPONENT_LABEL: self.component}
+
+
+def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequence[str]) -> ContainerSpec:
+    """identity_files: those that identify this machine; the router's name is derived from them.
+
+    Docker copies /etc/resolv.conf and /etc/hosts at the start; the plugin copies what they become.
+    """
+    extra = parse_extra_options("WEAVE_DOCKER_ARGS", settings.router_arguments)
+    # --dns or --add-host override the host's resolver settings.
+    has_own_names = not extra.host_config.keys().isdisjoint(("Dns", "ExtraHosts"))
+    return ContainerSpec(
+        name=settings.router_container,
+        component="router",
+        image=image_name(),
+        command=(
+            *("python", "-m", "weave_cli.router"),
+            *router.arguments,
+            f"--http-addr={router.http_address}",
+            # For the plugin, which has the state, too; and for everybody who sees the host.
+            f"--control-socket={control_socket(router.http_address, STATE_DIRECTORY)}",
+            f"--control-socket={control_socket(router.http_address, ROUTER_DIRECTORY)}",
+            *([] if router.password is None else [f"--password-file={PASSWORD_FILE}"]),
+            f"--resolv-conf={HOST_FILES}/etc/resolv.conf",
+            *([] if has_own_names else ["--follow-host-names"]),
+            *router.peers,
+        ),
+        environment=(("WEAVE_CIDR", "none"),),
+        capabilities=_ROUTER_CAPABILITIES,
+        devices=(TUN_CONTROL,),  # TAP device for sleeve
+        mounts=(
+            Mount(source=settings.state_volume, target=STATE_DIRECTORY),
+            Mount(source=ROUTER_DIRECTORY, target=ROUTER_DIRECTORY),
+            Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
+            *(Mount(source=path, target=f"{HOST_FILES}{path}", is_read_only=True) for path in identity_files),
+        ),
+        hidden=(f"{STATE_DIRECTORY}/{PLUGIN_STATE}",),
+        extra=extra,
+        restarts=router.restarts,
+        password=router.password,
+    )
+
+
+def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> ContainerSpec:
+    docker, docker_host = docker_access(docker_socket)
+    return ContainerSpec(
+        name=PLUGIN_CONTAINER,
+        component="plugin",
+        image=image_name(),
+        command=("python", "-m", "weave_cli.plugin", *plugin.arguments),
+        environment=(
+            ("WEAVE_CIDR", "none"),
+            ("WEAVE_HTTP_ADDR", plugin.http_address),
+            ("DOCKER_HOST", docker_host),
+        ),
+        capabilities=_PLUGIN_CAPABILITIES,
+        mounts=(
+            Mount(source=settings.state_volume, target=STATE_DIRECTORY),
+            Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
+            Mount(source=PLUGIN_SOCKET_DIRECTORY, target=PLUGIN_SOCKET_DIRECTORY),
+            Mount(source="/proc", target=HOST_PROCESSES, is_read_only=True),
+            # /etc/resolv.conf may be a link to these. The plugin copies it for the router, which must not see
+            # Docker's socket.
+            Mount(source="/etc", target=f"{HOST_FILES}/etc", is_read_only=True),
+            # Writable, to share the lock of iptables with the router.
+            Mount(source="/run", target=f"{HOST_FILES}/run", is_nonrecursive=True),
+            docker,
+        ),
+        restarts=plugin.restarts,
+        extra=parse_extra_options("WEAVEPLUGIN_DOCKER_ARGS", settings.plugin_arguments),
+    )
+
+
+def make_proxy_spec(proxy: Daemon, settings: Settings, docker_socket: str) -> ContainerSpec:
+    """The proxy attaches containers, so it gets the same access as commands."""
+    docker, docker_host = docker_access(docker_socket)
+    certificates = {
+        option: Mount(source=path, target=f"/weave/tls/{option.removeprefix('tls')}.pem", is_read_only=True)
+        for option, path in proxy.certificates.items()
+    }
+    environment = {
+        "WEAVE_CIDR": "none",
+        "WEAVE_HTTP_ADDR": proxy.http_address,
+        "WEAVE_CONTAINER_NAME": settings.router_container,
+        "DOCKER_BRIDGE": settings.docker_bridge,
+        "WEAVE_MTU": None if settings.mtu_bytes is None else str(settings.mtu_bytes),
+        HOST_ROOT: "/proc/1/root",
+        "DOCKER_HOST": docker_host,
+    }
+    return ContainerSpec(
+        name=PROXY_CONTAINER,
+        component="proxy",
+        image=image_name(),
+        command=(
+            *("python", "-m", "weave_cli.proxy"),
+            *proxy.arguments,
+            *(f"--{option}={mount.target}" for option, mount in certificates.items()),
+        ),
+        environment=tuple((name, text) for name, text in environment.items() if text is not None),
+        capabilities=_PROXY_CAPABILITIES,
+        sees_host=True,
+        mounts=(
+            Mount(source=WAIT_VOLUME, target=WAIT_DIRECTORY, is_shared=True),
+            Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
+            docker,
+            *certificates.values(),
+        ),
+        restarts=proxy.restarts,
+        extra=parse_extra_options("WEAVEPROXY_DOCKER_ARGS", settings.proxy_arguments),
+    )
+
+
+def docker_access(socket: str) -> tuple[Mount, str]:
+    """The mount that a container needs to reach Docker, and its DOCKER_HOST. socket: not a symbolic link.
+
+    Mounts the directory, because a restarted engine creates a new socket, and with live-restore containers
+    keep running meanwhile. Docker mounts network namespaces below it.
+    """
+    directory, _, name = socket.rpartition("/")
+    mount = Mount(source=directory or "/", target=DOCKER_DIRECTORY, is_read_only=True, is_nonrecursive=True)
+    return mount, f"unix://{DOCKER_DIRECTORY}/{name}"
+
+
+def find_mesh_network_name(command: Sequence[str]) -> str:
+    """The network that a plugin with this command line creates; empty for none."""
+    return find_option(command, "--mesh-network-name", MESH_NETWORK)
+
+
+def find_option(command: Sequence[str], option: str, default: str = "") -> str:
+    """The value of an option in a daemon's command line."""
+    return next((word.partition("=")[2] for word in command if word.startswith(f"{option}=")), default)

@@ -1,0 +1,81 @@
+"""What runs on this host, and the report of its router. Imports late, as quick commands need only a part."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from weave_cli import __version__
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import RouterProblem
+from weave_cli.base.names import image_name
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.deploy.router_call import call_router
+
+if TYPE_CHECKING:
+    from weave_cli.router_api.report.leaks import Leaks
+    from weave_cli.router_api.report.reports import Report
+
+
+class Services(NamedTuple):
+    """What runs beside the router."""
+
+    has_plugin: bool
+    has_swarm_plugin: bool
+    leaks: Leaks | None
+    """None if no plugin reports any."""
+    proxy: tuple[str, ...]
+    """Where the proxy listens; empty if it does not run."""
+
+
+def read_services(settings: Settings) -> Services:
+    from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening, read_leaks
+    from weave_cli.deploy.proxy_beacon import find_proxy
+
+    has_plugin = settings.wants_plugin and is_plugin_listening()
+    return Services(
+        has_plugin=has_plugin,
+        has_swarm_plugin=is_swarm_plugin_listening(),
+        leaks=read_leaks() if has_plugin else None,
+        proxy=find_proxy() or (),
+    )
+
+
+def read_report(settings: Settings) -> Report:
+    """The router's full report; raises RouterProblem if it does not answer."""
+    import json  # imported late: plain text does not need it
+
+    found: Report = json.loads(call_router(lambda api: api.get_report(), settings))
+    return found
+
+
+def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:
+    """Component and version of each running daemon, or of the image that a launch would use."""
+    from weave_cli.deploy.builds import SWARM_PLUGIN, find_daemons, is_outdated
+    from weave_cli.engine import fast_lookup
+
+    daemons = find_daemons(settings)
+    for component in ("router", "plugin", "proxy"):
+        found = daemons.get(component)
+        if found is not None and found.version is not None:
+            # A unit does not say which version runs. Its router does, and both services start together.
+            asks_router = found.is_service and is_outdated(found)
+            yield component, _read_router_version(settings) if asks_router else found.version
+        elif fast_lookup.has_image(settings, image_name()):
+            yield component, __version__
+        else:
+            reporter.notice(
+                f"There is no image for the {component} yet; 'weave setup' builds it.",
+                NoticeCode.IMAGE_ABSENT,
+            )
+    managed = fast_lookup.find_managed(settings)
+    if managed is not None and managed.version is not None:
+        yield SWARM_PLUGIN, managed.version
+
+
+def _read_router_version(settings: Settings) -> str:
+    try:
+        return read_report(settings)["Version"]
+    except RouterProblem:
+        return "unknown"

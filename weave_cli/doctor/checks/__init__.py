@@ -1,1 +1,0 @@
-"""Checks, one file per topic: each reads what it needs, and yields findings. They change nothing."""

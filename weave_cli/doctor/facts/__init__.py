@@ -1,1 +1,0 @@
-"""Facts that several checks share, and those of the firewall."""

@@ -1,0 +1,83 @@
+"""Docker's events as values. The stream blocks, so read it in a thread."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from weave_cli.engine.client import Docker, docker_errors
+
+#: Without a filter Docker also reports every command executed in a container.
+_ACTIONS: Final = ("create", "start", "die", "rename", "destroy", "connect", "disconnect", "prune")
+
+
+class ContainerEvent(NamedTuple):
+    """`action`: create, start, die, rename or destroy."""
+
+    action: str
+    container_id: str
+    exit_status: int | None = None
+    """For `die`."""
+    old_name: str = ""
+    """For `rename`."""
+
+
+class NetworkEvent(NamedTuple):
+    """`action`: connect or disconnect (also when a container starts or stops), destroy, or prune.
+
+    prune: Docker removed all networks without running containers, and does not name them.
+    """
+
+    action: str
+    network_id: str
+    driver: str
+    container_id: str
+
+
+Event = ContainerEvent | NetworkEvent
+
+
+class EventStream:
+    """Events from its creation until Docker or `close` ends it."""
+
+    def __init__(self, client: Docker) -> None:
+        """Returns once the subscription is active. Raises DockerProblem."""
+        filters = {"type": ["container", "network"], "event": list(_ACTIONS)}
+        with docker_errors("subscribe to Docker's events"):
+            self._stream = client.api.events(filters=filters, decode=True)
+
+    def __iter__(self) -> Iterator[Event]:
+        with docker_errors("read Docker's events"):
+            for message in self._stream:
+                event = read_event(message)
+                if event is not None:
+                    yield event
+
+    def close(self) -> None:
+        """May be called from another thread."""
+        with suppress(Exception):  # the SDK looks for the socket beneath the response, which may be gone
+            self._stream.close()
+
+
+def read_event(message: Mapping[str, Any]) -> Event | None:
+    """None for messages that concern neither a container nor a network."""
+    actor = message.get("Actor") or {}
+    attributes = actor.get("Attributes") or {}
+    action = message.get("Action") or ""
+    if message.get("Type") == "container":
+        status = attributes.get("exitCode") or ""
+        return ContainerEvent(
+            action=action,
+            container_id=actor.get("ID") or "",
+            exit_status=int(status) if status.isdecimal() else None,
+            old_name=(attributes.get("oldName") or "").removeprefix("/"),
+        )
+    if message.get("Type") == "network":
+        return NetworkEvent(
+            action=action,
+            network_id=actor.get("ID") or "",
+            driver=attributes.get("type") or "",
+            container_id=attributes.get("container") or "",
+        )
+    return None

@@ -1,0 +1,218 @@
+"""Containers as values, parsed from Docker's answers. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.error_codes import Code, ExitStatus
+from weave_cli.base.errors import DockerProblem
+from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
+
+SHORT_ID_LENGTH: Final = 12
+
+#: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see containers/resumer.py.
+RESUMER: Final = "resumer"
+
+_WRAPPERS: Final = tuple(f"{directory}/{WAIT_PROGRAM}" for directory in WAIT_MOUNTS)
+
+#: Go's zero time, Docker's `FinishedAt` of a container that never ended.
+_NEVER: Final = "0001-01-01"
+
+#: Docker's answer to `inspect` for one container.
+Facts = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OurContainer:
+    """A container with one of weave's names, whoever created it."""
+
+    id: str
+    name: str
+    status: str
+    """As in Docker: created, running, paused, restarting, removing, exited, dead."""
+    image: str
+    """As specified at creation."""
+    version: str | None
+    """The version of weave that created it; None if somebody else did."""
+    command: tuple[str, ...]
+    restart_count: int
+    image_id: str = ""
+    """Id of the image it was created from, even if the name has moved on."""
+    content: str = ""
+    """Digest of the installation that its image was built from."""
+    restarts: bool = True
+    """Does Docker restart it after a crash or reboot?"""
+
+    @property
+    def is_ours(self) -> bool:
+        return self.version is not None
+
+    @property
+    def is_running(self) -> bool:
+        return self.status == "running"
+
+    @property
+    def is_service(self) -> bool:
+        """Whether it stands for a systemd service; see operations/services.py."""
+        return self.id.endswith(".service")
+
+
+class NetworkEndpoint(NamedTuple):
+    """A container's endpoint on a Docker network; `address` is empty while the container is stopped."""
+
+    id: str
+    network_id: str
+    address: str
+    aliases: tuple[str, ...]
+    address6: str = ""
+    is_fixed: bool = False
+    """`address` was set with `--ip`."""
+    is_fixed6: bool = False
+    """`address6` was set with `--ip6`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunningContainer:
+    """`pid`: of its first process."""
+
+    id: str
+    name: str
+    pid: int
+    network_mode: str
+    hostname: str
+    domainname: str
+    hosts_path: str
+    """The host's path of its /etc/hosts; empty if it has none."""
+    is_proxied: bool = False
+    """Created through the Docker API proxy."""
+    has_ended_before: bool = False
+    """It was stopped or crashed, and started again."""
+    links: tuple[str, ...] = ()
+    """Its names for other containers, from `docker run --link CONTAINER:NAME`."""
+    endpoints: tuple[NetworkEndpoint, ...] = ()
+    service: str = ""
+    """The swarm service it belongs to; empty for none."""
+
+    @property
+    def fqdn(self) -> str | None:
+        """Its host name for weaveDNS; None without a domain."""
+        whole = f"{self.hostname}.{self.domainname}".rstrip(".")
+        return whole if whole.partition(".")[2] else None
+
+    def list_names(self, domain: str | None) -> tuple[str, ...]:
+        """Its names for weaveDNS; domain: of weaveDNS, None if that is off.
+
+        A container created through the proxy also gets its container name, as on the plugin's networks.
+        """
+        names = [self.fqdn] if self.fqdn else []
+        if self.is_proxied and domain is not None:
+            names.append(f"{self.name}.{domain.rstrip('.')}")
+        return tuple(dict.fromkeys(names))
+
+    @property
+    def has_own_network(self) -> bool:
+        """False if it shares the network namespace of the host or another container."""
+        return not self.is_on_host and not self.network_mode.startswith("container:")
+
+    @property
+    def is_on_host(self) -> bool:
+        return self.network_mode == "host"
+
+
+def is_wrapper(word: str) -> bool:
+    """Is this the path of the entrypoint wrapper, which the proxy runs before a container's program?"""
+    return word in _WRAPPERS
+
+
+def is_wrapped(entrypoint: Sequence[str] | None) -> bool:
+    """Was a container with this entrypoint created through the proxy?"""
+    return bool(entrypoint and is_wrapper(entrypoint[0]))
+
+
+class NotRunning(DockerProblem):
+    """The container exists but is stopped."""
+
+    exit_status = ExitStatus.NOT_RUNNING
+    code = Code.CONTAINER_NOT_RUNNING
+
+
+def read_our_container(facts: Facts | None) -> OurContainer | None:
+    """None also for the resumer, which stands for containers that are gone."""
+    if facts is None:
+        return None
+    config = facts["Config"]
+    labels = config.get("Labels") or {}
+    if labels.get(COMPONENT_LABEL) == RESUMER:
+        return None
+    return OurContainer(
+        id=facts["Id"],
+        name=facts["Name"].removeprefix("/"),
+        status=facts["State"]["Status"],
+        image=config.get("Image") or facts["Image"],
+        version=labels.get(LABEL),
+        command=tuple(config.get("Entrypoint") or ()) + tuple(config.get("Cmd") or ()),
+        restart_count=int(facts.get("RestartCount") or 0),
+        image_id=str(facts.get("Image") or ""),
+        content=labels.get(CONTENT_LABEL, ""),
+        restarts=((facts.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") not in ("no", ""),
+    )
+
+
+def read_running(facts: Facts | None) -> RunningContainer | None:
+    if facts is None or not facts["State"].get("Pid"):
+        return None
+    config = facts["Config"]
+    return RunningContainer(
+        id=facts["Id"],
+        name=facts["Name"].removeprefix("/"),
+        pid=int(facts["State"]["Pid"]),
+        network_mode=facts["HostConfig"].get("NetworkMode") or "default",
+        hostname=config.get("Hostname") or "",
+        domainname=config.get("Domainname") or "",
+        hosts_path=facts.get("HostsPath") or "",
+        is_proxied=is_wrapped(config.get("Entrypoint")),
+        has_ended_before=not facts["State"].get("FinishedAt", "").startswith(_NEVER),
+        links=tuple(link.rpartition("/")[2] for link in facts["HostConfig"].get("Links") or ()),
+        endpoints=read_endpoints(facts),
+        service=(config.get("Labels") or {}).get("com.docker.swarm.service.name") or "",
+    )
+
+
+def read_networks(facts: Facts) -> Mapping[str, Facts]:
+    """Docker's entries for a container's networks, by name; also takes a row of `docker ps`."""
+    return (facts.get("NetworkSettings") or {}).get("Networks") or {}
+
+
+def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
+    return tuple(
+        NetworkEndpoint(
+            id=entry.get("EndpointID") or "",
+            network_id=entry.get("NetworkID") or "",
+            address=entry.get("IPAddress") or "",
+            aliases=tuple(entry.get("Aliases") or ()),
+            address6=entry.get("GlobalIPv6Address") or "",
+            is_fixed=bool((entry.get("IPAMConfig") or {}).get("IPv4Address")),
+            is_fixed6=bool((entry.get("IPAMConfig") or {}).get("IPv6Address")),
+        )
+        for entry in read_networks(facts).values()
+    )
+
+
+def require_running(facts: Facts | None, name: str) -> RunningContainer:
+    """Raises DockerProblem if the container does not exist, and NotRunning if it is stopped."""
+    if facts is None:
+        raise no_such_container(name)
+    found = read_running(facts)
+    if facts["State"].get("Restarting"):
+        raise NotRunning(f"{name} container is restarting.", hint=f"See 'docker logs {name}'.")
+    if found is None:
+        raise NotRunning(f"{name} container is not running.", hint=f"Start it with 'docker start {name}'.")
+    return found
+
+
+def no_such_container(name: str) -> DockerProblem:
+    return DockerProblem(
+        f"Error: No such container: {name}", hint="'docker ps -a' lists them.", code=Code.CONTAINER_UNKNOWN
+    )

@@ -1,0 +1,54 @@
+"""Tests in a temporary namespace whether the kernel has what weave needs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.host_files import on_host
+from weave_cli.base.names import MESH_PORT, TUN_CONTROL
+from weave_cli.host.devices.bridge import ensure_bridge
+from weave_cli.host.devices.tap import open_tap
+from weave_cli.host.devices.veth import create_endpoint_veth
+from weave_cli.host.devices.vxlan import ensure_vxlan
+from weave_cli.host.firewall.iptables import find_backend, make_rules
+from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.netlink.netns import call_in_new_namespace
+
+_MAC: Final = "02:00:00:00:00:01"
+_MTU: Final = 1400
+
+
+def try_kernel() -> dict[str, str | None]:
+    """bridge, veth, vxlan, tap, rules -> why it cannot be created, or None if it can."""
+    backend, missing = _find_backend()
+    trials: dict[str, Callable[[], object]] = {
+        "bridge": lambda: ensure_bridge(_MAC, _MTU),
+        "veth": lambda: create_endpoint_veth("trial-host", "trial-guest"),
+        "vxlan": lambda: ensure_vxlan(_MAC, _MTU, MESH_PORT + 1),
+        "tap": lambda: os.close(open_tap(name="trial-tap", control=str(on_host(TUN_CONTROL)))),
+        "rules": lambda: make_rules(backend, FirewallFacts()),
+    }
+    return call_in_new_namespace(
+        lambda: {
+            name: missing if name == "rules" and missing else _try(trial) for name, trial in trials.items()
+        }
+    )
+
+
+def _find_backend() -> tuple[str, str | None]:
+    """The iptables program, or why there is none."""
+    with suppress(HostProblem):
+        return find_backend(), None
+    return "iptables", "no iptables is installed"
+
+
+def _try(trial: Callable[[], object]) -> str | None:
+    try:
+        trial()
+    except HostProblem as problem:
+        return problem.message
+    return None

@@ -1,0 +1,1 @@
+"""Network devices: bridges, veth pairs, VXLAN, TAP and WireGuard."""

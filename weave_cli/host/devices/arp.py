@@ -1,0 +1,97 @@
+"""Announces which MAC address an IP address has now: by gratuitous ARP, or a neighbour advertisement.
+
+Works in the caller's network namespace.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterable, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.devices.fdb import NDA_DST, NDA_LLADDR, TapEntries
+from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
+from weave_cli.host.netlink.messages import explained, pack_mac
+from weave_cli.host.netlink.netlink_socket import (
+    DELNEIGH,
+    GETNEIGH,
+    NEIGHBOUR,
+    encode_attributes,
+    list_objects,
+    read_attributes,
+    request,
+)
+from weave_cli.net.addresses import format_address, is_address6
+from weave_cli.net.icmpv6 import ETHERTYPE_IPV6, advertise_neighbour
+
+_ETHERTYPE_ARP: Final = 0x0806
+_BROADCAST: Final = b"\xff" * 6
+_ALL_NODES: Final = bytes.fromhex("333300000001")
+#: Hardware type Ethernet, protocol IPv4, address lengths, and operation "request" (RFC 826).
+_ARP_REQUEST: Final = struct.pack(">HHBBH", 1, 0x0800, 6, 4, 1)
+_ARP_CACHE: Final = "/proc/thread-self/net/arp"
+
+
+def announce(device: str, mac: str, addresses: Iterable[int]) -> None:
+    """Send the frames through a device, which must be up."""
+    source = pack_mac(mac)
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as opened:
+        opened.bind((device, 0))  # the kernel reads the type from each frame
+        for one in addresses:
+            with suppress(OSError):
+                opened.send(_make_announcement(source, one))
+
+
+def _make_announcement(mac: bytes, address: int) -> bytes:
+    if is_address6(address):
+        return _ALL_NODES + mac + ETHERTYPE_IPV6 + advertise_neighbour(address, mac)
+    packed = address.to_bytes(4, "big")
+    return (
+        _BROADCAST
+        + mac
+        + struct.pack(">H", _ETHERTYPE_ARP)
+        + _ARP_REQUEST
+        + mac
+        + packed
+        + _BROADCAST
+        + packed
+    )
+
+
+def is_neighbour_known(ip: str) -> bool:
+    """Whether ARP or neighbour discovery has found the address. Raises OSError."""
+    for body in list_objects(GETNEIGH, NEIGHBOUR.pack(family_of(ip), 0, 0, 0, 0)):
+        found = read_attributes(body[NEIGHBOUR.size :])
+        if found.get(NDA_DST) == pack_ip(ip) and NDA_LLADDR in found:
+            return True
+    return False
+
+
+def announce_endpoint(mac: str, addresses: Sequence[int], *, bridge: str, uplinks: Iterable[str]) -> None:
+    """Announce a container that is about to start on this bridge, to all hosts and local containers.
+
+    uplinks: bridge ports that lead to other hosts, where the container may have been before. The bridge
+    learns nothing from frames that the host itself sends, so its forwarding entries are corrected here.
+    Raises HostProblem or OSError.
+    """
+    for name in uplinks:
+        # There is no TAP device without a router, and while that starts it is not in the bridge yet.
+        with suppress(OSError, HostProblem), closing(TapEntries(socket.if_nametoindex(name))) as entries:
+            entries.drop([pack_mac(mac)])
+    for address in addresses:
+        _forget_neighbour(bridge, address, mac)
+    announce(bridge, mac, addresses)
+
+
+def _forget_neighbour(device: str, address: int, mac: str) -> None:
+    """The host does not receive its own announcement, so remove its outdated ARP entry."""
+    text = format_address(address)
+    rows = (line.split() for line in Path(_ARP_CACHE).read_text().splitlines()[1:])
+    if is_address6(address) or any(row[0] == text and row[5] == device and row[3] != mac for row in rows):
+        entry = NEIGHBOUR.pack(family_of(text), socket.if_nametoindex(device), 0, 0, 0)
+        with explained(f"forget the neighbour {text}"), suppress(FileNotFoundError):
+            request(DELNEIGH, entry + encode_attributes({NDA_DST: pack_ip(text)}))

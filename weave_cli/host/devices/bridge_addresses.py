@@ -1,0 +1,58 @@
+"""The addresses that are in use on weave's bridges, as the kernel reports them.
+
+Unlike the databases of router and plugin, this cannot be lost or out of date while containers run.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from weave_cli.host.devices.container_links import read_addresses_behind, read_container_addresses
+from weave_cli.host.netlink.messages import dump_addresses, dump_links
+from weave_cli.net.addresses import Cidr
+from weave_cli.net.networks import find_network
+
+log = logging.getLogger(__name__)
+
+
+class BridgeAddress(NamedTuple):
+    """An IPv4 or IPv6 address of a container, or of the host."""
+
+    cidr: Cidr
+    bridge: str
+    port: str
+    """The host's end of the container's veth pair; empty for an address of the bridge itself."""
+
+    def is_on_container(self) -> bool:
+        """Whether the container behind the port still has the address."""
+        return any(cidr.address == self.cidr.address for cidr in read_addresses_behind(self.port))
+
+
+def list_bridge_addresses() -> list[BridgeAddress]:
+    """Addresses on the automatic network and on isolated ones. Raises OSError."""
+    return list(_read())
+
+
+def list_addresses_or_warn() -> list[BridgeAddress]:
+    """Like `list_bridge_addresses`, for daemons that must keep running: logs an error and returns none."""
+    try:
+        return list_bridge_addresses()
+    except OSError as error:
+        log.warning("cannot check which addresses are in use: %s", error)
+        return []
+
+
+def _read() -> Iterator[BridgeAddress]:
+    links = dump_links()
+    bridges = {link.index: link.name for link in links if link.kind == "bridge" and find_network(link.name)}
+    for index, cidrs in dump_addresses(with_ipv6=True).items():
+        if index in bridges:
+            yield from (BridgeAddress(cidr, bridges[index], "") for cidr in cidrs)
+    for link in links:
+        if link.master in bridges and link.is_guest and link.namespace is not None:
+            with suppress(OSError):  # the container has just exited
+                cidrs = read_container_addresses(link.namespace).get(link.peer, [])
+                yield from (BridgeAddress(cidr, bridges[link.master], link.name) for cidr in cidrs)

@@ -1,0 +1,117 @@
+"""The TAP device `weave-tap`: a port of the weave bridge whose frames the sleeve process reads and writes.
+
+It exists only while a process has it open. The bridge must not learn from it, because frames from all peers
+arrive there; fdb.py maintains its forwarding entries. The bridge floods frames for unknown addresses
+to it.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import struct
+import time
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
+from weave_cli.host.devices.bridge import get_bridge
+from weave_cli.host.devices.bridge_ports import isolate_port
+from weave_cli.host.netlink.messages import NEEDS_ROOT, Link, find_link, set_link
+
+# From linux/if_tun.h.
+_TUNSETIFF: Final = 0x400454CA
+_IFF_TAP: Final = 0x0002
+_IFF_NO_PI: Final = 0x1000
+_IFF_VNET_HDR: Final = 0x4000
+_REQUEST: Final = struct.Struct("16sH22x")
+
+#: How long a child of a killed router may keep the device open.
+_PATIENCE_S: Final = 3.0
+_POLL_S: Final = 0.05
+
+
+def open_tap(*, name: str = TAP_DEVICE, control: str = TUN_CONTROL) -> int:
+    """Create the device; returns a non-blocking descriptor that reads and writes one frame at a time.
+
+    Each frame begins with a virtio header, so that several TCP segments can be written as one frame. Frames
+    that are read have complete checksums, unless the reader enables offloads. Raises HostProblem.
+    """
+    try:
+        descriptor = os.open(control, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+    except OSError as error:
+        raise HostProblem(
+            f"cannot open {control}: {error.strerror}", hint=_hint(control, error), code=Code.KERNEL_FEATURE
+        ) from error
+    try:
+        _claim(descriptor, _REQUEST.pack(name.encode(), _IFF_TAP | _IFF_NO_PI | _IFF_VNET_HDR))
+    except OSError as error:
+        os.close(descriptor)
+        raise HostProblem(
+            f"cannot make the TAP device {name}: {error.strerror}",
+            hint=_claim_hint(name, error),
+            code=Code.KERNEL_FEATURE,
+        ) from error
+    return descriptor
+
+
+def ensure_tap_port(
+    mtu: int, *, name: str = TAP_DEVICE, bridge: str = BRIDGE, leads_to_peers: bool = True
+) -> Link | None:
+    """Set MTU and bridge port options, and bring the device up; returns None while nobody has it open.
+
+    leads_to_peers: otherwise it is a normal port, like that of a container.
+    """
+    device = find_link(name)
+    if device is None:
+        return None
+    try:
+        set_link(device, f"set up the TAP device {name}", mtu=mtu, master=get_bridge(bridge).index)
+        if leads_to_peers:
+            isolate_port(device, learning=0, unicast_flood=1)
+        set_link(device, f"set up the TAP device {name}", state="up")
+    except HostProblem:
+        # The sleeve process closes the device of a network a moment after that was removed.
+        if find_link(name) is not None:
+            raise
+    return find_link(name)
+
+
+def _claim(descriptor: int, request: bytes) -> None:
+    """Attach to the device, and wait if a dying process still has it open."""
+    deadline = time.monotonic() + _PATIENCE_S
+    while True:
+        try:
+            fcntl.ioctl(descriptor, _TUNSETIFF, request)
+        except OSError as error:
+            if error.errno != errno.EBUSY or time.monotonic() > deadline:
+                raise
+            time.sleep(_POLL_S)
+        else:
+            return
+
+
+def _hint(control: str, error: OSError) -> str | None:
+    if error.errno in (errno.ENOENT, errno.ENXIO, errno.ENODEV):
+        return f"Load the kernel's module tun (`modprobe tun`), so that {control} is there."
+    if error.errno in (errno.EPERM, errno.EACCES):
+        return f"The router's container needs the device {control}: `weave launch` gives it."
+    return None
+
+
+def _claim_hint(name: str, error: OSError) -> str | None:
+    if error.errno == errno.EBUSY:
+        return "Another program has it open: is a second router running?"
+    if error.errno == errno.EINVAL:
+        return f"Something else has that name: remove it with `ip link del {name}`."
+    if error.errno == errno.EPERM:
+        return NEEDS_ROOT
+    return None
+
+
+def is_tun_present(control: str = TUN_CONTROL) -> bool:
+    """Whether this machine supports TAP devices."""
+    return Path(control).exists()

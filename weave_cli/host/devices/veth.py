@@ -1,0 +1,168 @@
+"""Veth pairs between the weave bridge and a container; the caller moves the guest end into the container.
+
+A container's start waits for its pair, so that takes a few requests without pyroute2. `join_bridges` needs a
+thread without a running event loop.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from typing import Final, NamedTuple
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import BRIDGE, GUEST_LINK
+from weave_cli.host.devices.bridge import absence
+from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
+from weave_cli.host.netlink import messages as links
+from weave_cli.host.netlink.interfaces import read_mtu
+from weave_cli.host.netlink.messages import (
+    IFF_UP,
+    IFLA_ADDRESS,
+    IFLA_IFALIAS,
+    IFLA_IFNAME,
+    IFLA_INFO_DATA,
+    IFLA_INFO_KIND,
+    IFLA_LINKINFO,
+    IFLA_MASTER,
+    IFLA_MTU,
+    encode_link,
+    explained,
+    find_link,
+    get_link,
+    pack_mac,
+    remove_link,
+    set_link,
+)
+from weave_cli.host.netlink.netlink_socket import (
+    CREATE,
+    EXCLUSIVE,
+    NESTED,
+    NEWLINK,
+    encode_attributes,
+    request,
+)
+
+_VETH_INFO_PEER: Final = 1  # from linux/veth.h
+#: The router may be making the bridge, or changing its MTU, while a pair is created.
+_MOST_ATTEMPTS: Final = 5
+
+
+class VethInfo(NamedTuple):
+    """Guest end of a new pair: MAC address, and MTU in bytes."""
+
+    mac: str
+    mtu: int
+
+
+def create_endpoint_veth(
+    host_name: str,
+    guest_name: str,
+    *,
+    bridge: str = BRIDGE,
+    mac: str | None = None,
+    most_mtu: int | None = None,
+) -> VethInfo:
+    """Create a pair: the host end is a guarded port of the bridge, the guest end is down in this namespace.
+
+    Replaces existing pairs of these names. mac: of the guest end, None for a random one. most_mtu: limits the
+    MTU if the bridge's is larger. Raises HostProblem, and then leaves nothing behind.
+    """
+    data = _random_mac() if mac is None else pack_mac(mac)
+    for _ in range(_MOST_ATTEMPTS):
+        found = master, bridge_mtu = _read_bridge(bridge)
+        mtu = min(bridge_mtu, most_mtu or bridge_mtu)
+        pair = encode_pair(host_name, guest_name, master=master, mtu=mtu, mac=data)
+        with explained(f"create the veth pair {host_name} and {guest_name}"):
+            try:
+                request(NEWLINK, pair, CREATE | EXCLUSIVE)
+            except FileExistsError:
+                remove_link(host_name)
+                remove_link(guest_name)
+                request(NEWLINK, pair, CREATE | EXCLUSIVE)
+        try:
+            guard_port(get_link(host_name))
+            if _read_bridge(bridge) == found:
+                break
+        except HostProblem:
+            remove_link(host_name)
+            raise
+    return VethInfo(mac=data.hex(":"), mtu=mtu)
+
+
+def encode_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: bytes) -> bytes:
+    """`ip link add HOST mtu MTU master MASTER up type veth peer name GUEST mtu MTU address MAC`"""
+    guest = encode_link({IFLA_IFNAME: guest_name, IFLA_MTU: mtu, IFLA_ADDRESS: mac})
+    peer = encode_attributes({_VETH_INFO_PEER | NESTED: guest})
+    info = encode_attributes({IFLA_INFO_KIND: "veth", IFLA_INFO_DATA | NESTED: peer})
+    return encode_link(
+        {IFLA_IFNAME: host_name, IFLA_MTU: mtu, IFLA_MASTER: master, IFLA_LINKINFO | NESTED: info}, IFF_UP
+    )
+
+
+def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
+    """Connect another bridge to ours; returns False if they are already connected. Raises HostProblem.
+
+    The pair takes what its containers send: see bridge_ports.py.
+    """
+    there = find_link(other)
+    if there is None or there.kind != "bridge":
+        raise HostProblem(
+            f"there is no bridge {other}",
+            hint="'ip link show type bridge' lists them.",
+            code=Code.BRIDGE_MISSING,
+        )
+    if find_link(host_name) is not None:
+        return False
+    try:
+        create_endpoint_veth(host_name, guest_name)
+        host, guest = get_link(host_name), get_link(guest_name)
+        mtu = max(guest.mtu, there.mtu)
+        set_link(host, f"set up {host_name}", mtu=mtu)
+        set_link(guest, f"put {guest_name} into {other}", mtu=mtu, master=there.index)
+        guard_foreign_port(guest)
+        set_link(guest, f"bring up {guest_name}", state="up")
+    except BaseException:
+        remove_link(host_name)
+        raise
+    return True
+
+
+def mark_guest(name: str) -> None:
+    """Mark the guest end as ours, for containers where it gets a name that the user chose."""
+    with explained(f"set the alias of {name}"):
+        request(NEWLINK, encode_link({IFLA_IFNAME: name, IFLA_IFALIAS: GUEST_LINK}))
+
+
+def delete_link(name: str) -> bool:
+    """Delete a pair by the name of one end; returns False if there is none."""
+    return remove_link(name)
+
+
+def list_links(prefix: str) -> list[str]:
+    """Sorted names of devices that begin with `prefix`."""
+    return sorted(link.name for link in links.list_links() if link.name.startswith(prefix))
+
+
+def is_link_present(name: str) -> bool:
+    """Whether the device exists; fast enough for an event loop."""
+    try:
+        socket.if_nametoindex(name)
+    except OSError:
+        return False
+    return True
+
+
+def _read_bridge(name: str) -> tuple[int, int]:
+    """Index and MTU of the bridge; raises HostProblem if it does not exist."""
+    try:
+        return socket.if_nametoindex(name), read_mtu(name)
+    except OSError as problem:
+        raise absence(name) from problem
+
+
+def _random_mac() -> bytes:
+    """A locally administered unicast address."""
+    first, *rest = os.urandom(6)
+    return bytes(((first & 0xFC) | 0x02, *rest))

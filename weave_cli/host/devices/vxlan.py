@@ -1,0 +1,138 @@
+"""The VXLAN device of each network. Peers are forwarding entries: see router/overlay/vxlan.py.
+
+    ip link add weave-vxlan type vxlan id 0x776576 dstport 6784 learning maxaddress 65536
+    ip link set weave-vxlan address MAC mtu MTU master weave
+    bridge link set dev weave-vxlan isolated on
+    ip link set weave-vxlan up
+
+With a password and no trusted subnets it sends from the tunnel's address (`local`), and from no other.
+Without a tunnel it sends from the address of `--host`: peers learn the source, and reply to it.
+A device sends to one family, so hosts that are reached by IPv6 take a second one, with `local ::`.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.names import VXLAN_DEVICE
+from weave_cli.host.devices.bridge import get_bridge
+from weave_cli.host.devices.bridge_ports import isolate_port
+from weave_cli.host.devices.wireguard import TunnelSettings
+from weave_cli.host.netlink.messages import (
+    Link,
+    bring_up_on_port,
+    changing,
+    find_link,
+    get_link,
+    list_links,
+    remove_link,
+    set_link,
+)
+from weave_cli.net.addresses import is_ipv6
+from weave_cli.net.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
+from weave_cli.net.overlays import WIREGUARD_OVERHEAD
+
+#: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
+#: peers, like those for unknown addresses.
+_MOST_ENTRIES: Final = 65_536
+#: Source ports that only root can bind. They tell the kernel's packets from forged ones (firewall/rules.py),
+#: which their owner does not: after `weave expose`, that is the user who sent the packet inside.
+_PRIVILEGED_PORTS: Final = (768, 1024)
+#: The kernel chooses.
+_ANY_PORTS: Final = (0, 0)
+
+
+class _Config(NamedTuple):
+    """What a device is created with."""
+
+    vni: int
+    udp_port: int
+    local: str | None
+    source_ports: tuple[int, int]
+    learns: bool = True
+
+
+def ensure_vxlan(
+    mac: str,
+    mtu: int,
+    udp_port: int,
+    network: Network = AUTOMATIC,
+    tunnel: TunnelSettings | None = None,
+    *,
+    ipv6: bool = False,
+    source: str | None = None,
+) -> Link:
+    """Create or repair the device as an isolated port of the bridge.
+
+    tunnel: the WireGuard device for hosts with our password, if there is one. source: the address to send
+    from, if it is of this family. Replaces a device with another UDP port, number or address.
+    Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
+    """
+    name = network.vxlan6 if ipv6 else network.vxlan
+    local = source if source is not None and is_ipv6(source) == ipv6 else None
+    if tunnel is not None:
+        local = tunnel.vxlan_source
+    source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _ANY_PORTS
+    wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
+    if tunnel is not None:
+        # Containers that run since before there was a password send larger packets: the kernel tells them so,
+        # or cuts them. A smaller device would drop them.
+        mtu += WIREGUARD_OVERHEAD
+    master = get_bridge(network.bridge)
+    old = find_link(name)
+    if old is not None and (old.kind != "vxlan" or _read_config(old) != wanted):
+        remove_link(old.name)
+        old = None
+    if old is None:
+        _create(name, mac, mtu, wanted, ipv6=ipv6)
+    device = get_link(name)
+    set_link(device, f"set up the VXLAN device {name}", address=mac, mtu=mtu, master=master.index)
+    isolate_port(device)
+    bring_up_on_port(device, f"the VXLAN device {name}", udp_port)
+    return get_link(name)
+
+
+def remove_vxlan_devices(*, except_port: int) -> None:
+    """Remove ours that use another UDP port. Raises HostProblem."""
+    for link in list_links():
+        is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))
+        if is_ours and _read_config(link).udp_port != except_port:
+            remove_link(link.name)
+
+
+def _read_config(link: Link) -> _Config:
+    with changing(f"read the VXLAN device {link.name}") as netlink:
+        (message,) = netlink.link("get", index=link.index)
+    data: Any = message.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
+    ports = data.get_attr("IFLA_VXLAN_PORT_RANGE")
+    return _Config(
+        vni=data.get_attr("IFLA_VXLAN_ID"),
+        udp_port=data.get_attr("IFLA_VXLAN_PORT"),
+        local=data.get_attr("IFLA_VXLAN_LOCAL") or data.get_attr("IFLA_VXLAN_LOCAL6"),
+        source_ports=(ports["low"], ports["high"]),
+        learns=bool(data.get_attr("IFLA_VXLAN_LEARNING")),
+    )
+
+
+def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> None:
+    local = (
+        {"vxlan_local6": config.local or "::"}
+        if ipv6
+        else {"vxlan_local": config.local}
+        if config.local
+        else {}
+    )
+    with changing(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
+        netlink.link(
+            "add",
+            ifname=name,
+            kind="vxlan",
+            address=mac,
+            mtu=mtu,
+            vxlan_id=config.vni,
+            vxlan_port=config.udp_port,
+            vxlan_port_range={"low": config.source_ports[0], "high": config.source_ports[1]},
+            vxlan_learning=1,
+            vxlan_limit=_MOST_ENTRIES,
+            **local,
+        )

@@ -1,0 +1,308 @@
+"""The WireGuard device `weave-wg`, its address and routes: the way of VXLAN to hosts with our password.
+
+The private key is made here, and after that only the kernel has it: a restarted router finds the device with
+its key. What comes from the device's address leaves by the device or not at all, whatever other routes the
+host has: frames must never travel in clear because somebody took the device down.
+"""
+
+from __future__ import annotations
+
+import errno
+import logging
+import os
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.host.netlink.messages import (
+    Link,
+    add_address,
+    bring_up_on_port,
+    changing,
+    dump,
+    explained,
+    find_link,
+    get_link,
+    list_addresses,
+    open_netlink,
+    remove_address,
+    remove_link,
+    set_link,
+)
+from weave_cli.net.addresses import Cidr, format_address, parse_address
+from weave_cli.net.overlays import TUNNEL_SUBNET, TunnelPeer
+
+if TYPE_CHECKING:
+    from pyroute2 import IPRoute, WireGuard
+
+#: Number of our routing table, and of the rules that lead there while no others come first.
+_TABLE: Final = 0x776576
+_PRIORITY: Final = 6784
+#: Used when the device is down: its own route is gone then.
+_LAST_METRIC: Final = 0xFFFF
+#: As if the kernel had made them: systemd-networkd removes routes and rules of others when it starts.
+_PROTO_KERNEL: Final = 2
+_AF_INET: Final = 2
+
+#: Seconds between packets to a silent peer, which keep the way through NAT open while no router runs.
+_KEEPALIVE_S: Final = 25
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TunnelSettings:
+    """`address`: ours inside the tunnel; `udp_port`: where WireGuard listens.
+
+    `is_sole_way`: no VXLAN travels in clear beside it.
+    """
+
+    address: str
+    udp_port: int
+    is_sole_way: bool = True
+
+    @property
+    def vxlan_source(self) -> str | None:
+        """The only address that VXLAN devices send from, if there is only one."""
+        return self.address if self.is_sole_way else None
+
+
+@dataclass(frozen=True, slots=True)
+class Tunnel:
+    """The device as it is; another index means that it was made anew, with another key."""
+
+    index: int
+    public_key: bytes
+
+
+def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
+    """The device as wanted, up, with a key. Changes nothing where all is well.
+
+    Raises HostProblem if the kernel has no WireGuard, or another program uses the port.
+    """
+    if find_link(TUNNEL_DEVICE) is None:
+        _create()
+    with open_netlink() as netlink:
+        link = get_link(TUNNEL_DEVICE)
+        if link.kind != "wireguard":
+            raise HostProblem(
+                f"network device {TUNNEL_DEVICE} is there, but it is not of WireGuard",
+                hint=f"Remove it: ip link del {TUNNEL_DEVICE}",
+                code=Code.KERNEL,
+            )
+        set_link(link, f"set up {TUNNEL_DEVICE}", mtu=mtu)
+        _ensure_address(link, wanted.address)
+        public_key = _configure(wanted.udp_port)
+        bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)
+        with explained(f"route through {TUNNEL_DEVICE}"):
+            _ensure_routes(netlink, link.index, wanted)
+        return Tunnel(link.index, public_key)
+
+
+def read_tunnel_port() -> int | None:
+    """The UDP port of the device. Raises HostProblem."""
+    with _open_wireguard() as wireguard:
+        port = _read_device(wireguard)["LISTEN_PORT"]
+        return None if port is None else int(port)
+
+
+def remove_tunnel() -> bool:
+    """Remove the device with its keys, and its routes; False if there was no device."""
+    with open_netlink() as netlink:
+        with explained("remove the routes of the tunnel"):
+            for rule in list(_our_rules(_list_rules(netlink))):
+                netlink.rule("del", **rule)
+                dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
+        link = find_link(TUNNEL_DEVICE)
+        return link is not None and link.kind == "wireguard" and remove_link(link.name)
+
+
+def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
+    """Admit exactly these hosts, by their address in the tunnel; None keeps one as it is. Raises HostProblem.
+
+    An endpoint is set only for a host that has none at that IP address: WireGuard follows a host whose port
+    or address changes, behind NAT for example.
+    """
+    with _open_wireguard() as wireguard:
+        present = _read_peers(wireguard)
+        for public_key, peer in present.items():
+            successor = wanted.get(peer.address)
+            if peer.address not in wanted or (successor and successor.public_key != public_key):
+                wireguard.set(TUNNEL_DEVICE, peer={"public_key": b64encode(public_key), "remove": True})
+        for address, one in wanted.items():
+            if one is not None:
+                _admit(wireguard, address, one, present.get(one.public_key))
+
+
+def read_endpoints() -> dict[str, str]:
+    """Where the admitted hosts are: IP addresses by addresses in the tunnel. Raises HostProblem."""
+    with _open_wireguard() as wireguard:
+        return {peer.address: peer.endpoint for peer in _read_peers(wireguard).values()}
+
+
+@dataclass(frozen=True, slots=True)
+class _PresentPeer:
+    """`address` is the one in the tunnel, `endpoint` the host's IP address; empty if there is none."""
+
+    address: str
+    endpoint: str
+    preshared_key: bytes
+
+
+_UNKNOWN_PEER: Final = _PresentPeer("", "", b"")
+
+
+def _admit(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _PresentPeer | None) -> None:
+    is_there = present is not None and present.endpoint == peer.endpoint[0]
+    if present is not None and is_there and present.preshared_key == peer.preshared_key:
+        return
+    wanted: dict[str, Any] = {
+        "public_key": b64encode(peer.public_key),
+        "preshared_key": b64encode(peer.preshared_key),
+        "persistent_keepalive": _KEEPALIVE_S,
+        "replace_allowed_ips": True,
+        "allowed_ips": [f"{address}/32"],
+    }
+    if not is_there:
+        wanted["endpoint_addr"], wanted["endpoint_port"] = peer.endpoint
+    wireguard.set(TUNNEL_DEVICE, peer=wanted)
+
+
+def _create() -> None:
+    hint = "Load its module with `modprobe wireguard`, or use Linux 5.6 or later."
+    missing = HostProblem("this kernel has no WireGuard", hint=hint, code=Code.KERNEL)
+    with changing(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}) as netlink:
+        netlink.link("add", ifname=TUNNEL_DEVICE, kind="wireguard")
+
+
+def _ensure_address(link: Link, address: str) -> None:
+    wanted, present = Cidr(parse_address(address), 32), list_addresses(link)
+    for other in set(present) - {wanted}:
+        remove_address(link, other)
+    if wanted not in present:
+        add_address(link, wanted)
+
+
+def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None:
+    rules = [{"src": wanted.address, "src_len": 32}]
+    if not wanted.is_sole_way:
+        # VXLAN devices that send in clear, too, have no address of their own: the destination decides, for
+        # what this host itself sends.
+        subnet = format_address(TUNNEL_SUBNET.address)
+        rules.append({"dst": subnet, "dst_len": TUNNEL_SUBNET.prefix_len, "iifname": "lo"})
+    listed = list(_list_rules(netlink))
+    present = list(_our_rules(listed))
+    priority = _choose_priority(listed)
+    needed = [{**rule, "table": _TABLE, "priority": priority} for rule in rules]
+    for rule in needed:
+        if rule not in present:
+            netlink.rule("add", protocol=_PROTO_KERNEL, **rule)
+    for rule in present:
+        if rule not in needed:
+            netlink.rule("del", **rule)
+    devices = {
+        route.get_attr("RTA_OIF")
+        for route in dump(lambda: netlink.route("dump", family=_AF_INET, table=_TABLE))
+        if route.get_attr("RTA_TABLE") == _TABLE
+    }
+    ours = {"dst": "0.0.0.0/0", "table": _TABLE, "proto": _PROTO_KERNEL}
+    if None not in devices:
+        netlink.route("add", type="unreachable", priority=_LAST_METRIC, **ours)
+    if index not in devices:
+        netlink.route("replace", oif=index, scope="link", prefsrc=wanted.address, **ours)
+
+
+def _choose_priority(rules: Iterable[Any]) -> int:
+    """In front of the rules of others: a VPN puts its own before what it finds, and would take the frames.
+
+    Half the number each time: the next VPN needs room, as `ip rule add` takes the one before the first.
+    """
+    others = [rule.get_attr("FRA_PRIORITY") for rule in rules if rule.get_attr("FRA_TABLE") != _TABLE]
+    first = min((one for one in others if one), default=_PRIORITY + 1)
+    priority = _PRIORITY
+    while priority >= first and priority > 1:
+        priority //= 2
+    return priority
+
+
+def _list_rules(netlink: IPRoute) -> Iterator[Any]:
+    """None where the kernel has no routing rules."""
+    from pyroute2.netlink.exceptions import NetlinkError
+
+    try:
+        yield from dump(lambda: netlink.rule("dump", family=_AF_INET))
+    except NetlinkError as error:
+        if error.code != errno.EOPNOTSUPP:
+            raise
+
+
+def _our_rules(rules: Iterable[Any]) -> Iterator[dict[str, Any]]:
+    """As they are written."""
+    for rule in rules:
+        if rule.get_attr("FRA_TABLE") != _TABLE:
+            continue
+        found = {
+            "src": rule.get_attr("FRA_SRC"),
+            "src_len": rule["src_len"],
+            "dst": rule.get_attr("FRA_DST"),
+            "dst_len": rule["dst_len"],
+            "iifname": rule.get_attr("FRA_IIFNAME"),
+            "table": _TABLE,
+            "priority": rule.get_attr("FRA_PRIORITY"),
+        }
+        yield {key: value for key, value in found.items() if value}
+
+
+@contextmanager
+def _open_wireguard() -> Iterator[WireGuard]:
+    from pyroute2 import WireGuard
+
+    # its import resets the level, and at debug level it would log keys
+    logging.getLogger("pyroute2").setLevel(logging.WARNING)
+    with explained(f"configure {TUNNEL_DEVICE}"), WireGuard() as wireguard:
+        yield wireguard
+
+
+def _configure(udp_port: int) -> bytes:
+    """Set the port, and a key if there is none; returns the public key."""
+    with _open_wireguard() as wireguard:
+        found = _read_device(wireguard)
+        changes: dict[str, Any] = {}
+        if found.get("LISTEN_PORT") != udp_port:
+            changes["listen_port"] = udp_port
+        if not found.get("PUBLIC_KEY"):
+            changes["private_key"] = b64encode(os.urandom(32))
+        if changes:
+            wireguard.set(TUNNEL_DEVICE, **changes)
+            found = _read_device(wireguard)
+        return b64decode(found["PUBLIC_KEY"])
+
+
+def _read_device(wireguard: WireGuard) -> dict[str, Any]:
+    message = dump(lambda: wireguard.info(TUNNEL_DEVICE))[0]
+    return {key: message.get_attr(f"WGDEVICE_A_{key}") for key in ("LISTEN_PORT", "PUBLIC_KEY")}
+
+
+def _read_peers(wireguard: WireGuard) -> dict[bytes, _PresentPeer]:
+    """By public key.
+
+    A device with many peers is told in several messages. The last peer of one may be the first of the next
+    again, with no more than the addresses that had no room.
+    """
+    found: dict[bytes, _PresentPeer] = {}
+    for message in dump(lambda: wireguard.info(TUNNEL_DEVICE)):
+        for peer in message.get_attr("WGDEVICE_A_PEERS") or ():
+            key = b64decode(peer.get_attr("WGPEER_A_PUBLIC_KEY"))
+            known = found.get(key, _UNKNOWN_PEER)
+            allowed = peer.get_attr("WGPEER_A_ALLOWEDIPS") or ()
+            endpoint = peer.get_attr("WGPEER_A_ENDPOINT")
+            preshared_key = peer.get_attr("WGPEER_A_PRESHARED_KEY")
+            found[key] = _PresentPeer(
+                address=known.address or next((one["addr"].partition("/")[0] for one in allowed), ""),
+                endpoint=known.endpoint if endpoint is None else endpoint["addr"],
+                preshared_key=known.preshared_key if preshared_key is None else b64decode(preshared_key),
+            )
+    return found

@@ -1,0 +1,67 @@
+"""Keeps unencrypted VXLAN out of a host with a password, even if somebody flushes the firewall.
+
+A VXLAN device accepts packets from anybody, and it stays up while the router is stopped. The kernel checks
+IPsec policies before it hands a packet to the device, and no firewall tool removes those:
+
+    ip xfrm policy add src TRUSTED proto udp dport PORT dir in action allow priority 2147476783
+    ip xfrm policy add             proto udp dport PORT dir in action block priority 2147476784
+
+Packets from the WireGuard device are exempt, by its sysctl `disable_policy`. Policies of the host's own IPsec
+have lower numbers, and so come first. pyroute2 does not speak this protocol; see linux/xfrm.h.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from weave_cli.host.netlink.ip_sockets import has_ipv6
+from weave_cli.host.netlink.netlink_socket import list_objects, request
+from weave_cli.net.addresses import Cidr, Cidr6
+
+_NETLINK_XFRM: Final = 6
+_NEW, _DELETE, _GET = 0x13, 0x14, 0x15
+_INBOUND: Final = 0
+_ALLOW, _BLOCK = 0, 1
+#: By action. They also tell our policies from those of others.
+_PRIORITIES: Final = (2147476783, 2147476784)
+_UNLIMITED: Final = b"\xff" * 32
+
+#: xfrm_selector: source, destination port and its mask, family, length of the source's prefix, protocol.
+_SELECTOR: Final = struct.Struct("=16x16s2sH4xHxBB11x")
+#: xfrm_userpolicy_info: selector, limits of bytes and packets, priority, direction, action.
+_POLICY: Final = struct.Struct("@56s32s64xI4xBB2x0Q")
+#: xfrm_userpolicy_id: selector, direction.
+_POLICY_ID: Final = struct.Struct("=56s4xB3x")
+
+
+def ensure_guard(udp_port: int, trusted: Iterable[Cidr]) -> None:
+    """Accept packets for this port from these subnets only. Raises OSError."""
+    allowed = {_select(udp_port, source): _ALLOW for source in trusted if source.BITS == 32 or has_ipv6()}
+    everybody = (Cidr(0, 0), Cidr6(0, 0)) if has_ipv6() else (Cidr(0, 0),)
+    _reconcile({_select(udp_port, source): _BLOCK for source in everybody} | allowed)
+
+
+def remove_guard() -> None:
+    """Raises OSError."""
+    _reconcile({})
+
+
+def _select(udp_port: int, source: Cidr) -> bytes:
+    address, port = source.network.start.to_bytes(source.BITS // 8, "big"), udp_port.to_bytes(2, "big")
+    family = socket.AF_INET6 if isinstance(source, Cidr6) else socket.AF_INET
+    return _SELECTOR.pack(address, port, 0xFFFF, family, source.prefix_len, socket.IPPROTO_UDP)
+
+
+def _reconcile(wanted: Mapping[bytes, int]) -> None:
+    """wanted: actions by selector."""
+    listed = map(_POLICY.unpack_from, list_objects(_GET, bytes(_POLICY_ID.size), _NETLINK_XFRM))
+    present = {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
+    for selector, _ in present.items() - wanted.items():
+        request(_DELETE, _POLICY_ID.pack(selector, _INBOUND), protocol=_NETLINK_XFRM)
+    # Those that allow first, so that trusted hosts lose no packet.
+    for selector, action in sorted(wanted.items() - present.items(), key=lambda policy: policy[1]):
+        added = _POLICY.pack(selector, _UNLIMITED, _PRIORITIES[action], _INBOUND, action)
+        request(_NEW, added, protocol=_NETLINK_XFRM)

@@ -1,0 +1,1 @@
+"""Netlink access to links, addresses, routes and network namespaces."""

@@ -1,0 +1,1 @@
+"""The rest of the host: programs, sysctls, sockets, privileges and systemd."""

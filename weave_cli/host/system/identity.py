@@ -1,0 +1,61 @@
+"""Derives a peer name from the machine's identity, so that it survives reboots."""
+
+from __future__ import annotations
+
+import hashlib
+import random
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import PeerName, unpack_peer_name
+
+#: Relative to the host's root directory, which containers see at `root`.
+MACHINE_ID_PATHS: Final = ("etc/machine-id", "var/lib/dbus/machine-id")
+SYSTEM_UUID_PATHS: Final = ("sys/class/dmi/id/product_uuid", "sys/hypervisor/uuid")
+
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+
+_SALT: Final = b"9oBJ0Jmip-"
+
+
+def read_boot_id() -> str:
+    """Changes with every boot, after which the kernel gives the same numbers to other devices."""
+    return _BOOT_ID.read_text().strip()
+
+
+def derive_peer_name(content: bytes) -> PeerName:
+    """A name like a locally administered unicast MAC address."""
+    data = bytearray(hashlib.sha256(_SALT + content).digest()[:6])
+    data[0] = data[0] & 0xFE | 0x02
+    return unpack_peer_name(bytes(data))
+
+
+def choose_peer_name(rng: random.Random, *, root: Path = Path("/")) -> PeerName:
+    """Choose a name from machine ID and system UUID, or a random one if the host has neither.
+
+    root: where the host's files are mounted. Raises HostProblem for empty files: a random name would change
+    at the next reboot.
+    """
+    machine_id = _read_first(root, MACHINE_ID_PATHS)
+    system_uuid = _read_first(root, SYSTEM_UUID_PATHS)
+    if machine_id is None and system_uuid is None:
+        return derive_peer_name(rng.randbytes(32))
+    content = (machine_id or b"") + (system_uuid or b"")
+    if not content.strip():
+        raise HostProblem(
+            f"{root / MACHINE_ID_PATHS[0]} is empty and there is no system UUID: cannot choose a peer name",
+            hint="Create one with `systemd-machine-id-setup`, or give a name with --name.",
+        )
+    return derive_peer_name(content)
+
+
+def _read_first(root: Path, names: Sequence[str]) -> bytes | None:
+    """Content of the first readable file, with its final newline."""
+    for name in names:
+        try:
+            return (root / name).read_bytes()
+        except OSError:
+            continue
+    return None

@@ -1,0 +1,108 @@
+"""Finds the process that listens on a port, from /proc.
+
+In a container with its own process IDs, sockets are visible but their processes are not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Literal
+
+from weave_cli.host.netlink.ip_sockets import pack_ip
+from weave_cli.net.addresses import is_ipv6
+
+#: Returned for a socket without a visible process.
+UNSEEN_OWNER: Final = "a process that cannot be seen from here"
+
+# Columns of /proc/net/{tcp,udp}[6], and the states of listening sockets.
+_LOCAL, _STATE, _INODE = 1, 3, 9
+_WAITING: Final = {"tcp": "0A", "udp": "07"}
+
+_ANY_V6: Final = "0" * 32
+V4_MAPPED: Final = "0000000000000000FFFF0000"
+
+
+def find_listener(
+    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = Path("/proc")
+) -> str | None:
+    """Describe the listening process, like `dnsmasq (pid 812)`; None if the port is free.
+
+    address: consider only listeners that conflict with this address.
+    """
+    inodes = set(_listening_inodes(protocol, port, address, proc))
+    if not inodes:
+        return None
+    owner = find_socket_owner(inodes, proc)
+    return UNSEEN_OWNER if owner is None else str(owner)
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """A process that has a socket open."""
+
+    name: str
+    pid: int
+
+    def __str__(self) -> str:
+        return f"{self.name} (pid {self.pid})"
+
+
+def find_owner(
+    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = Path("/proc")
+) -> Owner | None:
+    """The listening process; None if there is none or it is not visible."""
+    return find_socket_owner(set(_listening_inodes(protocol, port, address, proc)), proc)
+
+
+def read_sockets(protocol: str, proc: Path) -> Iterator[list[str]]:
+    """The columns of each socket, of IPv4 and IPv6."""
+    for table in (protocol, f"{protocol}6"):
+        with suppress(OSError):  # IPv6 is off
+            yield from map(str.split, (proc / "thread-self" / "net" / table).read_text().splitlines()[1:])
+
+
+def _listening_inodes(protocol: str, port: int, address: str | None, proc: Path) -> Iterator[str]:
+    for columns in read_sockets(protocol, proc):
+        local, _, local_port = columns[_LOCAL].partition(":")
+        is_listening = columns[_STATE] == _WAITING[protocol] and int(local_port, 16) == port
+        if is_listening and (address is None or _is_in_the_way(local, address)):
+            yield columns[_INODE]
+
+
+def _is_in_the_way(local: str, address: str) -> bool:
+    """Whether a listener on the hex address `local` conflicts with the IP address `address`."""
+    if is_ipv6(address):
+        return address == "::" or local in (_ANY_V6, format_as_in_proc(address))
+    if address == "0.0.0.0" or local == _ANY_V6:
+        return True
+    if len(local) == 32:
+        if not local.startswith(V4_MAPPED):
+            return False
+        local = local[len(V4_MAPPED) :]
+    return local in ("0" * 8, format_as_in_proc(address))
+
+
+def format_as_in_proc(ip: str) -> str:
+    """The kernel prints each four bytes of an address as a number in native byte order."""
+    return "".join(f"{word:08X}" for word in memoryview(pack_ip(ip)).cast("I"))
+
+
+def find_socket_owner(inodes: set[str], proc: Path) -> Owner | None:
+    """The first process that has one of the sockets open; None if none of them is visible."""
+    if not inodes:
+        return None
+    wanted = {f"socket:[{inode}]" for inode in inodes}
+    for directory in sorted((entry for entry in proc.iterdir() if entry.name.isdigit()), key=_pid):
+        try:
+            if any(str(link.readlink()) in wanted for link in (directory / "fd").iterdir()):
+                return Owner((directory / "comm").read_text().strip(), _pid(directory))
+        except OSError:  # ended, or not accessible
+            continue
+    return None
+
+
+def _pid(directory: Path) -> int:
+    return int(directory.name)

@@ -1,0 +1,122 @@
+"""Finds out which IP addresses belong to this host, or did."""
+
+from __future__ import annotations
+
+import ipaddress
+import socket
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.host.netlink.interfaces import dump_interfaces
+from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
+from weave_cli.host.netlink.messages import dump_addresses
+from weave_cli.net.addresses import Cidr6, format_address, format_address6
+
+#: Devices for containers and virtual machines: their addresses are the same on many hosts.
+_INNER_PREFIXES: Final = ("lo", "weave", "docker", "br-", "veth", "virbr", "cni", "podman", "lxcbr", "lxdbr")
+#: Of the probe, which sends nothing.
+_ANY_PORT: Final = 9
+#: Reserved for documentation (RFC 5737, RFC 9637), so only the default route leads there.
+_ELSEWHERE: Final = {False: "203.0.113.1", True: "3fff:fff::1"}
+
+
+def has_moved(own: str, remote: str) -> bool:
+    """Whether this host has lost the address `own`, and reaches `remote` from another one now.
+
+    False without a route: the address may come back then.
+    """
+    source = find_source(remote)
+    return source is not None and source != own and not is_own_address(own)
+
+
+def find_source(remote: str) -> str | None:
+    """The address from which this host reaches another one; None without a route. Sends nothing."""
+    with suppress(OSError), socket.socket(family_of(remote), socket.SOCK_DGRAM) as probe:
+        probe.connect(make_socket_address(remote, _ANY_PORT))
+        return read_ip(probe.getsockname())
+    return None
+
+
+def find_default_source(*, ipv6: bool) -> str | None:
+    """The address from which this host uses its default route; None without one."""
+    source = find_source(_ELSEWHERE[ipv6])
+    return None if source is None or "%" in source else source
+
+
+def lacks_family(remote: str) -> bool:
+    """Whether this host cannot reach an IP address because it only has addresses of the other family."""
+    try:
+        ipv6 = ipaddress.ip_address(remote).version == 6
+    except ValueError:
+        return False
+    source = find_source(remote)
+    if source is not None and ("%" in source) == ("%" in remote):
+        return False
+    has_ipv4, has_ipv6 = bool(list_outer_ipv4()), bool(list_outer_ipv6())
+    return has_ipv4 != has_ipv6 and has_ipv6 != ipv6
+
+
+def list_outer_addresses() -> list[str]:
+    """The addresses at which other hosts may know this one: those of IPv4, or without any those of IPv6."""
+    return list_outer_ipv4() or list_outer_ipv6()
+
+
+def list_outer_ipv4() -> list[str]:
+    try:
+        devices = dump_interfaces()
+    except HostProblem:
+        return []
+    return [
+        format_address(one.address)
+        for device in devices
+        if not device.name.startswith(_INNER_PREFIXES)
+        for one in device.addresses
+    ]
+
+
+def list_outer_ipv6() -> list[str]:
+    """Without link-local ones, and without temporary ones (RFC 8981), which change every day."""
+    return [
+        format_address6(one.cidr.address)
+        for one in list_ipv6_addresses()
+        if not (one.is_link_local or one.is_temporary or one.device.startswith(_INNER_PREFIXES))
+    ]
+
+
+class Ipv6Address(NamedTuple):
+    cidr: Cidr6
+    device: str
+    is_link_local: bool
+    is_temporary: bool
+
+
+def list_ipv6_addresses() -> list[Ipv6Address]:
+    """Those of the calling thread's namespace; none if the kernel has no IPv6."""
+    try:
+        rows = map(str.split, IPV6_ADDRESSES.read_text().splitlines())
+    except OSError:
+        return []
+    return [
+        Ipv6Address(Cidr6(int(address, 16), int(length, 16)), device, scope == "20", bool(int(flags, 16) & 1))
+        for address, _, length, scope, flags, device in rows
+    ]
+
+
+def is_own_address(address: str) -> bool:
+    """Whether connections to the address end on this host.
+
+    Looks at the devices: with net.ipv4.ip_nonlocal_bind, any address can be bound.
+    """
+    parsed = ipaddress.ip_address(address)
+    if parsed.is_loopback or parsed.is_unspecified:
+        return True
+    if parsed.version == 6:
+        device = address.partition("%")[2]
+        ours = list_ipv6_addresses()
+        return any(one.cidr.address == int(parsed) and device in ("", one.device) for one in ours)
+    try:
+        by_device = dump_addresses()
+    except (HostProblem, OSError):
+        return False
+    return any(one.address == int(parsed) for addresses in by_device.values() for one in addresses)

@@ -1,0 +1,90 @@
+"""Sysctls of our devices. Containers see /proc/sys read-only, so they write to a separate mount."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.names import SYSCTL_NET_MOUNT, TUNNEL_DEVICE
+from weave_cli.net.networks import AUTOMATIC, Network
+
+log = logging.getLogger(__name__)
+
+_PROC_SYS_NET: Final = Path("/proc/sys/net")
+
+
+def sysctl_root() -> Path:
+    """The writable /proc/sys/net of this host."""
+    mounted = Path(SYSCTL_NET_MOUNT)
+    return mounted if mounted.is_dir() else _PROC_SYS_NET
+
+
+def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) -> list[str]:
+    """Set sysctls of a network's devices; returns those that were refused."""
+    bridge = network.bridge
+    # These are only bridge ports: with an address of their own, they would reach all containers.
+    wanted = {f"ipv6/conf/{port}/disable_ipv6": "1" for port in network.uplinks}
+    if network.is_automatic:
+        wanted |= _for_addresses(bridge)
+        # No link-local address: services of this host on [::] would be open to containers of all hosts.
+        wanted[f"ipv6/conf/{bridge}/addr_gen_mode"] = "1"
+        # WireGuard has checked the sender by its key, so the kernel need not look for a route back.
+        wanted[f"ipv4/conf/{TUNNEL_DEVICE}/rp_filter"] = "0"
+        wanted[f"ipv4/conf/{TUNNEL_DEVICE}/accept_local"] = "1"
+    else:
+        wanted[f"ipv6/conf/{bridge}/disable_ipv6"] = "1"
+        # Do not answer ARP for the host's addresses, so that containers cannot find them out.
+        wanted[f"ipv4/conf/{bridge}/arp_ignore"] = "8"
+        wanted[f"ipv4/conf/{bridge}/forwarding"] = "0"
+    return set_sysctls(wanted, root=root)
+
+
+def set_sysctls(wanted: Mapping[str, str], *, root: Path | None = None) -> list[str]:
+    """Set sysctls, given as paths below /proc/sys/net; returns those that were refused."""
+    base = root if root is not None else sysctl_root()
+    return [name for name, value in wanted.items() if not _ensure(base / name, value)]
+
+
+def read_sysctl(name: str) -> str | None:
+    """The value of a sysctl in the caller's namespace, or None."""
+    try:
+        return (_PROC_SYS_NET / name).read_text().strip()
+    except OSError:
+        return None
+
+
+def ensure_interface_sysctls(interface: str, *, ipv6: bool = False) -> list[str]:
+    """Set sysctls of a container's interface; call it inside the container's namespace."""
+    # Docker turns IPv6 off in containers that have none from it.
+    return set_sysctls(
+        _for_addresses(interface) | ({f"ipv6/conf/{interface}/disable_ipv6": "0"} if ipv6 else {})
+    )
+
+
+def _for_addresses(interface: str) -> dict[str, str]:
+    """For an interface that has addresses in the network."""
+    return {
+        # Notice soon if an address has moved to another container.
+        f"ipv4/neigh/{interface}/base_reachable_time": "5",
+        f"ipv4/neigh/{interface}/delay_first_probe_time": "2",
+        f"ipv4/neigh/{interface}/ucast_solicit": "1",
+        # Keep the other addresses of a subnet when its first one is removed.
+        f"ipv4/conf/{interface}/promote_secondaries": "1",
+        # Any container can send router advertisements.
+        f"ipv6/conf/{interface}/accept_ra": "0",
+    }
+
+
+def _ensure(path: Path, value: str) -> bool:
+    """True if the value is set, or if the kernel does not have the sysctl, such as without IPv6."""
+    try:
+        if path.read_text().strip() != value:
+            path.write_text(value)
+    except FileNotFoundError:
+        return True
+    except OSError as error:
+        log.debug("cannot set %s to %s: %s", path, value, error)
+        return False
+    return True

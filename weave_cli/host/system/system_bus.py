@@ -1,0 +1,65 @@
+"""Calls to services of the host over the system's D-Bus."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Final
+
+from weave_cli.base.errors import describe_error
+from weave_cli.base.host_files import on_host
+
+if TYPE_CHECKING:
+    from jeepney.io.blocking import DBusConnection
+
+_SOCKET: Final = "/run/dbus/system_bus_socket"
+_BUS: Final = "org.freedesktop.DBus"
+_TIMEOUT_S: Final = 10.0
+
+
+class BusError(Exception):
+    """The service refused a call, or did not answer; the text says why."""
+
+
+class BusObject:
+    """An object of a service that runs."""
+
+    def __init__(self, connection: DBusConnection, service: str, path: str) -> None:
+        self._connection = connection
+        self._service = service
+        self._path = path
+
+    def call(self, interface: str, method: str, *arguments: str | int) -> Any:
+        """What the method returns; numbers are sent without a sign. Raises BusError."""
+        from jeepney import DBusAddress, DBusErrorResponse, new_method_call
+        from jeepney.wrappers import unwrap_msg
+
+        address = DBusAddress(self._path, bus_name=self._service, interface=interface)
+        signature = "".join("s" if isinstance(one, str) else "u" for one in arguments)
+        message = new_method_call(address, method, signature or None, arguments)
+        try:
+            returned = unwrap_msg(self._connection.send_and_get_reply(message, timeout=_TIMEOUT_S))
+        except DBusErrorResponse as problem:
+            raise BusError(f"{method}: {problem.data[0] if problem.data else problem.name}") from problem
+        except OSError as problem:  # TimeoutError is one
+            raise BusError(f"{method}: {describe_error(problem)}") from problem
+        return returned[0] if returned else None
+
+
+@contextmanager
+def open_object(service: str, path: str) -> Iterator[BusObject | None]:
+    """None when the service does not run; it is not started. Raises BusError when D-Bus does not tell."""
+    socket = on_host(_SOCKET)
+    if not socket.exists():
+        yield None
+        return
+    # Imported here: few hosts have a service that is asked.
+    from jeepney.io.blocking import open_dbus_connection
+
+    try:
+        connection = open_dbus_connection(f"unix:path={socket}")
+    except OSError as problem:
+        raise BusError(f"cannot connect to D-Bus at {socket}: {describe_error(problem)}") from problem
+    with connection:
+        bus = BusObject(connection, _BUS, "/org/freedesktop/DBus")
+        yield BusObject(connection, service, path) if bus.call(_BUS, "NameHasOwner", service) else None

@@ -1,0 +1,95 @@
+"""Unit files, systemctl and journalctl."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.host_files import on_host
+
+UNITS: Final = Path("/etc/systemd/system")
+#: Exists if systemd is the init system; see sd_booted(3).
+_BOOTED: Final = Path("/run/systemd/system")
+_PROGRAM: Final = "systemctl"
+
+
+def check_systemd() -> None:
+    """Raise HostProblem unless systemd is the init system."""
+    import shutil
+
+    if not _BOOTED.is_dir() or shutil.which(_PROGRAM) is None:
+        raise HostProblem(
+            "systemd does not run this host",
+            hint="Stay with 'weave launch', whose containers Docker starts at a boot; or start the commands"
+            " that 'weave install-service --dry-run' prints by the host's own means, before Docker.",
+            code=Code.PROGRAM_MISSING,
+        )
+
+
+def read_unit(name: str, *, directory: Path = UNITS) -> str | None:
+    """Text of a unit in /etc, or None."""
+    try:
+        return on_host(directory / name).read_text()
+    except FileNotFoundError:
+        return None
+
+
+def write_units(units: Mapping[str, str], *, directory: Path = UNITS) -> bool:
+    """Write the files atomically; returns whether anything has changed."""
+    changed = False
+    for name, text in units.items():
+        path = directory / name
+        if read_unit(name, directory=directory) == text:
+            continue
+        path.parent.mkdir(parents=True, exist_ok=True)
+        new = path.with_name(f".{path.name}.new")
+        new.write_text(text)
+        new.replace(path)
+        changed = True
+    return changed
+
+
+def remove_units(*names: str, directory: Path = UNITS) -> None:
+    """Remove units, and directories of drop-ins that are empty then."""
+    for name in names:
+        path = directory / name
+        path.unlink(missing_ok=True)
+        if path.parent != directory and path.parent.is_dir() and not any(path.parent.iterdir()):
+            path.parent.rmdir()
+
+
+def control(*words: str) -> str:
+    """Run `systemctl` and return its output; raises HostProblem with its error message."""
+    from weave_cli.host.system.binaries import run_program
+
+    done = run_program([_PROGRAM, *words])
+    if done.status != 0:
+        raise HostProblem(
+            f"systemctl {' '.join(words)} failed: {done.stderr.strip() or done.status}",
+            hint=f"See 'systemctl status {words[-1]}'." if words[-1].startswith("weave-") else None,
+        )
+    return done.stdout
+
+
+def read_properties(unit: str, *properties: str) -> dict[str, str]:
+    """Properties from `systemctl show`."""
+    said = control("show", f"--property={','.join(properties)}", unit)
+    return dict(line.split("=", 1) for line in said.splitlines() if "=" in line)
+
+
+def read_start_time(unit: str) -> float:
+    """Unix time at which the unit's running process started."""
+    key = "ExecMainStartTimestampMonotonic"  # in microseconds; the other timestamps are text
+    return time.time() - time.monotonic() + int(read_properties(unit, key).get(key) or 0) / 1e6
+
+
+def read_journal(unit: str, *, count: int) -> list[str]:
+    """The last log lines of a unit; raises HostProblem if the journal cannot be read."""
+    from weave_cli.host.system.binaries import run_program
+
+    done = run_program(["journalctl", f"--unit={unit}", f"--lines={count}", "--output=cat", "--no-pager"])
+    return done.stdout.splitlines()

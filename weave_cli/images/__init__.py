@@ -1,1 +1,0 @@
-"""The image that our containers run in, made from the running installation."""

@@ -1,0 +1,1 @@
+"""Addresses, network identifiers, ports and checksums."""

@@ -1,1 +1,0 @@
-"""What the commands do, without parsing and printing. The proxy uses some of it, too."""

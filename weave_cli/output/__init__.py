@@ -1,1 +1,0 @@
-"""Everything that a command prints."""

@@ -1,0 +1,57 @@
+"""Refuses an address that Docker has assigned to a container if another host already uses it.
+
+Docker's own IPAM driver knows only this host, but the network may span all of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.errors import RouterProblem, UsageProblem, describe_error
+from weave_cli.net.addresses import format_address
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.report.duplicate_addresses import (
+    IN_USE,
+    UNIQUE_ADDRESSES_HINT,
+    make_key,
+    read_users,
+)
+
+log = logging.getLogger(__name__)
+
+#: Longer than the router waits for other hosts, shorter than the deadline of Docker's call.
+_TIMEOUT_S: Final = 5.0
+#: A router ignores inquiries while it is answering eight others.
+_MAX_CONCURRENT: Final = 4
+
+
+class RemoteConflicts:
+    def __init__(self, router: AsyncRouterClient) -> None:
+        self._router = router
+        self._slots = asyncio.Semaphore(_MAX_CONCURRENT)
+
+    async def check(self, bridge: str, addresses: Sequence[int]) -> None:
+        """Raise UsageProblem if another host reports one of the addresses.
+
+        Containers must also start while the router or other hosts are down, so no response is no conflict.
+        """
+        texts = {make_key(bridge, address): format_address(address) for address in addresses}
+        try:
+            async with asyncio.timeout(_TIMEOUT_S), self._slots:
+                responses = await self._router.send(endpoints.inquire(IN_USE, texts))
+        except (RouterProblem, TimeoutError) as error:
+            log.warning(
+                "cannot check whether other hosts use %s: %s",
+                " or ".join(texts.values()),
+                describe_error(error),
+            )
+            return
+        for key, host in read_users(responses, texts):
+            raise UsageProblem(
+                f"address {texts[key]} is already in use on {host}, and Docker assigns the addresses of this"
+                f" network on each host separately: {UNIQUE_ADDRESSES_HINT}"
+            )

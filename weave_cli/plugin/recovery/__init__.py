@@ -1,0 +1,1 @@
+"""Repairs endpoints and containers after a crash or reboot."""

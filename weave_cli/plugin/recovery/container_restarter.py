@@ -1,0 +1,117 @@
+"""Restarts containers that Docker could not start because the plugin or the router was not up yet.
+
+They get their last addresses, because only one at a time asks for an address (see start_detection.py).
+Containers that somebody stopped stay stopped. The check runs whenever Docker or the router returns, and
+several times after that, because Docker keeps failing to start containers for a while.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
+from typing import Any, Final
+
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.base.errors import DockerProblem
+from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import Docker
+from weave_cli.engine.recovery import FailedContainer, list_failed, list_sharing, restart_failed
+
+log = logging.getLogger(__name__)
+
+#: Seconds before each check. Docker waits 15 s for a driver that does not answer, for some containers twice.
+_PAUSES_S: Final = (0.0, 0.5, 1.0, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)
+#: Docker serializes most of a container's start, so more would not be faster.
+_MOST_PARALLEL: Final = 4
+
+
+class ContainerRestarter:
+    """Checks for failed containers after each `wake`."""
+
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        monitor: RouterMonitor,
+        *,
+        drivers: Collection[str],
+        wait_until_connected: Callable[[str, int], Coroutine[Any, Any, None]],
+        on_started: Callable[[str], Awaitable[None]],
+        pauses_s: Sequence[float] = _PAUSES_S,
+    ) -> None:
+        """wait_until_connected: returns when the container that is being started is on its networks; it
+        is also told how many wait behind it.
+        """
+        self._docker = docker
+        self._monitor = monitor
+        self._drivers = frozenset(drivers)
+        self._wait_until_connected = wait_until_connected
+        self._on_started = on_started
+        self._pauses_s = pauses_s
+        self._connecting = asyncio.Lock()
+        self._wake = asyncio.Event()
+
+    def wake(self) -> None:
+        self._wake.set()
+
+    async def run(self) -> None:
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            for pause_s in self._pauses_s:
+                if await wait_for_event(self._wake, pause_s):
+                    break
+                if self._monitor.contact is None:
+                    break  # they would fail again; the router's return wakes us
+                try:
+                    await self._restart_failed()
+                except DockerProblem as problem:
+                    log.info("could not look for containers that failed to start: %s", problem)
+
+    async def _restart_failed(self) -> None:
+        found = await self._docker.call(_list_failed, self._drivers)
+        sharing = await self._docker.call(list_sharing) if found else {}
+        limit = asyncio.Semaphore(_MOST_PARALLEL)
+        await asyncio.gather(
+            *(self._start(one, len(found) - place, sharing, limit) for place, one in enumerate(found, 1))
+        )
+
+    async def _start(
+        self,
+        failed: FailedContainer,
+        waiting: int,
+        sharing: Mapping[str, Sequence[FailedContainer]],
+        limit: asyncio.Semaphore,
+    ) -> None:
+        async with limit:
+            try:
+                async with self._connecting:
+                    starting = asyncio.create_task(self._docker.call(restart_failed, failed))
+                    connected = asyncio.create_task(self._wait_until_connected(failed.id, waiting))
+                    try:
+                        await asyncio.wait((starting, connected), return_when=asyncio.FIRST_COMPLETED)
+                    finally:
+                        connected.cancel()
+                if await starting:
+                    _log_started(failed)
+                    await self._on_started(failed.id)
+                    for other in (*sharing.get(failed.id, ()), *sharing.get(failed.name, ())):
+                        if await self._docker.call(restart_failed, other):
+                            _log_started(other)
+            except DockerProblem as problem:
+                log.warning("could not start container %s: %s", failed.name, problem)
+
+
+def _log_started(failed: FailedContainer) -> None:
+    log.warning(
+        "started container %s, which had failed because weave was not running when Docker started it (%s)",
+        failed.name,
+        failed.reason,
+    )
+
+
+def _list_failed(client: Docker, drivers: frozenset[str]) -> list[FailedContainer]:
+    ours = [network.id for network in list_driver_networks(client) if network.uses(drivers)]
+    return list(list_failed(client, ours))

@@ -1,0 +1,239 @@
+"""Compares journal, Docker, router and kernel, and removes what was left behind.
+
+Docker loses track of endpoints and addresses if it is killed, or if the plugin does not answer while a
+container stops. A plugin that is killed between the router's answer and its own journal leaves an unrecorded
+address. So all four are compared at startup and every minute; what stays without owner for long enough is
+removed (see orphans.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Final
+
+from weave_cli.attach.registrar.dns_names import CONTAINER_ID, read_registered
+from weave_cli.base.errors import (
+    DockerProblem,
+    HostProblem,
+    RouterProblem,
+    StoreProblem,
+    UsageProblem,
+    describe_error,
+)
+from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.attachments import (
+    DockerNetwork,
+    ResourcesInUse,
+    list_driver_networks,
+    read_resources_in_use,
+)
+from weave_cli.engine.client import read_engine_facts
+from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.plugin.ipam.address_keeper import AddressKeeper
+from weave_cli.plugin.ipam.allocations import ReleaseQueue
+from weave_cli.plugin.journal import HeldAddress, Journal
+from weave_cli.plugin.network_config import default_config, parse_config
+from weave_cli.plugin.recovery.orphans import LeakCounter, Orphans, OrphanTracker
+from weave_cli.plugin.recovery.unrecorded_endpoints import UnrecordedEndpoints
+from weave_cli.plugin.veth_pairs import VethPairs
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.report.address_use import RECOVERED_OWNER
+
+log = logging.getLogger(__name__)
+
+RECONCILE_INTERVAL_S: Final = 60.0
+_CLAIM_LIMIT_S: Final = 10.0
+_REFRESH_LIMIT_S: Final = 1.0
+
+
+class Reconciler:
+    """Runs the comparison whenever Docker or the router returns, and periodically."""
+
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        router: AsyncRouterClient,
+        journal: Journal,
+        releases: ReleaseQueue,
+        keeper: AddressKeeper,
+        links: VethPairs,
+        leaks: LeakCounter,
+        *,
+        drivers: Collection[str],
+        unrecorded: UnrecordedEndpoints | None = None,
+        interval_s: float = RECONCILE_INTERVAL_S,
+    ) -> None:
+        self._unrecorded = unrecorded
+        self._docker = docker
+        self._router = router
+        self._journal = journal
+        self._releases = releases
+        self._keeper = keeper
+        self._links = links
+        self._leaks = leaks
+        self._drivers = frozenset(drivers)
+        self._interval_s = interval_s
+        self._tracker = OrphanTracker(longest_s=interval_s)
+        self._wake = asyncio.Event()
+
+    def wake(self) -> None:
+        self._wake.set()
+
+    async def refresh_options(self) -> None:
+        """Record the options of all networks if Docker answers quickly: it may itself be waiting for us."""
+        try:
+            async with asyncio.timeout(_REFRESH_LIMIT_S):
+                self._record_options(await self._docker.call(list_driver_networks))
+        except (DockerProblem, TimeoutError) as problem:
+            log.info("cannot read network options yet: %s", describe_error(problem))
+        self.wake()
+
+    async def run(self) -> None:
+        """Compare after each wake and at each interval, forever."""
+        clock = asyncio.get_running_loop().time
+        await self._wake.wait()
+        self._wake.clear()
+        while True:
+            began = clock()
+            try:
+                found = await self._find_orphans()
+                self._leaks.set_suspected(found.by_kind())
+                await self._remove(self._tracker.update(found, began=began, ended=clock()))
+            except (DockerProblem, RouterProblem, StoreProblem, HostProblem) as problem:
+                log.info("skipped the comparison with Docker: %s", problem)
+                self._tracker.reset()
+            next_look = min(began + self._interval_s, self._tracker.next_due() or math.inf)
+            if await wait_for_event(self._wake, max(next_look - clock(), 0.0)):
+                self._wake.clear()
+                # A returning router may have lost addresses. They are claimed again first, so removals wait.
+                self._tracker.reset()
+
+    async def _find_orphans(self) -> Orphans:
+        networks = [one for one in await self._docker.call(list_driver_networks) if one.uses(self._drivers)]
+        self._record_options(networks)
+        self._restore_addresses(networks)
+        owned = await self._router.list_owned()
+        addresses = {
+            cidr.address for owner, cidrs in owned.items() if owner != RECOVERED_OWNER for cidr in cidrs
+        }
+        named = await self._read_named()
+        # Read before Docker, or whatever is created in between would look orphaned.
+        held = self._journal.list_held()
+        endpoints = self._journal.list_endpoints(is_gone=False)
+        devices = await self._links.list_unknown({*endpoints, *self._journal.list_endpoints(is_gone=True)})
+        known = await self._docker.call(read_resources_in_use, networks)
+        for one in held:
+            if format_address(one.address) in known.addresses and one.address not in addresses:
+                await self._claim_again(one)
+        return Orphans(
+            addresses=frozenset(one for one in held if format_address(one.address) not in known.addresses),
+            unrecorded=await self._find_unrecorded(owned, known),
+            endpoints=frozenset(one for one in endpoints if one not in known.endpoints),
+            devices=self._links.without(devices, known.endpoints),
+            owners=frozenset(one for one in owned if CONTAINER_ID.fullmatch(one)) - known.running,
+            named=named - known.running,
+        )
+
+    def _restore_addresses(self, networks: Collection[DockerNetwork]) -> None:
+        """Record the allocated addresses of endpoints that the journal has lost."""
+        subnets = {network.subnet for network in networks if network.address_driver in self._drivers}
+        for cidr in self._unrecorded.list_cidrs() if self._unrecorded else ():
+            if str(cidr.subnet) in subnets and self._journal.find_serial(cidr.address) is None:
+                log.warning("a container has %s, which the journal had lost", cidr)
+                self._journal.save_address(cidr.address, cidr.prefix_len)
+
+    async def _read_named(self) -> frozenset[str]:
+        """Containers whose DNS names were registered on this host."""
+        try:
+            return frozenset(name.container for name in await read_registered(self._router))
+        except RouterProblem as problem:
+            log.debug("skipped comparing DNS names: %s", problem)  # weaveDNS may be off
+            return frozenset()
+
+    async def _find_unrecorded(
+        self, owned: Mapping[str, Collection[Cidr]], known: ResourcesInUse
+    ) -> frozenset[int]:
+        """Addresses that a plugin of this host allocated, but that neither journal nor Docker knows.
+
+        None in a swarm: its leader allocates addresses for containers of other hosts.
+        """
+        unrecorded = {
+            cidr.address
+            for ident, cidrs in owned.items()
+            for cidr in cidrs
+            if ident == format_address(cidr.address)
+            and ident not in known.addresses
+            and self._journal.find_serial(cidr.address) is None
+        }
+        if unrecorded and (await self._docker.call(read_engine_facts)).is_in_swarm:
+            return frozenset()
+        return frozenset(unrecorded)
+
+    def _record_options(self, networks: Collection[DockerNetwork]) -> None:
+        """Record options of networks that were created on another host or before the journal existed."""
+        for network in networks:
+            known = self._journal.find_network(network.id)
+            if network.driver not in self._drivers or (known is not None and not known.is_guess):
+                continue
+            try:
+                facts = parse_config(network.driver, network.id, network.options)
+            except UsageProblem as problem:
+                log.warning("network %s: %s", network.name, problem)
+                facts = default_config(network.driver, network.id)._replace(is_guess=False)
+            if (
+                known is not None
+                and known.isolated_network != facts.isolated_network
+                and self._journal.has_endpoints(network.id)
+            ):
+                log.warning(
+                    "network %s has options that were unknown when its first container connected:"
+                    " restart its containers on this host",
+                    network.name,
+                )
+            self._journal.save_network(network.id, facts)
+
+    async def _claim_again(self, held: HeldAddress) -> None:
+        """The router has lost an address that a container uses."""
+        cidr = Cidr(held.address, held.prefix_len)
+        try:
+            async with asyncio.timeout(_CLAIM_LIMIT_S):
+                await self._router.claim(cidr, no_error_on_unknown=True)
+            log.warning("claimed %s again: the router had lost it", cidr)
+        except (RouterProblem, TimeoutError) as problem:
+            log.error(
+                "could not claim %s, which a container uses and the router has lost: %s",
+                cidr,
+                describe_error(problem),
+            )
+
+    async def _remove(self, orphans: Orphans) -> None:
+        # An address allocated again since the check has a new serial and stays.
+        still_held = orphans.addresses.intersection(self._journal.list_held())
+        for held in sorted(still_held, key=lambda one: one.serial):
+            if not self._keeper.keep(held.address):
+                log.warning("releasing %s, which Docker no longer uses", format_address(held.address))
+                self._releases.enqueue(held.address)
+        unrecorded = {one for one in orphans.unrecorded if self._journal.find_serial(one) is None}
+        for address in sorted(unrecorded):
+            log.warning("releasing %s, which nobody uses", format_address(address))
+            self._releases.enqueue(address)
+        for endpoint_id in sorted(orphans.endpoints):
+            log.warning("removing endpoint %s, which Docker no longer knows", endpoint_id)
+            self._journal.mark_endpoint_gone(endpoint_id)
+            self._links.delete_later(endpoint_id)
+        for device in sorted(orphans.devices):
+            log.warning("removing interface %s, which nobody uses", device)
+            await self._links.delete(device)
+        for container_id in sorted(orphans.owners):
+            if await self._router.release_all(container_id):
+                log.warning("released the addresses of stopped container %s", container_id[:12])
+        for container_id in sorted(orphans.named):
+            log.warning("removing the DNS names of stopped container %s", container_id[:12])
+            await self._router.remove_names(container_id)
+        removed = replace(orphans, addresses=frozenset(still_held), unrecorded=frozenset(unrecorded))
+        self._leaks.add_removed(removed.by_kind())

@@ -1,0 +1,1 @@
+"""The proxy's HTTP server and its relay to Docker."""

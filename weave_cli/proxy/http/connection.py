@@ -1,0 +1,238 @@
+"""Serves one client: passes its requests to Docker, one after the other.
+
+Each client has its own connection to Docker, so whatever one side closes is closed for the other, too.
+Requests that need no change pass as bytes; HTTP is parsed only to find where each one ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from weave_cli.base.errors import DockerProblem
+from weave_cli.daemon.tasks import cancel
+from weave_cli.proxy.http.exchange import (
+    Exchange,
+    Refusal,
+    Request,
+    Rewriter,
+    Target,
+    describe,
+    error_answer,
+    parse_target,
+)
+from weave_cli.proxy.http.http1 import (
+    HEAD_LIMIT,
+    NO_BODY,
+    Body,
+    BodyParser,
+    Malformed,
+    RequestHead,
+    TooLarge,
+    parse_request,
+    write_answer,
+    write_request,
+)
+from weave_cli.proxy.http.pipe import BufferedReader, copy_to_end
+from weave_cli.proxy.http.relay import Hangup, Relay
+from weave_cli.proxy.http.streams import Stream
+
+log = logging.getLogger(__name__)
+
+_CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+#: The first bytes of HTTP/2 with prior knowledge, as gRPC uses it (RFC 9113, section 3.4).
+_HTTP2 = b"PRI * HTTP/2.0\r\n\r\n"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClientTimeouts:
+    """How long a client may be silent, in seconds."""
+
+    first_s: float = 60.0
+    """Until the first request."""
+    head_s: float = 60.0
+    """For a whole head, or a whole body that may be changed."""
+    idle_s: float = 3600.0
+    """Between requests."""
+    linger_s: float = 2.0
+    """After our last response, for a client that is still sending."""
+
+
+class ClientConnection:
+    """Serves one client until either side closes."""
+
+    def __init__(
+        self,
+        client: Stream,
+        dial: Callable[[], Awaitable[Stream]],
+        rewriter: Rewriter,
+        *,
+        timeouts: ClientTimeouts | None = None,
+    ) -> None:
+        """dial: opens a connection to Docker, or raises DockerProblem."""
+        self._client = BufferedReader(client)
+        self._dial = dial
+        self._docker: BufferedReader | None = None
+        self._rewriter = rewriter
+        self._timeouts = ClientTimeouts() if timeouts is None else timeouts
+        self.is_idle = True
+        """Whether it is between requests, so that closing it loses nothing."""
+
+    async def serve(self) -> None:
+        """Serve until the connection ends; raises Hangup or OSError if it ends early."""
+        try:
+            while await self._serve_request():
+                pass
+            await self._linger()
+        finally:
+            self._client.stream.close()
+            if self._docker is not None:
+                self._docker.stream.close()
+
+    async def _serve_request(self) -> bool:
+        """Serve the next request; returns False if no other can follow."""
+        try:
+            data = await self._read_head()
+            if data is None:
+                return False
+            if data == _HTTP2 and self._docker is None:
+                return await self._relay_http2(data)
+            request, target = _parse(data)
+        except Malformed as problem:
+            await self._fail(HTTPStatus.BAD_REQUEST, problem.message, None)
+            await self._linger()
+            raise Hangup(f"sends what is no request: {problem.message}") from problem
+        try:
+            if self._docker is None:
+                self._docker = BufferedReader(await self._dial())
+        except DockerProblem as problem:
+            await self._fail(HTTPStatus.BAD_GATEWAY, describe(problem), request)
+            return False
+        exchange = self._rewriter.wants(request.method, target)
+        if exchange is None:
+            await self._docker.stream.send(data)
+            return await Relay(self._client, self._docker, request, BodyParser(request.framing), None).run()
+        try:
+            return await self._rewrite(exchange, request, target)
+        finally:
+            await exchange.close()
+
+    async def _relay_http2(self, data: bytes) -> bool:
+        """Pass everything unchanged. Docker accepts HTTP/2 since version 29; before, it returns an error."""
+        try:
+            self._docker = BufferedReader(await self._dial())
+        except DockerProblem as problem:
+            raise Hangup(f"speaks HTTP/2, and {describe(problem)}") from problem
+        await self._docker.stream.send(data)
+        await asyncio.gather(copy_to_end(self._client, self._docker), copy_to_end(self._docker, self._client))
+        return False
+
+    async def _read_head(self) -> bytes | None:
+        """Wait for the next head; returns None if the client or Docker closes."""
+        if not self._client.buffer and not await self._await_client():
+            return None
+        self.is_idle = False
+        if not self._client.buffer[:1].isalpha():
+            raise Malformed(f"begins with {bytes(self._client.buffer[:8])!r}")
+        try:
+            async with asyncio.timeout(self._timeouts.head_s):
+                return await self._client.read_head(HEAD_LIMIT)
+        except TimeoutError:
+            raise Hangup(f"has not ended its head after {self._timeouts.head_s:.0f} s") from None
+
+    async def _await_client(self) -> bool:
+        """Wait for data; returns False if the client or Docker closes, or after idle_s."""
+        self.is_idle = True
+        is_first = self._docker is None
+        limit_s = self._timeouts.first_s if is_first else self._timeouts.idle_s
+        waited = [asyncio.create_task(self._client.fill())]
+        if self._docker is not None:
+            # Between requests, Docker can only close.
+            waited.append(asyncio.create_task(_ended(self._docker.stream)))
+        try:
+            done, _ = await asyncio.wait(waited, timeout=limit_s, return_when=asyncio.FIRST_COMPLETED)
+            if not done and is_first:
+                raise Hangup(f"says nothing for {limit_s:.0f} s")
+            return all(task.result() for task in done) and bool(self._client.buffer)
+        finally:
+            await cancel(*waited)
+
+    async def _rewrite(self, exchange: Exchange, request: RequestHead, target: Target) -> bool:
+        """Let the exchange change the request, and perhaps the answer."""
+        try:
+            asked = await self._read_request(request, target)
+        except TooLarge as problem:
+            await self._fail(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, problem.message, request)
+            return False
+        try:
+            wanted = await exchange.prepare(asked)
+        except Refusal as problem:
+            return await self._refuse(problem, request)
+        except Exception as problem:
+            log.exception("%s %s: unexpected error", request.method, request.target)
+            return await self._refuse(Refusal(f"weave proxy: {problem!r}"), request)
+        assert self._docker is not None
+        await self._docker.stream.send(write_request(wanted, request))
+        holder = exchange if exchange.holds_answer else None
+        return await Relay(self._client, self._docker, request, BodyParser(NO_BODY), holder).run()
+
+    async def _read_request(self, request: RequestHead, target: Target) -> Request:
+        """Read the body; raises TooLarge, and Hangup if it is incomplete."""
+        body = Body()
+        parser = BodyParser(request.framing, sink=body.add)
+        if request.waits_for_continue and not parser.is_complete and not self._client.buffer:
+            await self._client.stream.send(_CONTINUE)
+        try:
+            async with asyncio.timeout(self._timeouts.head_s):
+                if not await self._client.drain(parser):
+                    raise Hangup("ends in the middle of a body")
+        except TimeoutError:
+            raise Hangup(f"has not ended its body after {self._timeouts.head_s:.0f} s") from None
+        except TooLarge:
+            raise
+        except Malformed as problem:
+            raise Hangup(f"sends what is no body: {problem.message}") from problem
+        return Request(
+            method=request.method,
+            target=target,
+            headers=request.headers.without("Expect"),
+            body=bytes(body.data),
+        )
+
+    async def _refuse(self, problem: Refusal, request: RequestHead) -> bool:
+        answer = error_answer(problem.status, str(problem))
+        await self._client.stream.send(write_answer(answer, request, closes=not request.keeps_alive))
+        return request.keeps_alive
+
+    async def _fail(self, status: int, reason: str, request: RequestHead | None) -> None:
+        answer = error_answer(status, f"weave proxy: {reason}")
+        await self._client.stream.send(write_answer(answer, request, closes=True))
+
+    async def _linger(self) -> None:
+        """Close our direction, and read what the client still sends.
+
+        Closing a socket with unread data resets the connection, and the client could lose our last answer.
+        """
+        await self._client.stream.end()
+        with suppress(TimeoutError, OSError):
+            async with asyncio.timeout(self._timeouts.linger_s):
+                while not self._client.has_ended:
+                    self._client.buffer.clear()
+                    await self._client.fill()
+
+
+def _parse(data: bytes) -> tuple[RequestHead, Target]:
+    request = parse_request(data)
+    try:
+        return request, parse_target(request.target)
+    except ValueError as problem:
+        raise Malformed(f"not a target: {problem}") from None
+
+
+async def _ended(stream: Stream) -> bool:
+    await stream.readable()
+    return False

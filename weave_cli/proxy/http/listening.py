@@ -1,0 +1,165 @@
+"""Listens on TCP ports, and on unix sockets with the owner and mode of Docker's, and tells commands where.
+
+Unix sockets are created through the host's root directory, so their directories need not be mounted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import socket
+import stat
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.base.names import PROXY_BEACON, PROXY_DIRECTORY
+from weave_cli.daemon.socket_keeper import keep_socket
+from weave_cli.daemon.tasks import cancel
+from weave_cli.host.system.listeners import find_listener
+from weave_cli.host.system.unix_sockets import bind_unix_socket
+from weave_cli.net.proxy_listeners import ANYWHERE, Place
+
+log = logging.getLogger(__name__)
+
+#: As many as the kernel allows by default.
+_BACKLOG: Final = 4096
+#: Pause after an error that may last, such as too many open files.
+_ACCEPT_PAUSE_S: Final = 0.2
+
+
+class Listener:
+    """A listening socket. If somebody removes its file, it listens again."""
+
+    def __init__(self, place: Place, bind: Callable[[], socket.socket], file: Path | None = None) -> None:
+        """bind: raises HostProblem; file: of a unix socket, as it is found from here."""
+        self.place = place
+        self._bind = bind
+        self._file = file
+        self._open()
+
+    def _open(self) -> None:
+        self._socket = self._bind()
+        self._socket.setblocking(False)
+        self._socket.listen(_BACKLOG)
+        self._inode = None if self._file is None else self._file.lstat().st_ino
+
+    async def serve(self, on_client: Callable[[socket.socket], None]) -> None:
+        """Accept clients, forever."""
+        accepting = asyncio.create_task(self._accept(on_client))
+
+        async def listen_again() -> None:
+            nonlocal accepting
+            await cancel(accepting)
+            self.close()
+            self._open()
+            accepting = asyncio.create_task(self._accept(on_client))
+
+        try:
+            await (accepting if self._file is None else keep_socket(str(self._file), listen_again))
+        finally:
+            await cancel(accepting)
+
+    async def _accept(self, on_client: Callable[[socket.socket], None]) -> None:
+        while True:
+            try:
+                client, _ = await asyncio.get_running_loop().sock_accept(self._socket)
+            except OSError as problem:
+                log.error("cannot accept a client at %s: %s", self.place, problem.strerror)
+                await asyncio.sleep(_ACCEPT_PAUSE_S)
+            else:
+                on_client(client)
+
+    def close(self) -> None:
+        """Stop listening, and remove the file if it is still ours. May be repeated."""
+        self._socket.close()
+        with suppress(OSError):
+            if self._file is not None and self._file.lstat().st_ino == self._inode:
+                self._file.unlink()
+        self._inode = None
+
+
+def open_listener(place: Place, *, like: str) -> Listener:
+    """Listen; a unix socket gets the owner and mode of the socket `like`. Raises HostProblem."""
+    if place.path is None:
+        return Listener(place, partial(_bind_port, place))
+    file = on_host(real_host_path(place.path))
+    return Listener(place, partial(_bind_path, place, file, like), file)
+
+
+def open_beacon() -> Listener:
+    """The socket at which commands ask where the proxy listens. Raises HostProblem if another proxy runs."""
+
+    def bind() -> socket.socket:
+        try:
+            return bind_unix_socket(on_host(PROXY_BEACON), mode=0o666)
+        except OSError as problem:
+            raise HostProblem(
+                f"cannot listen on {PROXY_BEACON}: {problem.strerror}",
+                hint="Does another proxy run on this host? See 'docker ps' and 'ss -lxp'.",
+            ) from None
+
+    return Listener(Place(path=PROXY_BEACON), bind, on_host(PROXY_BEACON))
+
+
+def announce(addresses: Sequence[str], caller: socket.socket) -> None:
+    """Answer a caller of the beacon. The text fits into the buffer of a new socket, so this never blocks."""
+    with caller, suppress(OSError):  # it may have disconnected
+        caller.send("".join(f"{address}\n" for address in addresses).encode())
+
+
+def _bind_port(place: Place) -> socket.socket:
+    try:
+        family, _, _, _, address = socket.getaddrinfo(
+            place.address or ANYWHERE, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+    except socket.gaierror as problem:
+        raise _refusal(place, problem.strerror, "Give an address of this host with -H.") from None
+    opened = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        opened.bind(address)
+    except OSError as problem:
+        opened.close()
+        owner = find_listener("tcp", place.port, str(address[0]) if family == socket.AF_INET else None)
+        if owner is None:
+            raise _refusal(place, problem.strerror, "Give an address of this host with -H.") from None
+        hint = "Stop that program, or choose another port with -H."
+        raise _refusal(place, f"in use by {owner}", hint, Code.PORT_IN_USE) from None
+    return opened
+
+
+def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
+    if file.parent == on_host(real_host_path(PROXY_DIRECTORY)):
+        file.parent.mkdir(parents=True, exist_ok=True)
+    try:
+        if os.path.lexists(file) and not stat.S_ISSOCK(file.lstat().st_mode):
+            raise _refusal(place, "there is something that is no socket", "Choose another path with -H.")
+        # Through its directory, because a socket's path may only have 108 bytes.
+        directory = os.open(file.parent, os.O_PATH | os.O_DIRECTORY)
+        try:
+            short = Path(f"/proc/self/fd/{directory}", file.name)
+            opened = bind_unix_socket(short, mode=0o600)
+            if os.path.exists(like):
+                model = os.stat(like)
+                os.chown(short, model.st_uid, model.st_gid)
+                short.chmod(stat.S_IMODE(model.st_mode))
+        finally:
+            os.close(directory)
+    except (FileExistsError, BlockingIOError, TimeoutError):  # the last two: its backlog is full
+        hint = "Stop that program, or choose another path with -H."
+        raise _refusal(place, "another program listens there", hint, Code.PORT_IN_USE) from None
+    except OSError as problem:
+        hint = f"Is there a directory {Path(place.path or '').parent} on this host?"
+        raise _refusal(place, problem.strerror, hint) from None
+    return opened
+
+
+def _refusal(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostProblem:
+    return HostProblem(f"cannot listen on {place}: {reason}", hint=hint, code=code)

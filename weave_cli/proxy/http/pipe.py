@@ -1,0 +1,115 @@
+"""Copies bytes from one stream to another, as fast as the receiver takes them."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.proxy.http.http1 import BodyParser, Malformed, find_end
+from weave_cli.proxy.http.streams import Stream
+
+#: Let other connections run after so many chunks without a pause.
+_CHUNKS_IN_A_ROW: Final = 8
+
+
+class BufferedReader:
+    """Reads from a stream, and keeps what was received but not yet consumed."""
+
+    def __init__(self, stream: Stream) -> None:
+        self.stream = stream
+        self.buffer = bytearray()
+        self.has_ended = False
+
+    async def fill(self) -> bool:
+        """Receive more into the buffer; returns False at the end of the stream."""
+        while not self.has_ended:
+            received = self.stream.receive()
+            if received is None:
+                await self.stream.readable()
+            elif received:
+                self.buffer += received
+                return True
+            else:
+                self.has_ended = True
+        return False
+
+    async def read_head(self, limit: int) -> bytes | None:
+        """Read up to the empty line; returns None at the end of the stream. Raises Malformed."""
+        start = 0
+        while (end := find_end(self.buffer, start)) is None:
+            start = len(self.buffer)
+            if start > limit:
+                raise Malformed(f"a head of more than {limit} bytes")
+            if not await self.fill():
+                if not self.buffer:
+                    return None
+                raise Malformed("ends in the middle of a head")
+        head = bytes(self.buffer[:end])
+        del self.buffer[:end]
+        return head
+
+    async def drain(self, parser: BodyParser) -> bool:
+        """Read the rest of a body; returns False if the stream ends before it."""
+        while not parser.is_complete:
+            if self.buffer:
+                with memoryview(bytes(self.buffer)) as view:
+                    taken = parser.feed(view)
+                del self.buffer[:taken]
+            elif not await self.fill():
+                return False
+        return True
+
+    async def read_body(self, parser: BodyParser, limit: int) -> bytearray:
+        """Read a body, chunk lines included, up to the end of the stream or a little above limit."""
+        data = bytearray()
+        while not parser.is_complete and len(data) <= limit:
+            if self.buffer:
+                with memoryview(bytes(self.buffer)) as view:
+                    taken = parser.feed(view)
+                    data += view[:taken]
+                del self.buffer[:taken]
+            elif not await self.fill():
+                break
+        return data
+
+
+async def copy(reader: BufferedReader, target: Stream, parser: BodyParser | None = None) -> bool:
+    """Copy one body, or without a parser everything; returns False if the stream ends before the body.
+
+    Bytes after the body stay in the reader. Raises Malformed, and OSError if a connection breaks.
+    """
+    chunks = 0
+    while parser is None or not parser.is_complete:
+        if reader.buffer:
+            data = memoryview(bytes(reader.buffer))
+            reader.buffer.clear()
+        elif reader.has_ended:
+            return parser is None
+        else:
+            received = reader.stream.receive()
+            if received is None:
+                await reader.stream.readable()
+                chunks = 0
+                continue
+            if not received:
+                reader.has_ended = True
+                continue
+            data = received
+        taken = len(data) if parser is None else parser.feed(data)
+        if taken < len(data):
+            reader.buffer[:0] = data[taken:]
+        # Usually everything is sent at once; only the rest is copied.
+        if (sent := target.send_now(data[:taken])) < taken:
+            await target.send(bytes(data[sent:taken]))
+        chunks += 1
+        if chunks % _CHUNKS_IN_A_ROW == 0:
+            await asyncio.sleep(0)
+    return True
+
+
+async def copy_to_end(source: BufferedReader, target: BufferedReader) -> None:
+    """Copy until the source ends or either connection breaks, then close that direction."""
+    with suppress(OSError):
+        await copy(source, target.stream)
+    await target.stream.end()

@@ -1,1 +1,0 @@
-"""The protocol between routers and the services of this one: connections, addresses, names, storage."""

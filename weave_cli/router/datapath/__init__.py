@@ -1,0 +1,1 @@
+"""How frames travel between hosts. See docs/protocol/overlay.md."""

@@ -1,0 +1,58 @@
+"""Control messages of overlays as mesh messages (docs/protocol/overlay.md#control-messages).
+
+Peers that negotiated overlays use tag 7 with overlay index, sub tag and body. Older ones know sleeve only,
+and its sub tags 1 to 3 are the tags. Go routers crash on the wrong form and on indexes out of range, so
+neither is ever sent; if received, it is an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.errors import LocalProtocolError, RemoteProtocolError
+from weave_cli.router.datapath.sleeve.connection import SLEEVE
+from weave_cli.router.wire.messages import OverlayControl, Tag, decode_overlay_control, encode_overlay_control
+
+#: Tags that belong to overlays.
+CONTROL_TAGS: Final = frozenset(
+    {Tag.OVERLAY_ESTABLISHED, Tag.OVERLAY_FRAGMENTATION, Tag.OVERLAY_MTU, Tag.OVERLAY_CONTROL}
+)
+_MTU_SIZE: Final = 2
+
+
+class ControlCodec:
+    """Encodes and decodes the control messages of one connection."""
+
+    def __init__(self, common: Sequence[str], *, is_compatible: bool) -> None:
+        """`common`: overlays of both ends, best first. `is_compatible`: the peer did not announce any."""
+        self._common = tuple(common)
+        self._is_compatible = is_compatible
+
+    def encode(self, overlay: str, sub_tag: int, body: bytes) -> tuple[int, bytes]:
+        """Tag and payload. Raises LocalProtocolError for what the peer cannot handle."""
+        if overlay not in self._common:
+            raise LocalProtocolError(f"control message of overlay {overlay}, which the peer does not know")
+        if not self._is_compatible:
+            control = OverlayControl(self._common.index(overlay), sub_tag, body)
+            return Tag.OVERLAY_CONTROL, encode_overlay_control(control)
+        if sub_tag not in CONTROL_TAGS - {Tag.OVERLAY_CONTROL}:
+            raise LocalProtocolError(f"control message {sub_tag} of {overlay} to a peer that knows three")
+        return sub_tag, body
+
+    def decode(self, tag: int, payload: bytes) -> tuple[str, int, bytes]:
+        """Overlay, sub tag and body. Raises RemoteProtocolError for what this peer must not send."""
+        if self._is_compatible:
+            if tag == Tag.OVERLAY_CONTROL:
+                raise RemoteProtocolError("overlay control message from a peer that announced no overlays")
+            if tag == Tag.OVERLAY_MTU and len(payload) < _MTU_SIZE:
+                raise RemoteProtocolError(f"path MTU message of {len(payload)} bytes")
+            return SLEEVE, tag, payload
+        if tag != Tag.OVERLAY_CONTROL:
+            raise RemoteProtocolError(f"message of tag {int(tag)} from a peer that announced overlays")
+        control = decode_overlay_control(payload)
+        if control.index >= len(self._common):
+            raise RemoteProtocolError(
+                f"control message of overlay number {control.index}, of {len(self._common)} in common"
+            )
+        return self._common[control.index], control.sub_tag, control.body

@@ -1,0 +1,138 @@
+"""The host's own addresses on the network (`weave expose`): on the bridge, in the firewall, and after a
+reboot.
+
+While the host is up, the bridge has the truth, as commands change it while no router runs. After a reboot the
+bridge is gone, and the stored addresses count.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from weave_cli.base.errors import StoreProblem, UsageProblem
+from weave_cli.host.devices.bridge import read_exposed, remove_exposed
+from weave_cli.host.firewall.rules import Exposure
+from weave_cli.host.system.identity import read_boot_id
+from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
+
+if TYPE_CHECKING:
+    from weave_cli.router.store.database import Store
+
+log = logging.getLogger(__name__)
+
+#: In the store.
+_KEY: Final = "exposures"
+_MASQUERADED: Final = "masquerade"
+_PLAIN: Final = "plain"
+
+
+class ExposureManager:
+    """What the host has, what the store remembers, and changes of both."""
+
+    def __init__(
+        self,
+        store: Store,
+        apply: Callable[[tuple[Exposure, ...]], Awaitable[None]],
+        pump: Callable[[], None],
+        ipv6_subnets: Ipv6Subnets | None = None,
+    ) -> None:
+        """apply: gives the host these addresses, and no others; pump: writes what was saved."""
+        self._store = store
+        self._apply_all = apply
+        self._ipv6_subnets = ipv6_subnets or Ipv6Subnets()
+        self._pump = pump
+        self._boot_id = read_boot_id()
+        self._exposures: dict[Cidr, Exposure] = {}
+        self._changing = asyncio.Lock()
+        #: Before that, a change would save itself without the addresses of the last run.
+        self._is_recalled = asyncio.Event()
+
+    def addresses(self) -> frozenset[int]:
+        """The host's own addresses on the network."""
+        return frozenset(one.cidr.address for one in self._with_ipv6(self._exposures.values()))
+
+    async def recall(self) -> None:
+        """Restore the addresses, for which `expose` and `hide` wait; call this before the host's network is
+        made.
+        """
+        boot_id, saved = decode_exposures(self._store.find_text(_KEY) or "")
+        present = await asyncio.to_thread(read_exposed)
+        self._exposures = merge_exposures(
+            saved, present, is_same_boot=boot_id == self._boot_id and present is not None
+        )
+        if self._exposures:
+            log.info("exposed: %s", ", ".join(map(str, self._exposures)))
+        with suppress(StoreProblem):  # the disk is full: saved later, and the router has to start
+            self._save()
+        await self._apply(tuple(self._exposures.values()))
+        self._is_recalled.set()
+
+    async def expose(self, cidr: Cidr, *, masquerades: bool) -> None:
+        """Give the host this address; raises HostProblem and changes nothing if that fails."""
+        await self._is_recalled.wait()
+        async with self._changing:
+            wanted = {**self._exposures, cidr: Exposure(cidr, masquerades)}
+            try:
+                await self._apply(tuple(wanted.values()))
+            except BaseException:
+                if cidr not in self._exposures:
+                    await asyncio.to_thread(remove_exposed, cidr)
+                raise
+            self._exposures = wanted
+            self._save()
+
+    async def hide(self, cidr: Cidr) -> None:
+        """Remove this address; it is no error if the host does not have it."""
+        await self._is_recalled.wait()
+        async with self._changing:
+            wanted = {key: one for key, one in self._exposures.items() if key != cidr}
+            await self._apply(tuple(wanted.values()))
+            self._exposures = wanted
+            self._save()
+            await asyncio.to_thread(remove_exposed, cidr)
+
+    async def _apply(self, exposures: Iterable[Exposure]) -> None:
+        await self._apply_all(tuple(self._with_ipv6(exposures)))
+
+    def _with_ipv6(self, exposures: Iterable[Exposure]) -> Iterator[Exposure]:
+        for one in exposures:
+            yield one
+            if subnet6 := self._ipv6_subnets.find(one.cidr):
+                yield one._replace(cidr=derive_address6(subnet6, one.cidr.address))
+
+    def _save(self) -> None:
+        self._store.save_text(_KEY, encode_exposures(self._boot_id, self._exposures.values()))
+        self._pump()
+
+
+def merge_exposures(
+    saved: Iterable[Exposure], present: tuple[Cidr, ...] | None, *, is_same_boot: bool
+) -> dict[Cidr, Exposure]:
+    """The addresses to expose. `present` is what the bridge has, None if there is no bridge."""
+    known = {exposure.cidr: exposure for exposure in saved}
+    on_bridge = {cidr: known.get(cidr, Exposure(cidr)) for cidr in present or ()}
+    return on_bridge if is_same_boot else {**known, **on_bridge}
+
+
+def encode_exposures(boot_id: str, exposures: Iterable[Exposure]) -> str:
+    """`BOOT-ID CIDR=masquerade CIDR=plain ...`"""
+    words = (f"{one.cidr}={_MASQUERADED if one.masquerades else _PLAIN}" for one in exposures)
+    return " ".join((boot_id, *words))
+
+
+def decode_exposures(text: str) -> tuple[str, tuple[Exposure, ...]]:
+    """Boot id and addresses; what cannot be parsed is left out, as the router has to start nevertheless."""
+    boot_id, *words = text.split() or [""]
+    found: list[Exposure] = []
+    for word in words:
+        cidr, _, manner = word.partition("=")
+        try:
+            found.append(Exposure(parse_cidr(cidr), manner != _PLAIN))
+        except UsageProblem:
+            log.warning("cannot expose %r again", word)
+    return boot_id, tuple(found)

@@ -1,0 +1,1 @@
+"""The sleeve process: a child of the router that forwards frames in user space."""

@@ -1,0 +1,154 @@
+"""Encryption of sleeve packets: nonces, counters and replay protection (docs/protocol/overlay.md#packets).
+
+The highest bit of the sequence number is set in the DF stream; each stream counts from 0. Byte 0 of the nonce
+is 80 if the sender dialled the TCP connection, else 00; bytes 16-23 are the sequence number as sent, the rest
+is zero. So no nonce is used twice with a key: not in both directions, not in both streams, and not on the TCP
+connection, whose nonces begin with 40 or c0.
+
+libsodium is called directly, with a buffer that is used again: `nacl.bindings` makes several new ones for
+each packet, which takes almost as long as the encryption itself.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from nacl._sodium import ffi, lib  # type: ignore[import-not-found]
+
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.router.datapath.forwarder.sleeve_packets import NAME_LEN, SEALED_PACKET_OVERHEAD
+
+_DF_BIT: Final = 1 << 63
+_WINDOW_BITS: Final = 20
+_OFFSET_MASK: Final = (1 << _WINDOW_BITS) - 1
+_SEQUENCE_LEN: Final = 8
+_HEADER_LEN: Final = NAME_LEN + _SEQUENCE_LEN
+_TAG_LEN: Final = SEALED_PACKET_OVERHEAD - _HEADER_LEN
+_KEY_LEN: Final = 32
+#: Enough for most networks; larger packets replace the buffer.
+_FIRST_BUFFER_LEN: Final = 2048
+
+
+class PacketSealer:
+    """Encrypts what we send over one connection."""
+
+    def __init__(self, key: bytes, *, is_initiator: bool, sender: bytes) -> None:
+        """`sender` is our packed peer name."""
+        self._key = _checked(key)
+        self._nonce_head = _nonce_head(is_initiator)
+        self._sender = sender
+        self._next = 0
+        self._next_df = _DF_BIT
+        self._make_room(_FIRST_BUFFER_LEN)
+
+    def seal(self, frames: bytes, *, dont_fragment: bool) -> bytes:
+        """The UDP payload with this list of frames."""
+        if dont_fragment:
+            number = self._next_df
+            self._next_df += 1
+        else:
+            number = self._next
+            self._next += 1
+        size = SEALED_PACKET_OVERHEAD + len(frames)
+        if size > self._room:
+            self._make_room(size)
+        sequence = number.to_bytes(_SEQUENCE_LEN, "big")
+        self._packet[NAME_LEN:_HEADER_LEN] = sequence
+        lib.crypto_secretbox_easy(
+            self._sealed_at, frames, len(frames), self._nonce_head + sequence, self._key
+        )
+        sealed: bytes = self._packet[:size]
+        return sealed
+
+    def _make_room(self, size: int) -> None:
+        """Packets are built in place, behind the name that never changes."""
+        self._room = size
+        self._memory = ffi.new("unsigned char[]", size)
+        self._packet = ffi.buffer(self._memory)
+        self._packet[:NAME_LEN] = self._sender
+        self._sealed_at = self._memory + _HEADER_LEN
+
+
+class PacketOpener:
+    """Decrypts what the neighbour sends over one connection."""
+
+    def __init__(self, key: bytes, *, is_initiator: bool) -> None:
+        """`is_initiator` is our own role."""
+        self._key = _checked(key)
+        self._nonce_head = _nonce_head(not is_initiator)
+        self._seen = ReplayWindow()
+        self._seen_df = ReplayWindow()
+        self._make_room(_FIRST_BUFFER_LEN)
+
+    def open(self, payload: bytes) -> bytes | None:
+        """The list of frames in a UDP payload; None if its number was used before or is too old.
+
+        Raises RemoteProtocolError if it cannot be decrypted: forged, damaged, or from an earlier connection.
+        """
+        sequence = payload[NAME_LEN : NAME_LEN + _SEQUENCE_LEN]
+        if len(sequence) < _SEQUENCE_LEN:
+            raise RemoteProtocolError(f"sealed sleeve packet of {len(payload)} bytes is too short")
+        sealed = payload[_HEADER_LEN:]
+        size = len(sealed) - _TAG_LEN
+        if size > self._room:
+            self._make_room(size)
+        # libsodium refuses what is shorter than a tag
+        if lib.crypto_secretbox_open_easy(
+            self._memory, sealed, len(sealed), self._nonce_head + sequence, self._key
+        ):
+            raise RemoteProtocolError("sleeve packet does not open with the connection's key")
+        number = int.from_bytes(sequence, "big")
+        # only after decryption: a forged number must not move the window
+        window = self._seen_df if number & _DF_BIT else self._seen
+        if not window.admit(number & ~_DF_BIT):
+            return None
+        frames: bytes = self._opened[:size]
+        return frames
+
+    def _make_room(self, size: int) -> None:
+        self._room = size
+        self._memory = ffi.new("unsigned char[]", size)
+        self._opened = ffi.buffer(self._memory)
+
+
+class ReplayWindow:
+    """The numbers used in the highest window of 2^20 seen so far, and in the one before it."""
+
+    def __init__(self) -> None:
+        self._window = 0
+        self._used = bytearray()
+        self._used_before = bytearray()
+
+    def admit(self, number: int) -> bool:
+        """Whether the number is new; it counts as used from now on."""
+        window, offset = number >> _WINDOW_BITS, number & _OFFSET_MASK
+        if window == self._window:
+            used = self._used
+        elif window > self._window:
+            self._used_before = self._used if window == self._window + 1 else bytearray()
+            self._used = used = bytearray()
+            self._window = window
+        elif window == self._window - 1:
+            used = self._used_before
+        else:
+            return False
+        at, bit = offset >> 3, 1 << (offset & 7)
+        if at >= len(used):
+            # Grows on demand: most connections never need all 131,072 bytes.
+            used.extend(bytes(at - len(used) + 512))
+        elif used[at] & bit:
+            return False
+        used[at] |= bit
+        return True
+
+
+def _checked(key: bytes) -> bytes:
+    """libsodium does not check its length."""
+    if len(key) != _KEY_LEN:
+        raise ValueError(f"a key of {len(key)} bytes")
+    return key
+
+
+def _nonce_head(is_initiator: bool) -> bytes:
+    """The first 16 bytes of the nonces of packets that this end sends."""
+    return (b"\x80" if is_initiator else b"\0") + bytes(15)

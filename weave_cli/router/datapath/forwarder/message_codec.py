@@ -1,0 +1,161 @@
+"""Encodes the messages of messages.py.
+
+A packet is the number of the message's type and its fields in the order of their declaration. The encoding of
+a field follows from its name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, fields
+from typing import Any, Final, get_args
+
+from weave_cli.base.names import pack_peer_name, unpack_peer_name
+from weave_cli.router.datapath.forwarder.messages import (
+    LARGEST_MESSAGE,
+    Message,
+    ToProcess,
+    ToRouter,
+    UdpAddress,
+)
+from weave_cli.router.datapath.overlay.interface import VxlanMode
+
+_NAME_LEN: Final = 6
+_KEY_LEN: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class _Form:
+    """How a value is encoded; `take` returns the value at the beginning of some bytes, and the rest."""
+
+    pack: Callable[[Any], bytes]
+    take: Callable[[bytes], tuple[Any, bytes]]
+
+
+def encode_message(message: Message) -> bytes:
+    number = _KINDS.index(type(message))
+    values = (_FORMS[name].pack(getattr(message, name)) for name in _NAMES[number])
+    return bytes((number,)) + b"".join(values)
+
+
+def decode_message(packet: bytes) -> Message:
+    """The message in a packet. Raises ValueError, which is a defect: both ends are of one installation."""
+    try:
+        number, rest = packet[0], packet[1:]
+        values = {}
+        for name in _NAMES[number]:
+            values[name], rest = _FORMS[name].take(rest)
+        message: Message = _KINDS[number](**values)
+    except (ValueError, IndexError) as problem:
+        raise ValueError(f"no message between router and sleeve process: {packet[:32].hex()}") from problem
+    if rest:
+        raise ValueError(f"no message between router and sleeve process ends with {rest[:32].hex()}")
+    return message
+
+
+def _fixed(length: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], Any]) -> _Form:
+    return _Form(pack, lambda data: (unpack(_first(data, length)), data[length:]))
+
+
+def _number(length: int) -> _Form:
+    return _fixed(
+        length, lambda value: int.to_bytes(value, length, "big"), lambda data: int.from_bytes(data, "big")
+    )
+
+
+def _counted(size: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], Any]) -> _Form:
+    """Any number of items of this size, preceded by their number."""
+
+    def pack_all(value: Any) -> bytes:
+        data = pack(value)
+        return _LENGTH.pack(len(data) // size) + data
+
+    def take(data: bytes) -> tuple[Any, bytes]:
+        count, data = _LENGTH.take(data)
+        return unpack(_first(data, count * size)), data[count * size :]
+
+    return _Form(pack_all, take)
+
+
+def _first(data: bytes, length: int) -> bytes:
+    if len(data) < length:
+        raise ValueError(f"{len(data)} bytes instead of {length}")
+    return data[:length]
+
+
+def _pack_udp_address(address: UdpAddress | None) -> bytes:
+    """Port and IP address as text; nothing for None."""
+    return b"" if address is None else address[1].to_bytes(2, "big") + address[0].encode()
+
+
+def _unpack_udp_address(data: bytes) -> UdpAddress | None:
+    return (data[2:].decode(), int.from_bytes(data[:2], "big")) if data else None
+
+
+def _pack_frame(frame: bytes) -> bytes:
+    """Special frames are up to 60,001 bytes of zeros, so trailing zeros are only counted."""
+    is_empty = frame == bytes(len(frame))  # a hundred times as fast as stripping them
+    return _LENGTH.pack(len(frame)) + _BYTES.pack(b"" if is_empty else frame.rstrip(b"\0"))
+
+
+def _take_frame(data: bytes) -> tuple[bytes, bytes]:
+    length, data = _LENGTH.take(data)
+    if length > LARGEST_MESSAGE:
+        raise ValueError(f"a frame of {length} bytes")
+    frame, rest = _BYTES.take(data)
+    return frame.ljust(length, b"\0"), rest
+
+
+def _pack_names(names: Iterable[Any]) -> bytes:
+    return b"".join(map(pack_peer_name, names))
+
+
+def _unpack_names(data: bytes) -> list[Any]:
+    return [unpack_peer_name(data[at : at + _NAME_LEN]) for at in range(0, len(data), _NAME_LEN)]
+
+
+def _unpack_routes(data: bytes) -> dict[Any, Any]:
+    names = _unpack_names(data)
+    return dict(zip(names[::2], names[1::2], strict=True))
+
+
+_LENGTH: Final = _number(4)
+_BYTES: Final = _counted(1, bytes, bytes)
+_FLAG: Final = _fixed(1, lambda flag: bytes((flag,)), lambda byte: byte != b"\0")
+_PEER: Final = _fixed(_NAME_LEN, pack_peer_name, unpack_peer_name)
+_PEERS: Final = _counted(_NAME_LEN, _pack_names, lambda raw: tuple(_unpack_names(raw)))
+_ADDRESS: Final = _counted(1, _pack_udp_address, _unpack_udp_address)
+
+_FORMS: Final[dict[str, _Form]] = {
+    "conn_id": _number(8),
+    "name": _PEER,
+    "source": _PEER,
+    "peer": _PEER,
+    "mac": _fixed(6, bytes, bytes),
+    "address": _ADDRESS,
+    "vxlan_address": _ADDRESS,
+    "vxlan_source": _ADDRESS,
+    "mtu": _number(2),
+    "path_mtu": _number(4),
+    "max_payload": _number(2),
+    "vni": _number(4),
+    "is_initiator": _FLAG,
+    "fragments_pass": _FLAG,
+    "completes_checksums": _FLAG,
+    "dont_fragment": _FLAG,
+    "vxlan_mode": _fixed(1, lambda mode: bytes((mode,)), lambda data: VxlanMode(data[0])),
+    "session_key": _counted(_KEY_LEN, lambda key: key or b"", lambda raw: raw or None),
+    "unicast": _counted(
+        2 * _NAME_LEN,
+        lambda routes: b"".join(pack_peer_name(name) + pack_peer_name(hop) for name, hop in routes.items()),
+        _unpack_routes,
+    ),
+    "broadcast": _PEERS,
+    "next_hops": _PEERS,
+    "members": _counted(_NAME_LEN, _pack_names, lambda raw: frozenset(_unpack_names(raw))),
+    "frame": _Form(_pack_frame, _take_frame),
+    "reason": _counted(1, str.encode, bytes.decode),
+}
+
+_KINDS: Final[tuple[type[Any], ...]] = (*get_args(ToProcess), *get_args(ToRouter))
+_NAMES: Final = tuple(tuple(field.name for field in fields(kind)) for kind in _KINDS)

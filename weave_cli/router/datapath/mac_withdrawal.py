@@ -1,0 +1,87 @@
+"""Withdraws MAC addresses from other hosts when they leave this one, and takes their withdrawals.
+
+The kernel reports when the interface of a container goes down, however the container ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.names import PeerName
+from weave_cli.daemon.tasks import Tasks
+from weave_cli.host.changes import receive_event
+from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed
+from weave_cli.host.netlink.interfaces import is_running
+from weave_cli.host.netlink.netlink_socket import LARGEST_DATAGRAM
+from weave_cli.net.networks import find_network
+from weave_cli.router.datapath.withdrawals import MacsByVni, WithdrawalChannel
+
+log = logging.getLogger(__name__)
+
+#: How long entries are collected for one message: a container may have many addresses.
+_COLLECT_S: Final = 0.02
+#: How many events are read before other tasks get their turn.
+_MAX_EVENTS: Final = 256
+
+
+class MacWithdrawal:
+    """`forget(peer, macs)` makes this host forget MAC addresses at a peer; `flush` sends queued messages."""
+
+    def __init__(
+        self, us: PeerName, forget: Callable[[PeerName, MacsByVni], None], flush: Callable[[], None]
+    ) -> None:
+        self._us = us
+        self._forget = forget
+        self._flush = flush
+        self.channel = WithdrawalChannel(forget)
+        self._tasks = Tasks("other hosts are not told which containers end")
+        self._running: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Follow the kernel's events until `stop`."""
+        self._running = self._tasks.begin(self._run())
+
+    def stop(self) -> None:
+        if self._running is not None:
+            self._running.cancel()
+
+    async def _run(self) -> None:
+        with open_fdb_events() as events:
+            while True:
+                removed = read_removed(await receive_event(events))
+                if not removed:
+                    continue
+                await asyncio.sleep(_COLLECT_S)
+                if macs := _find_withdrawn([*removed, *_receive_waiting(events)]):
+                    self._forget(self._us, macs)
+                    self.channel.withdraw(macs)
+                    self._flush()
+
+
+def _receive_waiting(events: socket.socket) -> list[RemovedEntry]:
+    removed: list[RemovedEntry] = []
+    for _ in range(_MAX_EVENTS):
+        try:
+            removed += read_removed(events.recv(LARGEST_DATAGRAM))
+        except BlockingIOError:
+            break
+        except OSError as error:
+            if error.errno != errno.ENOBUFS:  # events were lost: the entries of other hosts then expire
+                raise
+    return removed
+
+
+def _find_withdrawn(removed: Iterable[RemovedEntry]) -> MacsByVni:
+    """An entry that expired while its port is running belongs to a container that is only silent."""
+    macs: dict[int, set[bytes]] = {}
+    for entry in removed:
+        with suppress(OSError):  # the bridge is gone
+            if (network := find_network(socket.if_indextoname(entry.bridge))) and not is_running(entry.port):
+                macs.setdefault(network.vni, set()).add(entry.mac)
+    return {vni: frozenset(found) for vni, found in macs.items()}

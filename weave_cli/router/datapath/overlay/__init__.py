@@ -1,0 +1,1 @@
+"""The interface that both overlays implement, and the choice between them. No I/O."""

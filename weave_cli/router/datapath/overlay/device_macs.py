@@ -1,0 +1,46 @@
+"""MAC addresses of our own devices, derived from the peer's name so that every peer knows them."""
+
+from __future__ import annotations
+
+import hashlib
+from functools import lru_cache
+from typing import Final
+
+from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, pack_peer_name
+
+_GROUP_BIT: Final = 1 << 40
+
+
+def bridge_mac(name: PeerName) -> str:
+    """MAC address of the weave bridge: the peer's name, unless that is no valid device address."""
+    if name == UNKNOWN_PEER or name & _GROUP_BIT:
+        return _derive(b"weave bridge ", name)
+    return format_peer_name(name)
+
+
+def overlay_mac(name: PeerName) -> str:
+    """MAC address of the peer's VXLAN device, the destination of heartbeats."""
+    return _derive(b"weave overlay ", name)
+
+
+def heartbeat_mac(name: PeerName) -> str:
+    """Source address of the peer's heartbeats, which no device has.
+
+    Kernels learn it from heartbeats, whichever way they arrive. While the peer's other frames take another
+    way, they must not learn anything else from this one.
+    """
+    return _derive(b"weave heartbeat ", name)
+
+
+def isolated_device_macs(name: PeerName, vni: int) -> tuple[str, str]:
+    """MAC addresses of an isolated network's bridge and VXLAN device; nobody sends to them."""
+    number = vni.to_bytes(3, "big")
+    return _derive(b"weave realm bridge " + number, name), _derive(b"weave realm vxlan " + number, name)
+
+
+@lru_cache(maxsize=1024)
+def _derive(label: bytes, name: PeerName) -> str:
+    """A locally administered unicast address."""
+    data = bytearray(hashlib.sha256(label + pack_peer_name(name)).digest()[:6])
+    data[0] = data[0] & 0xFE | 0x02
+    return data.hex(":")

@@ -1,0 +1,62 @@
+"""Drives one overlay of all connections: delivers its events, and wakes it when it asked for that."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar
+
+from weave_cli.daemon.timeouts import align_timer
+from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
+from weave_cli.router.datapath.sleeve.connection import SleeveConnection
+from weave_cli.router.datapath.vxlan.connection import VxlanConnection
+
+Overlay = TypeVar("Overlay", bound=VxlanConnection | SleeveConnection)
+
+
+class Paths(Generic[Overlay]):
+    """By connection number; those of connections that have ended are ignored."""
+
+    def __init__(self, on_event: Callable[[int, Any], None], latency: Latency | None) -> None:
+        """`on_event` may release the connection."""
+        self.overlays: dict[int, Overlay] = {}
+        self._on_event = on_event
+        self._latency = latency or Latency()
+        self._timers: dict[int, asyncio.TimerHandle] = {}
+
+    def drive(self, conn_id: int, call: Callable[[Overlay, float], object]) -> None:
+        """Call the overlay with the time, and do what it wants then."""
+        if (overlay := self.overlays.get(conn_id)) is None:
+            return
+        loop = asyncio.get_running_loop()
+        call(overlay, loop.time())  # monotonic, so that a changed system time does not look like silence
+        while conn_id in self.overlays and (event := overlay.next_event()) is not None:
+            self._on_event(conn_id, event)
+        wake, timer = overlay.next_wake() if conn_id in self.overlays else None, self._timers.get(conn_id)
+        wake = None if wake is None else align_timer(wake, loop.time())
+        if timer is None or timer.when() != wake:
+            self._cancel_timer(conn_id)
+            if wake is not None:
+                self._timers[conn_id] = loop.call_at(wake, self._wake, conn_id)
+
+    def start(self, conn_id: int) -> None:
+        self.drive(conn_id, lambda overlay, now: overlay.start(now))
+
+    def receive_control(self, conn_id: int, sub_tag: int, body: bytes) -> None:
+        self.drive(conn_id, lambda overlay, now: overlay.receive_control(sub_tag, body, now))
+
+    def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
+        return self.overlays[conn_id].attributes() if conn_id in self.overlays else {}
+
+    def release(self, conn_id: int) -> None:
+        """The connection ended."""
+        self.overlays.pop(conn_id, None)
+        self._cancel_timer(conn_id)
+
+    def _wake(self, conn_id: int) -> None:
+        self._timers.pop(conn_id, None)
+        self.drive(conn_id, lambda overlay, now: overlay.on_wake(now))
+
+    def _cancel_timer(self, conn_id: int) -> None:
+        if timer := self._timers.pop(conn_id, None):
+            timer.cancel()

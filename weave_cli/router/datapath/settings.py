@@ -1,0 +1,80 @@
+"""Settings of the data path, and the host network that follows from them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, PeerName
+from weave_cli.host.devices.wireguard import TunnelSettings
+from weave_cli.host.firewall.rules import FirewallFacts
+from weave_cli.host.network import HostNetworkConfig
+from weave_cli.net.addresses import Cidr, is_in_subnets
+from weave_cli.net.kernel_ports import choose_ports
+from weave_cli.router.datapath.overlay.device_macs import bridge_mac, overlay_mac
+from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address, tunnel_address
+
+#: How long frames still go to a neighbour whose router is gone: most routers only restart, and the kernels on
+#: both sides work without them.
+LINGER_S: Final = 60.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataPlaneSettings:
+    """`mtu`: WEAVE_MTU, or None for the underlay's less 50. `mesh_port`: for TCP and sleeve.
+
+    `clear_sources`: networks of hosts whose frames may travel in clear, from `--trusted-subnets`. Empty: all
+    frames are encrypted. None: there is no password, so none are.
+    """
+
+    name: PeerName
+    mesh_port: int
+    host: str | None = None
+    """Address of this host for frames of all overlays; None for all."""
+    mtu: int | None = None
+    docker_bridge: str = DOCKER_BRIDGE
+    linger_s: float = LINGER_S
+    control_address: str = HTTP_ADDRESS
+    clear_sources: tuple[Cidr, ...] | None = None
+    wants_vxlan: bool = True
+    uses_ipv6: bool = False
+    """Some hosts of the mesh are known to be connected by IPv6."""
+
+    def may_be_carried(self, address: str) -> bool:
+        """Whether VXLAN may carry frames to and from this IP address: through the tunnel, or in clear."""
+        if self.clear_sources is None:
+            return True
+        if self.tunnel is not None and is_tunnel_address(address):
+            return True
+        return is_in_subnets(address, self.clear_sources)
+
+    @property
+    def vxlan_port(self) -> int:
+        return choose_ports(self.mesh_port, self.clear_sources).vxlan
+
+    @property
+    def tunnel(self) -> TunnelSettings | None:
+        """The WireGuard device, if VXLAN passes through one."""
+        udp_port = choose_ports(self.mesh_port, self.clear_sources).wireguard
+        if udp_port is None or not self.wants_vxlan:
+            return None
+        address = tunnel_address(self.name)
+        return TunnelSettings(address=address, udp_port=udp_port, is_sole_way=not self.clear_sources)
+
+
+def make_network_config(settings: DataPlaneSettings) -> HostNetworkConfig:
+    return HostNetworkConfig(
+        bridge_mac=bridge_mac(settings.name),
+        vxlan_mac=overlay_mac(settings.name),
+        udp_port=settings.vxlan_port,
+        mtu=settings.mtu,
+        firewall=FirewallFacts(
+            mesh_port=settings.mesh_port,
+            mesh_address=settings.host,
+            docker_bridge=settings.docker_bridge,
+            control_address=settings.control_address,
+            clear_sources=settings.clear_sources,
+        ),
+        tunnel=settings.tunnel,
+        uses_ipv6=settings.uses_ipv6,
+    )

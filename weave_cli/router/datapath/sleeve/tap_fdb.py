@@ -1,0 +1,75 @@
+"""Which MAC addresses the bridge should find behind its TAP port.
+
+The sleeve process reports at which peer an address is. Addresses at peers that VXLAN reaches do not belong
+there, as the kernel finds them by itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+
+from weave_cli.base.names import PeerName
+
+
+@dataclass(frozen=True, slots=True)
+class MacChange:
+    """Entries to add and to remove; addresses are 6 bytes."""
+
+    put: tuple[bytes, ...] = ()
+    drop: tuple[bytes, ...] = ()
+
+
+class TapFdb:
+    """What the sleeve process reported, and the resulting entries. Each call returns what has to change."""
+
+    def __init__(self) -> None:
+        self._peer_by_mac: dict[bytes, PeerName] = {}
+        self._seen: dict[bytes, float] = {}
+        self._by_vxlan: set[PeerName] = set()
+
+    def learned(self, mac: bytes, peer: PeerName, now: float) -> MacChange:
+        """The address is at that peer; `now` is for status pages."""
+        before = self._peer_by_mac.get(mac)
+        self._peer_by_mac[mac] = peer
+        self._seen[mac] = now
+        if peer not in self._by_vxlan:
+            # Even if it was there before: another port may have taken over the entry.
+            return MacChange(put=(mac,))
+        was_ours = before is not None and before not in self._by_vxlan
+        return MacChange(drop=(mac,)) if was_ours else MacChange()
+
+    def forgotten(self, mac: bytes) -> MacChange:
+        """The address is no longer at another peer."""
+        before = self._peer_by_mac.pop(mac, None)
+        self._seen.pop(mac, None)
+        return MacChange() if before is None or before in self._by_vxlan else MacChange(drop=(mac,))
+
+    def set_reached_by_vxlan(self, peer: PeerName, is_reached: bool) -> MacChange:
+        """The MAC addresses of a peer that VXLAN reaches are not behind the TAP port."""
+        if is_reached == (peer in self._by_vxlan):
+            return MacChange()
+        macs = tuple(mac for mac, at in self._peer_by_mac.items() if at == peer)
+        if is_reached:
+            self._by_vxlan.add(peer)
+            return MacChange(drop=macs)
+        self._by_vxlan.discard(peer)
+        return MacChange(put=macs)
+
+    def clear(self) -> MacChange:
+        """The sleeve process restarted and knows nothing."""
+        drop = self.wanted()
+        self._peer_by_mac.clear()
+        self._seen.clear()
+        return MacChange(drop=drop)
+
+    def wanted(self) -> tuple[bytes, ...]:
+        return tuple(mac for mac, peer in self._peer_by_mac.items() if peer not in self._by_vxlan)
+
+    def find_at(self, peers: Container[PeerName]) -> dict[bytes, PeerName]:
+        """All addresses at these peers."""
+        return {mac: peer for mac, peer in self._peer_by_mac.items() if peer in peers}
+
+    def seen(self) -> Mapping[bytes, tuple[PeerName, float]]:
+        """Each address with its peer and the time when it was learned."""
+        return {mac: (peer, self._seen[mac]) for mac, peer in self._peer_by_mac.items()}

@@ -1,0 +1,167 @@
+"""The TAP device of each network, by which the sleeve process reaches its bridge."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import time
+from collections.abc import Collection, Container, Mapping
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import PeerName
+from weave_cli.host.devices.bridge_ports import find_port_mtu
+from weave_cli.host.devices.fdb import TapEntries
+from weave_cli.host.devices.tap import ensure_tap_port, open_tap
+from weave_cli.host.devices.veth import is_link_present
+from weave_cli.host.system.sysctls import ensure_sysctls
+from weave_cli.net.networks import AUTOMATIC, Network
+from weave_cli.router.datapath.forwarder.messages import (
+    ForgetIsolatedNetwork,
+    MacForgotten,
+    MacLearned,
+    MacWithdrawn,
+    SetIsolatedNetwork,
+)
+from weave_cli.router.datapath.sleeve.process import SleeveProcess
+from weave_cli.router.datapath.sleeve.tap_fdb import MacChange, TapFdb
+
+log = logging.getLogger(__name__)
+
+
+class TapPort:
+    """A device: its file descriptor, of which the sleeve process gets a copy, and its forwarding entries."""
+
+    def __init__(self, network: Network) -> None:
+        self.network = network
+        self.fdb = TapFdb()
+        self.descriptor: int | None = None
+        self._entries: TapEntries | None = None
+
+    async def open(self) -> None:
+        """Make the device, again if somebody removed it. Raises HostProblem."""
+        self.close()
+        self.descriptor = await asyncio.to_thread(open_tap, name=self.network.tap)
+
+    async def attach(self, mtu: int) -> None:
+        """Add it to the bridge; entries of an earlier port are gone. Raises HostProblem."""
+        index = await asyncio.to_thread(self._ensure_port, mtu)
+        if self._entries is not None:
+            self._entries.close()
+        self._entries = TapEntries(index)
+        self.apply(MacChange(put=self.fdb.wanted()))
+
+    def _ensure_port(self, mtu: int) -> int:
+        name, bridge = self.network.tap, self.network.bridge
+        ensure_sysctls(self.network)
+        port = ensure_tap_port(find_port_mtu(bridge, mtu), name=name, bridge=bridge)
+        if port is None:
+            raise HostProblem(f"the TAP device {name} was removed while it was being set up")
+        return port.index
+
+    def apply(self, change: MacChange) -> None:
+        """There are no entries to change before `attach`."""
+        if self._entries is None:
+            return
+        try:
+            self._entries.drop(change.drop)
+            self._entries.put(change.put)
+        except (HostProblem, OSError) as problem:
+            # The bridge or the device is gone; when it is made again, so are all entries.
+            log.warning("%s", problem)
+
+    def close(self) -> None:
+        """The device is gone once the sleeve process has closed it too."""
+        if self.descriptor is not None:
+            os.close(self.descriptor)
+        if self._entries is not None:
+            self._entries.close()
+        self.descriptor = self._entries = None
+
+
+class TapPorts:
+    """All of them, and what the sleeve process has to know about their networks."""
+
+    def __init__(self, process: SleeveProcess) -> None:
+        self._process = process
+        #: The process inherits this one; the others are sent to it.
+        self.automatic = TapPort(AUTOMATIC)
+        self._ports = {AUTOMATIC.vni: self.automatic}
+        self._members: Mapping[int, frozenset[PeerName]] = {}
+        self._by_vxlan: set[PeerName] = set()
+
+    async def set_networks(self, isolated: Collection[Network], mtu: int) -> None:
+        """Set this host's networks, whose bridges exist already. Raises HostProblem."""
+        for vni in self._ports.keys() - {network.vni for network in (AUTOMATIC, *isolated)}:
+            self._ports.pop(vni).close()
+            self._process.send(ForgetIsolatedNetwork(vni=vni))
+        for network in isolated:
+            if network.vni in self._ports and is_link_present(network.tap):
+                await self._ports[network.vni].attach(mtu)
+            else:
+                await self._open(network, mtu)
+
+    def set_members(self, members: Mapping[int, frozenset[PeerName]]) -> None:
+        """Which other peers have which isolated networks, by number."""
+        before, self._members = self._members, members
+        for vni in self._ports:
+            if members.get(vni) != before.get(vni):
+                self._tell(vni)
+
+    def set_reached_by_vxlan(self, name: PeerName, is_reached: bool) -> None:
+        (self._by_vxlan.add if is_reached else self._by_vxlan.discard)(name)
+        for port in self._ports.values():
+            port.apply(port.fdb.set_reached_by_vxlan(name, is_reached))
+
+    def hear(self, message: MacLearned | MacForgotten) -> None:
+        if port := self._ports.get(message.vni):
+            if isinstance(message, MacLearned):
+                port.apply(port.fdb.learned(message.mac, message.peer, time.time()))
+            else:
+                port.apply(port.fdb.forgotten(message.mac))
+
+    def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
+        """These MAC addresses, by network number, are no longer at that peer, who may be us."""
+        for vni, withdrawn in macs.items():
+            for mac in withdrawn:
+                self._process.send(MacWithdrawn(mac=mac, peer=peer, vni=vni))
+
+    def forget_all_macs(self, peers: Container[PeerName]) -> None:
+        """Forget which MAC addresses are at these peers, until frames from them arrive."""
+        for vni, port in self._ports.items():
+            for mac, peer in port.fdb.find_at(peers).items():
+                self._process.send(MacWithdrawn(mac=mac, peer=peer, vni=vni))
+
+    def tell_everything(self) -> None:
+        """Send everything to a new process."""
+        for vni, port in self._ports.items():
+            self._tell(vni, port.descriptor)
+
+    def lose_process(self) -> None:
+        """The process died with everything that it had learned."""
+        for port in self._ports.values():
+            port.apply(port.fdb.clear())
+
+    def close(self) -> None:
+        for port in self._ports.values():
+            port.close()
+
+    async def _open(self, network: Network, mtu: int) -> None:
+        if former := self._ports.pop(network.vni, None):
+            former.close()
+        port = TapPort(network)
+        try:
+            await port.open()
+            await port.attach(mtu)
+        except HostProblem:
+            port.close()
+            raise
+        for name in self._by_vxlan:  # a port that is being opened was not told
+            port.fdb.set_reached_by_vxlan(name, True)
+        self._ports[network.vni] = port
+        self._tell(network.vni, port.descriptor)
+
+    def _tell(self, vni: int, descriptor: int | None = None) -> None:
+        if vni != AUTOMATIC.vni:
+            members = self._members.get(vni, frozenset())
+            self._process.send(SetIsolatedNetwork(vni=vni, members=members), descriptor)

@@ -1,0 +1,1 @@
+"""The VXLAN overlay, with or without WireGuard."""

@@ -1,0 +1,91 @@
+"""Heartbeats of overlay `vxlan`: Ethernet frames that travel like frames of containers.
+
+The layout is in docs/protocol/overlay.md#vxlan.
+"""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final
+
+from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.router.datapath.overlay.device_macs import heartbeat_mac, overlay_mac
+
+ETHERTYPE: Final = 0x88B5
+ETHERNET_HEADER_LEN: Final = 14
+
+_VERSION: Final = 1
+_BODY: Final = struct.Struct(">BBQ6s6sI")
+_ACKNOWLEDGEMENT: Final = struct.Struct(">BI")
+
+
+class HeartbeatKind(IntEnum):
+    """How a heartbeat travels, and so what its arrival proves."""
+
+    PLAIN = 0
+    FULL_SIZE = 1
+    LARGE = 2
+
+
+_KINDS: Final = frozenset(HeartbeatKind)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Heartbeat:
+    """A heartbeat without its padding."""
+
+    kind: HeartbeatKind
+    uid: int
+    sender: PeerName
+    destination: PeerName
+    number: int
+
+
+def encode_heartbeat(heartbeat: Heartbeat, size: int = 0) -> bytes:
+    """The frame, padded with zeros to `size` bytes."""
+    frame = (
+        bytes.fromhex(overlay_mac(heartbeat.destination).replace(":", ""))
+        + bytes.fromhex(heartbeat_mac(heartbeat.sender).replace(":", ""))
+        + ETHERTYPE.to_bytes(2, "big")
+        + _BODY.pack(
+            _VERSION,
+            heartbeat.kind,
+            heartbeat.uid,
+            pack_peer_name(heartbeat.sender),
+            pack_peer_name(heartbeat.destination),
+            heartbeat.number,
+        )
+    )
+    return frame.ljust(size, b"\0")
+
+
+def decode_heartbeat(frame: bytes) -> Heartbeat | None:
+    """The heartbeat in a received frame; None if it is something else with this ethertype."""
+    body = frame[ETHERNET_HEADER_LEN : ETHERNET_HEADER_LEN + _BODY.size]
+    if len(body) < _BODY.size:
+        return None
+    version, kind, uid, sender, destination, number = _BODY.unpack(body)
+    if version != _VERSION or kind not in _KINDS:
+        return None
+    return Heartbeat(
+        kind=HeartbeatKind(kind),
+        uid=uid,
+        sender=unpack_peer_name(sender),
+        destination=unpack_peer_name(destination),
+        number=number,
+    )
+
+
+def encode_acknowledgement(heartbeat: Heartbeat) -> bytes:
+    """Body of the control message that acknowledges a heartbeat: its kind and number."""
+    return _ACKNOWLEDGEMENT.pack(heartbeat.kind, heartbeat.number)
+
+
+def decode_acknowledgement(body: bytes) -> tuple[int, int] | None:
+    """Kind and number; None if the body is too short. Additional bytes are ignored."""
+    if len(body) < _ACKNOWLEDGEMENT.size:
+        return None
+    kind, number = _ACKNOWLEDGEMENT.unpack_from(body)
+    return kind, number

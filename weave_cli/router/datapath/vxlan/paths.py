@@ -1,0 +1,320 @@
+"""Runs overlays `vxlan` and `wireguard` for all connections: sends and receives their heartbeats."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import random
+import socket
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from weave_cli.base.errors import HostProblem
+from weave_cli.base.names import BRIDGE, PeerName
+from weave_cli.host.netlink.ip_sockets import (
+    PMTUDISC_PROBE,
+    family_of,
+    make_socket_address,
+    read_path_mtu,
+    set_fragmentation,
+)
+from weave_cli.net.addresses import is_ipv6
+from weave_cli.net.networks import AUTOMATIC
+from weave_cli.net.overlays import IPV6_OVERHEAD
+from weave_cli.router.datapath.connection import Connection
+from weave_cli.router.datapath.overlay.heartbeat_pace import (
+    CHECK_S,
+    SHORTEST_INTERVAL_S,
+    HeartbeatPace,
+    Latency,
+)
+from weave_cli.router.datapath.overlay.interface import Held
+from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
+from weave_cli.router.datapath.paths import Paths
+from weave_cli.router.datapath.vxlan.connection import HeartbeatReady, VxlanConnection
+from weave_cli.router.datapath.vxlan.heartbeat import (
+    ETHERNET_HEADER_LEN,
+    ETHERTYPE,
+    Heartbeat,
+    HeartbeatKind,
+    decode_heartbeat,
+)
+
+#: Heartbeats to so many neighbours go out together. With more, they are spread over time.
+_SENT_TOGETHER: Final = 10
+#: Relays get so many times the heartbeats of others. Not more: while a mesh forms, one is the relay of all.
+_RELAY_RATE_FACTOR: Final = 4
+
+
+class VxlanPaths(Paths[VxlanConnection]):
+    """The vxlan side of all connections. `act(conn_id, event)` gets events other than heartbeats."""
+
+    def __init__(
+        self,
+        us: PeerName,
+        *,
+        rng: random.Random,
+        act: Callable[[int, Any], None],
+        latency: Latency | None = None,
+    ) -> None:
+        super().__init__(self._do, latency)
+        self._us = us
+        self._rng = rng
+        self._act = act
+        self._probes: dict[int, PathProbe] = {}
+        self._socket: HeartbeatSocket | None = None
+        self._by_uid: dict[int, int] = {}
+        self._pace = HeartbeatPace()
+        self._interval_s = SHORTEST_INTERVAL_S
+        self._relays: Collection[PeerName] = ()
+        self._mtu = 0
+        #: Whether some hosts are connected by IPv6, so that the MTU has gone down.
+        self.uses_ipv6 = False
+        #: The address that VXLAN devices send from outside the tunnel; empty if the route decides.
+        self.source = ""
+
+    def open(self) -> None:
+        """Listen for heartbeats, on new devices if they were made anew. Raises HostProblem."""
+        self._close_socket()
+        self._socket = HeartbeatSocket()
+        asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
+
+    def close(self) -> None:
+        for conn_id in list(self.overlays):
+            self.release(conn_id)
+        self._close_socket()
+
+    def connect(self, connection: Connection, mtu: int) -> None:
+        """Prepare a connection, which starts later. Raises HostProblem if there is no route."""
+        end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else self.source
+        self._mtu = mtu
+        self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
+        self.overlays[end.conn_id] = VxlanConnection(
+            connection.neighbour,
+            us=self._us,
+            mtu=mtu,
+            rng=self._rng,
+            overlay=connection.kernel_overlay,
+            latency=self._latency,
+        )
+        self._by_uid[end.uid] = end.conn_id
+        self._ask_for_interval(end.conn_id)
+        self._follow_pace()
+
+    def set_mtu(self, mtu: int) -> None:
+        self._mtu = mtu
+        for overlay in self.overlays.values():
+            overlay.set_mtu(mtu)
+
+    def set_relays(self, names: frozenset[PeerName]) -> None:
+        """Sleeve carries frames for others to these neighbours, so it is not only in reserve there."""
+        changed, self._relays = names.symmetric_difference(self._relays), names
+        for conn_id in [one for one, overlay in self.overlays.items() if overlay.neighbour.name in changed]:
+            self._ask_for_interval(conn_id)
+
+    def release(self, conn_id: int) -> None:
+        if (overlay := self.overlays.get(conn_id)) and self._by_uid.get(overlay.neighbour.uid) == conn_id:
+            del self._by_uid[overlay.neighbour.uid]
+        super().release(conn_id)
+        asyncio.get_running_loop().call_soon(self._follow_pace)
+        if probe := self._probes.pop(conn_id, None):
+            probe.close()
+
+    def is_working(self, conn_id: int) -> bool:
+        return conn_id in self.overlays and self.overlays[conn_id].is_working
+
+    def carries_large_frames(self, conn_id: int) -> bool:
+        return self.is_working(conn_id) and not self.overlays[conn_id].has_black_hole
+
+    def _do(self, conn_id: int, event: Any) -> None:
+        refusal = None
+        if isinstance(event, Held) and self.overlays[conn_id].has_worked:
+            loop = asyncio.get_running_loop()
+            if self._pace.on_silence(loop.time(), self._latency.seconds):
+                loop.call_soon(self._follow_pace)
+                loop.call_later(CHECK_S + 1, self._follow_pace)
+        if not isinstance(event, HeartbeatReady):
+            self._act(conn_id, event)
+        elif event.kind is HeartbeatKind.FULL_SIZE:
+            path_mtu, refusal = self._probes[conn_id].send(event.frame)
+            if path_mtu is not None:
+                self.overlays[conn_id].on_path_mtu(path_mtu, asyncio.get_running_loop().time())
+        elif self._socket is not None:
+            refusal = self._socket.send(event.frame, self._probes[conn_id].device)
+        if refusal is not None:
+            self.overlays[conn_id].on_refusal(refusal)
+
+    def _follow_pace(self) -> None:
+        interval_s = self._pace.interval_s(len(self.overlays), asyncio.get_running_loop().time())
+        if interval_s != self._interval_s:
+            self._interval_s = interval_s
+            for conn_id in list(self.overlays):
+                self._ask_for_interval(conn_id)
+
+    def _ask_for_interval(self, conn_id: int) -> None:
+        def ask(overlay: VxlanConnection, now: float) -> None:
+            divisor = _RELAY_RATE_FACTOR if overlay.neighbour.name in self._relays else 1
+            overlay.want_interval(max(self._interval_s // divisor, SHORTEST_INTERVAL_S), now)
+
+        self.drive(conn_id, ask)
+
+    def _wake(self, conn_id: int) -> None:
+        super()._wake(conn_id)
+        self._send_heartbeats_together()
+
+    def _send_heartbeats_together(self) -> None:
+        """The router is awake: send those that are due soon, too."""
+        if len(self.overlays) <= _SENT_TOGETHER:
+            for conn_id, overlay in list(self.overlays.items()):
+                if overlay.send_heartbeat_early(asyncio.get_running_loop().time()):
+                    self.drive(conn_id, lambda overlay, now: None)
+
+    def _on_readable(self) -> None:
+        assert self._socket is not None
+        for frame in self._socket.receive():
+            if not self._has_former_mtu(frame) and (heartbeat := decode_heartbeat(frame)):
+                self._hear(heartbeat)
+        self._send_heartbeats_together()
+
+    def _has_former_mtu(self, frame: bytes) -> bool:
+        """Earlier releases do not lower theirs for IPv6, and the bridge drops such frames for containers.
+
+        Left unanswered, they make the neighbour change to `sleeve`, which fragments them.
+        """
+        return self.uses_ipv6 and 0 < len(frame) - ETHERNET_HEADER_LEN - self._mtu <= IPV6_OVERHEAD
+
+    def _hear(self, heartbeat: Heartbeat) -> None:
+        if (conn_id := self._by_uid.get(heartbeat.uid)) is not None:
+            self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
+
+    def _close_socket(self) -> None:
+        if self._socket is not None:
+            asyncio.get_running_loop().remove_reader(self._socket)
+            self._socket.close()
+            self._socket = None
+
+
+# From asm/socket.h; the socket module does not have it.
+_SO_RCVBUFFORCE: Final = 33
+
+#: Room for large heartbeats of hundreds of neighbours while the router is busy; the default holds about 80.
+_BUFFER_BYTES: Final = 2 << 20
+_LARGEST_FRAME: Final = 65_600
+#: Frames read before other work gets its turn.
+_BATCH: Final = 64
+
+
+class HeartbeatSocket:
+    """Sends small heartbeats through the VXLAN device, and receives all heartbeats on the bridge.
+
+    The kernel delivers what is addressed to a port of the bridge to the bridge itself, and floods it nowhere.
+    """
+
+    def __init__(self) -> None:
+        """Raises HostProblem if the devices do not exist or packet sockets are not allowed."""
+        self._sender = _packet_socket()
+        try:
+            self._receiver = _packet_socket()
+        except HostProblem:
+            self._sender.close()
+            raise
+        try:
+            self._receiver.bind((BRIDGE, ETHERTYPE))
+            with suppress(PermissionError):  # in a user namespace
+                self._receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        except OSError as error:
+            self.close()
+            raise HostProblem(f"cannot listen for heartbeats on {BRIDGE}: {error.strerror}") from error
+
+    def fileno(self) -> int:
+        return self._receiver.fileno()
+
+    def send(self, frame: bytes, device: str = AUTOMATIC.vxlan) -> str | None:
+        """Send a frame through a VXLAN device; returns the reason if the kernel refused."""
+        try:
+            self._sender.sendto(frame, (device, 0))
+        except OSError as error:
+            return error.strerror
+        return None
+
+    def receive(self) -> list[bytes]:
+        """The waiting frames, or some of them if there are many."""
+        frames: list[bytes] = []
+        try:
+            while len(frames) < _BATCH:
+                frames.append(self._receiver.recv(_LARGEST_FRAME))
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            # the bridge is down or gone, and will be made again
+            if error.errno not in (errno.ENETDOWN, errno.ENODEV, errno.ENXIO):
+                raise
+        return frames
+
+    def close(self) -> None:
+        self._sender.close()
+        self._receiver.close()
+
+
+class ProbeOutcome(NamedTuple):
+    """What the kernel reported: the path MTU that it knows, and an error that came back, if any.
+
+    The MTU counts the header of IPv4, also on a path of IPv6. It is None while the kernel has no route.
+    """
+
+    path_mtu: int | None
+    refusal: str | None
+
+
+class PathProbe:
+    """Sends frames to a neighbour's VXLAN port that must not be fragmented, and reports the path MTU."""
+
+    def __init__(self, address: str, udp_port: int, *, source: str = "") -> None:
+        """`source`: the address of this host to send from. Raises HostProblem if there is no route."""
+        #: The VXLAN device that sends there.
+        self.device = AUTOMATIC.vxlan_to(address)
+        self._overhead = IPV6_OVERHEAD * is_ipv6(address)
+        self._socket = socket.socket(family_of(address), socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        try:
+            set_fragmentation(self._socket, address, PMTUDISC_PROBE)
+            self._socket.bind((source, 0))
+            self._socket.connect(make_socket_address(address, udp_port))
+        except OSError as error:
+            self._socket.close()
+            raise HostProblem(f"cannot reach {address}: {error.strerror}") from error
+
+    def send(self, frame: bytes) -> ProbeOutcome:
+        """Send a frame; reports errors that came back for earlier ones, or from this host."""
+        refusal = self._pending_error()
+        try:
+            self._socket.send(VXLAN_HEADER + frame)
+        except OSError as error:
+            # too large for the device is no refusal: the MTU says it
+            if error.errno != errno.EMSGSIZE:
+                refusal = error.strerror
+        return ProbeOutcome(self._path_mtu(), refusal)
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def _pending_error(self) -> str | None:
+        code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        return os.strerror(code) if code not in (0, errno.EMSGSIZE) else None
+
+    def _path_mtu(self) -> int | None:
+        try:
+            return read_path_mtu(self._socket) - self._overhead
+        except OSError:  # ENOTCONN: the route that it was connected by is gone
+            return None
+
+
+def _packet_socket() -> socket.socket:
+    try:
+        return socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
+    except PermissionError as error:
+        raise HostProblem(
+            "cannot open a packet socket: not permitted",
+            hint="The router needs the capability NET_RAW in the host's network.",
+        ) from error

@@ -1,0 +1,100 @@
+"""Gossip channel `mac-withdrawals` (docs/protocol/overlay.md#mac-withdrawals): MAC addresses that are no
+longer at the sender, so that others forget them at once. Sans-I/O.
+
+Nothing is stored or repeated. Whoever misses a message has entries that expire by themselves, as Go routers
+have.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, Self
+
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.gossip import Gossiper
+
+CHANNEL: Final = "mac-withdrawals"
+
+_MAX_BYTES: Final = 2 << 20
+#: In one message, which is then half as long as it may be.
+_MAX_MACS: Final = 65_536
+
+_VNI = re.compile(r"[0-9a-f]{6}", re.ASCII)
+_MAC = re.compile(r"[0-9a-f]{12}", re.ASCII)
+
+#: MAC addresses, 6 bytes each, by the VXLAN network identifier of their network.
+MacsByVni = Mapping[int, frozenset[bytes]]
+
+
+@dataclass(frozen=True, slots=True)
+class Withdrawal:
+    """Implements GossipData."""
+
+    macs: MacsByVni
+
+    def merge(self, other: Self) -> Self:
+        vnis = self.macs.keys() | other.macs.keys()
+        none: frozenset[bytes] = frozenset()
+        return type(self)({vni: self.macs.get(vni, none) | other.macs.get(vni, none) for vni in vnis})
+
+    def split(self) -> Sequence[Self]:
+        if sum(map(len, self.macs.values())) <= _MAX_MACS:
+            return (self,)
+        parts = []
+        for vni, macs in self.macs.items():
+            ordered = sorted(macs)
+            for start in range(0, len(ordered), _MAX_MACS):
+                parts.append(type(self)({vni: frozenset(ordered[start : start + _MAX_MACS])}))
+        return parts
+
+    def encode(self, now: float) -> bytes:
+        macs = {f"{vni:06x}": sorted(mac.hex() for mac in macs) for vni, macs in sorted(self.macs.items())}
+        return json.dumps({"macs": macs}, separators=(",", ":")).encode()
+
+
+def decode_withdrawal(data: bytes) -> Withdrawal:
+    """Raises RemoteProtocolError for a malformed message. Unknown keys are ignored."""
+    if len(data) > _MAX_BYTES:
+        raise RemoteProtocolError(f"MAC withdrawal of {len(data)} bytes")
+    try:
+        message = json.loads(data)
+    except (ValueError, RecursionError) as problem:
+        raise RemoteProtocolError(f"MAC withdrawal is not JSON: {problem}") from problem
+    rows = message.get("macs", {}) if isinstance(message, dict) else None
+    if not isinstance(rows, dict):
+        raise RemoteProtocolError("MAC withdrawal without a table")
+    return Withdrawal({_read_vni(key): _read_macs(row) for key, row in rows.items()})
+
+
+class WithdrawalChannel(Gossiper):
+    """`on_withdrawn` gets the peer that sent the message, and the MAC addresses."""
+
+    def __init__(self, on_withdrawn: Callable[[PeerName, MacsByVni], None]) -> None:
+        self._on_withdrawn = on_withdrawn
+
+    def withdraw(self, macs: MacsByVni) -> None:
+        """Tell all peers that these are no longer at this host."""
+        self.channel.broadcast(Withdrawal(macs))
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Withdrawal:
+        withdrawal = decode_withdrawal(data)
+        self._on_withdrawn(source, withdrawal.macs)
+        return withdrawal
+
+
+def _read_vni(text: str) -> int:
+    if not _VNI.fullmatch(text):
+        raise RemoteProtocolError(f"MAC withdrawal with a malformed network: {text!r:.40}")
+    return int(text, 16)
+
+
+def _read_macs(row: object) -> frozenset[bytes]:
+    if not isinstance(row, list) or len(row) > _MAX_MACS:
+        raise RemoteProtocolError(f"MAC withdrawal with a malformed row: {row!r:.80}")
+    if not all(isinstance(mac, str) and _MAC.fullmatch(mac) for mac in row):
+        raise RemoteProtocolError(f"MAC withdrawal with a malformed MAC address: {row!r:.80}")
+    return frozenset(map(bytes.fromhex, row))

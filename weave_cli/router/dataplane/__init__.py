@@ -1,1 +1,0 @@
-"""How frames travel between hosts: devices, forwarding entries, firewall, and the overlays of connections."""

@@ -1,0 +1,1 @@
+"""The DNS entries of all peers, and their gossip."""

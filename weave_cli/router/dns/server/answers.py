@@ -1,0 +1,312 @@
+"""From the bytes of a query to the bytes of the answer (docs/protocol/names.md). Pure.
+
+dnspython would take most of the time of an answer and 90 ms at the start of the program, so the few forms
+that weaveDNS answers in are written here; the tests let dnspython judge them.
+"""
+
+from __future__ import annotations
+
+import random
+import struct
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
+from ipaddress import ip_address
+from itertools import repeat
+from typing import Final, Protocol
+
+from weave_cli.base.errors import UsageProblem
+from weave_cli.net.addresses import is_address6, parse_address
+from weave_cli.router.dns.registry.reachability import Subnets
+from weave_cli.router.dns.server.edns import Edns, append_opt, encode_opt
+from weave_cli.router.dns.server.queries import (
+    AA,
+    CD,
+    CLASS_IN,
+    HEADER_LENGTH,
+    OPCODE,
+    QR,
+    RA,
+    RD,
+    TC,
+    TYPE_A,
+    TYPE_AAAA,
+    TYPE_DS,
+    TYPE_PTR,
+    ZONE_TYPES,
+    MalformedQuery,
+    Query,
+    encode_name,
+    has_opt,
+    parse_query,
+)
+
+_NOERROR: Final = 0
+_FORMERR: Final = 1
+_SERVFAIL: Final = 2
+_NXDOMAIN: Final = 3
+_NOTIMP: Final = 4
+_REFUSED: Final = 5
+_BADVERS: Final = 16
+
+_REVERSE: Final = (b"in-addr", b"arpa")
+_REVERSE6: Final = (b"ip6", b"arpa")
+
+_FLAGS: Final = struct.Struct("!H")
+_COUNTS: Final = struct.Struct("!4H")
+_ID_LENGTH: Final = 2
+_RCODE: Final = 0x000F
+_RECORD_HEAD: Final = struct.Struct("!HHIH")
+
+#: What a length of two bytes can say.
+_LONGEST_MESSAGE: Final = 65535
+#: Whatever a client takes: a short query with a forged sender must not flood anybody. Others ask by TCP.
+_LONGEST_DATAGRAM: Final = 4096
+
+#: A name with several addresses gets this many orders of them made ready, and each is used this often
+#: before others are made: random enough to spread load, and hardly dearer than one fixed answer.
+_ORDERS: Final = 16
+_ROUNDS: Final = 8
+
+
+class NameSource(Protocol):
+    """What answers are made from; a NameRegistry, or a few names of a test."""
+
+    def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
+        """The addresses of an absolute name in any case of letters, for an client in these subnets; None: all
+        of them.
+        """
+        ...
+
+    def reverse(self, address: int) -> str | None:
+        """A host name of an address."""
+        ...
+
+
+class Unanswered(Enum):
+    """What to do with a query that gets no answer here."""
+
+    ASK_UPSTREAM = "ask upstream"
+    WAIT = "wait"
+    """Not all names are known yet: try again."""
+    IGNORE = "ignore"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ready:
+    """The answers to a question, without end: each without the two bytes of the id, which go in front."""
+
+    bodies: Iterator[bytes]
+    size: int
+    """Bytes that are held at most, for a cache that wants to stay small."""
+    subnets: Subnets | None = None
+    """The answers are for those who have interfaces in these subnets; None: for everybody."""
+
+
+class Answerer:
+    """weaveDNS's answers out of `names`, for one domain (absolute, with final dot); ttl in seconds."""
+
+    def __init__(
+        self,
+        names: NameSource,
+        *,
+        domain: str,
+        ttl: int,
+        rng: random.Random,
+        is_complete: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """is_complete: are all names known, so that others can be denied?"""
+        self._is_complete = is_complete
+        self._names = names
+        self._domain = tuple(label.encode().lower() for label in domain.split(".") if label)
+        self._ttl = ttl
+        self._rng = rng
+
+    def prepare(
+        self, packet: bytes, *, is_limited: bool, find_subnets: Callable[[], Subnets] = tuple
+    ) -> Ready | Unanswered:
+        """Answers to a query, for it and for all that have the same bytes behind the id.
+
+        `is_limited`: the answer goes by UDP and is cut to the size that the client takes (section 4.5).
+        They hold as long as no name changes. `find_subnets` is called if the answer depends on who asks.
+        """
+        if len(packet) < HEADER_LENGTH:
+            return Unanswered.IGNORE
+        flags = _FLAGS.unpack_from(packet, 2)[0]
+        if flags & QR:
+            return Unanswered.IGNORE
+        try:
+            query = parse_query(packet)
+        except MalformedQuery:
+            return _bare(flags, _NOTIMP if flags & OPCODE else _FORMERR)
+        if flags & OPCODE:
+            return _bare(flags, _NOTIMP, query.edns)
+        if query.has_extra_opt:
+            return _bare(flags, _FORMERR, query.edns)
+        if query.edns is not None and query.edns.version:
+            return _fixed(_body(flags & (RD | CD) | RA, _BADVERS, query))
+        if not query.question_count:
+            return _bare(flags, _SERVFAIL, query.edns)
+        return self._route(flags & (RD | CD), query, is_limited, find_subnets)
+
+    def _route(
+        self, flags: int, query: Query, is_limited: bool, find_subnets: Callable[[], Subnets]
+    ) -> Ready | Unanswered:
+        """Choose the handler by name and type (section 4.1)."""
+        name = tuple(label.lower() for label in query.labels)
+        if query.record_type != TYPE_DS:
+            if _is_below(name, self._domain):
+                return self._local(flags, query, is_limited, find_subnets)
+            if _is_below(name, _REVERSE):
+                return self._reverse(flags, query, _read_reverse(query.labels))
+            if (
+                _is_below(name, _REVERSE6)
+                and (address := _read_reverse6(name))
+                and self._names.reverse(address)
+            ):
+                return self._reverse(flags, query, address)
+        if len(name) == 1 and query.question_count == 1:
+            if query.record_type in ZONE_TYPES and not self._find_addresses(query):
+                return Unanswered.ASK_UPSTREAM
+            return self._local(flags, query, is_limited, find_subnets)
+        return Unanswered.ASK_UPSTREAM
+
+    def _local(
+        self, flags: int, query: Query, is_limited: bool, find_subnets: Callable[[], Subnets]
+    ) -> Ready | Unanswered:
+        """Section 4.2."""
+        addresses = self._find_addresses(query) if query.question_count == 1 else []
+        if not addresses:
+            if query.question_count == 1 and not self._is_complete():
+                return Unanswered.WAIT
+            return _fixed(_body(flags | RA, _NXDOMAIN, query))
+        subnets, wanted = None, _select(addresses, query.record_type)
+        if len(wanted) > 1:
+            subnets = find_subnets()
+            wanted = _select(self._find_addresses(query, subnets), query.record_type) or wanted
+        if not wanted:
+            return _fixed(_body(flags | AA | RA, _NOERROR, query))
+        size = 4 if query.record_type == TYPE_A else 16
+        head = query.wire_name + _RECORD_HEAD.pack(query.record_type, CLASS_IN, self._ttl, size)
+        records = [head + address.to_bytes(size, "big") for address in wanted]
+        limit = min(query.udp_limit, _LONGEST_DATAGRAM) if is_limited else _LONGEST_MESSAGE
+        room = max(limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH, 0)
+        fitting = min(len(records), room // len(records[0]))
+        truncated = TC if fitting < len(records) else 0
+
+        def make_body(chosen: Sequence[bytes]) -> bytes:
+            return _body(flags | AA | RA | truncated, _NOERROR, query, chosen)
+
+        if len(records) == 1:
+            return replace(_fixed(make_body(records[:fitting])), subnets=subnets)
+        held = len(head) * len(records) + _ORDERS * len(make_body(records[:fitting]))
+        return Ready(bodies=_shuffled(make_body, records, fitting, self._rng), size=held, subnets=subnets)
+
+    def _find_addresses(self, query: Query, subnets: Subnets | None = None) -> list[int]:
+        """Those of the name in the question; one of a single label is in our domain."""
+        labels = query.labels if len(query.labels) > 1 else (*query.labels, *self._domain)
+        return self._names.lookup("".join(f"{_label_text(label)}." for label in labels), subnets)
+
+    def _reverse(self, flags: int, query: Query, address: int | None) -> Ready | Unanswered:
+        """Section 4.3. address: None if the name has none."""
+        if query.record_type in ZONE_TYPES:
+            if address is None or self._names.reverse(address) is None:
+                return Unanswered.ASK_UPSTREAM
+            # "No such name" from upstream would be taken for an answer about the name of the container, too.
+            return _fixed(_body(flags | AA | RA, _NOERROR, query))
+        if address is None or query.question_count != 1 or query.record_type != TYPE_PTR:
+            return _fixed(_body(flags | RA, _NXDOMAIN, query))
+        hostname = self._names.reverse(address)
+        data = encode_name(hostname) if hostname is not None else None
+        if data is None:
+            is_private = not ip_address(address).is_global
+            return Unanswered.WAIT if is_private and not self._is_complete() else Unanswered.ASK_UPSTREAM
+        record = query.wire_name + _RECORD_HEAD.pack(TYPE_PTR, CLASS_IN, self._ttl, len(data)) + data
+        return _fixed(_body(flags | AA | RA, _NOERROR, query, [record]))
+
+
+def _select(addresses: Sequence[int], record_type: int) -> list[int]:
+    """Those that answer a question of this type."""
+    return [one for one in addresses if record_type == (TYPE_AAAA if is_address6(one) else TYPE_A)]
+
+
+def _read_reverse(labels: Sequence[bytes]) -> int | None:
+    try:
+        return parse_address(".".join(map(_label_text, reversed(labels[: -len(_REVERSE)]))))
+    except UsageProblem:
+        return None
+
+
+def _read_reverse6(labels: Sequence[bytes]) -> int | None:
+    """labels: in lower case, a hexadecimal digit each (RFC 3596, 2.5)."""
+    digits = labels[: -len(_REVERSE6)][::-1]
+    if len(digits) != 32 or not all(len(one) == 1 and one in b"0123456789abcdef" for one in digits):
+        return None
+    return address if is_address6(address := int(b"".join(digits), 16)) else None
+
+
+def server_failure(packet: bytes) -> bytes:
+    """The answer to a query that nobody upstream has answered (section 4.4, step 3)."""
+    flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
+    return packet[:2] + _body(flags | RA, _SERVFAIL, parse_query(packet))
+
+
+def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
+    """The response to a client that may neither use upstream servers nor occupy a slot by waiting."""
+    flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
+    rcode = _SERVFAIL if reason is Unanswered.WAIT else _REFUSED
+    return packet[:2] + _body(flags, rcode, parse_query(packet))
+
+
+def complete_answer(answer: bytes, packet: bytes, *, is_limited: bool) -> bytes:
+    """The answer of another server to a query, with the OPT record that it lacks if it does not know EDNS."""
+    query = parse_query(packet)
+    if query.edns is None or has_opt(answer):
+        return answer
+    whole = append_opt(answer, query.edns)
+    if not is_limited or len(whole) <= query.udp_limit:
+        return whole
+    flags = _FLAGS.unpack_from(answer, 2)[0]
+    return answer[:2] + _body(flags & ~QR & ~_RCODE | TC, flags & _RCODE, query)
+
+
+def _body(flags: int, rcode: int, query: Query, records: Sequence[bytes] = ()) -> bytes:
+    """A response without its id, with an OPT record if the query has one."""
+    opt = b"" if query.edns is None else encode_opt(query.edns, rcode)
+    counts = _COUNTS.pack(1 if query.question else 0, len(records), 0, 1 if opt else 0)
+    return b"".join((_FLAGS.pack(QR | flags | rcode & _RCODE), counts, query.question, *records, opt))
+
+
+def _bare(flags: int, rcode: int, edns: Edns | None = None) -> Ready:
+    """A response without question, for what could not be read as one."""
+    opt = b"" if edns is None else encode_opt(edns, rcode)
+    counts = _COUNTS.pack(0, 0, 0, 1 if opt else 0)
+    return _fixed(_FLAGS.pack(QR | flags & (OPCODE | RD) | rcode) + counts + opt)
+
+
+def _fixed(body: bytes) -> Ready:
+    return Ready(bodies=repeat(body), size=len(body))
+
+
+def _shuffled(
+    make_body: Callable[[Sequence[bytes]], bytes], records: list[bytes], fitting: int, rng: random.Random
+) -> Iterator[bytes]:
+    """Answers with `fitting` of the records, in random order and choice."""
+    while True:
+        bodies = []
+        for _ in range(_ORDERS):
+            bodies.append(make_body(rng.sample(records, fitting)))
+            yield bodies[-1]
+        for _ in range(_ROUNDS - 1):
+            yield from bodies
+
+
+def _is_below(name: tuple[bytes, ...], parent: tuple[bytes, ...]) -> bool:
+    """Is a name, in lower case, the parent or below it?"""
+    return name[max(len(name) - len(parent), 0) :] == parent
+
+
+def _label_text(label: bytes) -> str:
+    """A label as it stands in a name; a dot inside it must not pass for the end of the label."""
+    text = label.decode("utf-8", "surrogateescape")
+    return text.replace("\\", "\\\\").replace(".", "\\.")

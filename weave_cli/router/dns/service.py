@@ -1,0 +1,138 @@
+"""The API's access to weaveDNS."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
+from weave_cli.host.devices.container_links import map_container_addresses
+from weave_cli.net.addresses import Address, Cidr
+from weave_cli.router.dns.registry.entries import Entry, is_in_domain
+from weave_cli.router.dns.registry.kept_names import KeptName, KeptNames
+from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.server.address import DnsAddressFollower
+from weave_cli.router.dns.server.server import DnsServer
+
+log = logging.getLogger(__name__)
+
+
+class NameRecordService:
+    """Changes the registry, then calls the pump."""
+
+    def __init__(
+        self,
+        registry: NameRegistry,
+        server: DnsServer,
+        clock: Callable[[], float],
+        pump: Callable[[], None],
+        kept: KeptNames | None = None,
+        follower: DnsAddressFollower | None = None,
+        save_names: Callable[[Iterable[Entry]], None] = lambda entries: None,
+        remove_former: Callable[[str | None, str | None, int | None], None] = lambda *_: None,
+    ) -> None:
+        """kept: names that survive a restart of the router; None: no name does.
+
+        follower: keeps the server on the address of Docker's bridge. save_names: for the next run, which
+        answers with them until they are back, or removed by `remove_former`.
+        """
+        self._follower = follower
+        self._save_names = save_names
+        self._remove_former = remove_former
+        self._kept = kept
+        self._registry = registry
+        self._clock = clock
+        self._pump = pump
+        self.server = server
+
+    async def start(self) -> None:
+        """Answer questions. Raises HostProblem when weaveDNS cannot listen."""
+        if self._follower:
+            await self._follower.start()
+        else:
+            await asyncio.to_thread(self.server.start)
+
+    def save(self) -> None:
+        """Before the connections end, and the names of their peers go."""
+        self._save_names(self._registry.entries())
+
+    async def stop(self) -> None:
+        if self._follower:
+            await self._follower.stop()
+        else:
+            await asyncio.to_thread(self.server.stop)
+
+    @property
+    def domain(self) -> str:
+        return self._registry.domain
+
+    def add(
+        self,
+        hostname: str,
+        container: str,
+        address: Address,
+        *,
+        local_subnet: Cidr | None = None,
+        is_hostname: bool = False,
+    ) -> None:
+        """local_subnet: of the address, if its network exists on this host only.
+
+        is_hostname: it is the container's own host name.
+        """
+        self._registry.add(
+            hostname, container, address, self._clock(), local_subnet=local_subnet, is_hostname=is_hostname
+        )
+        if self._kept is not None and local_subnet is not None:
+            self._kept.make_local(container, address, local_subnet)
+        self._pump()
+
+    async def add_kept(self, hostname: str, owner: str, address: Address) -> None:
+        """Register a name that survives a restart of the router, as long as its owner has the address."""
+        link = 0
+        if owner not in (EXTERN_OWNER, EXPOSE_OWNER):
+            links = (await _map_addresses()).get(address, ())
+            link = links[0] if len(links) == 1 else 0
+        self.add(hostname, owner, address)
+        if self._kept is None or not is_in_domain(hostname, self.domain):
+            return
+        if link or owner in (EXTERN_OWNER, EXPOSE_OWNER):
+            subnet = self._registry.find_local_subnet(owner, address)
+            local_subnet = "" if subnet is None else str(subnet)
+            self._kept.add(
+                KeptName(
+                    hostname=hostname, owner=owner, address=address, link=link, local_subnet=local_subnet
+                )
+            )
+            self._pump()
+
+    async def recall(self, exposed: Collection[int]) -> None:
+        """Register the names again that an earlier run of the router kept.
+
+        exposed: the host's own addresses.
+        """
+        if self._kept is None:
+            return
+        links = await _map_addresses() if self._kept.has_containers() else {}
+        for name in self._kept.recall(exposed, links):
+            self.add(name.hostname, name.owner, Address(name.address), local_subnet=name.subnet)
+        self._pump()
+
+    def remove(self, *, hostname: str | None, container: str | None, address: Address | None) -> None:
+        self._registry.remove(hostname=hostname, container=container, address=address, now=self._clock())
+        self._remove_former(hostname, container, address)
+        if self._kept is not None:
+            self._kept.remove(hostname, container, address)
+        self._pump()
+
+    def records(self) -> Sequence[Entry]:
+        return self._registry.entries()
+
+
+async def _map_addresses() -> Mapping[int, Sequence[int]]:
+    """Which links lead to the addresses of containers; nothing if this kernel cannot tell."""
+    try:
+        return await asyncio.to_thread(map_container_addresses)
+    except OSError as problem:
+        log.warning("names of containers will not survive a restart of the router: %s", problem)
+        return {}

@@ -1,0 +1,1 @@
+"""The endpoint that responds to `weave connectivity test` from other hosts."""

@@ -1,0 +1,90 @@
+"""Calls of the HTTP API about names: weaveDNS."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from weave_cli.base.errors import UsageProblem
+from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
+from weave_cli.net.addresses import Address, format_address, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.router.dns.service import NameRecordService
+from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_answer, to_json
+
+
+class NameCalls:
+    """weaveDNS's part."""
+
+    def __init__(self, names: NameRecordService) -> None:
+        self._names = names
+
+    def routes(self) -> list[web.RouteDef]:
+        return [
+            web.get("/domain", self.domain, allow_head=False),
+            web.get("/dns-address", self.address, allow_head=False),
+            web.get("/dns-address-port", self.address_port, allow_head=False),
+            web.get("/name", self.records, allow_head=False),
+            web.put("/name/{container}/{ip}", self.add),
+            web.delete("/name", self.remove),
+            web.delete("/name/{container}", self.remove),
+            web.delete("/name/{container}/{ip}", self.remove),
+        ]
+
+    async def domain(self, _request: web.Request) -> web.Response:
+        return text_answer(self._names.domain)
+
+    async def address(self, _request: web.Request) -> web.Response:
+        return text_answer(self._names.server.listen_address)
+
+    async def address_port(self, _request: web.Request) -> web.Response:
+        return text_answer(f"{self._names.server.listen_address}:{self._names.server.port}")
+
+    async def records(self, request: web.Request) -> web.Response:
+        if not accepts_json(request):
+            return web.Response(status=405)
+        with_ipv6 = read_flag(await read_form(request), "ipv6")  # earlier clients would fail on them
+        records = [
+            {
+                "ContainerID": record.container_id,
+                "Origin": record.origin,
+                "Addr": format_address(record.address),
+                "Hostname": record.hostname,
+                "Version": record.version,
+                "Tombstone": record.tombstone,
+                **({"LocalSubnet": str(record.local_subnet)} if record.local_subnet else {}),
+            }
+            for record in self._names.records()
+            if with_ipv6 or not is_address6(record.address)
+        ]
+        return text_answer(to_json(records or None) + "\n")
+
+    async def add(self, request: web.Request) -> web.Response:
+        address = parse_any_address(request.match_info["ip"])
+        form = await read_form(request)
+        fqdn, subnet = form.get("fqdn", ""), form.get("local-subnet", "")
+        if not fqdn:
+            raise UsageProblem("no name given: the parameter fqdn is missing")
+        owner = request.match_info["container"]
+        if owner in (EXTERN_OWNER, EXPOSE_OWNER) or read_flag(form, "keep"):
+            await self._names.add_kept(_absolute(fqdn), owner, address)
+            return web.Response(status=204)
+        self._names.add(
+            _absolute(fqdn),
+            owner,
+            address,
+            local_subnet=parse_any_cidr(subnet).subnet if subnet else None,
+            is_hostname=read_flag(form, "hostname"),
+        )
+        return web.Response(status=204)
+
+    async def remove(self, request: web.Request) -> web.Response:
+        address: Address | None = None
+        if "ip" in request.match_info:
+            address = parse_any_address(request.match_info["ip"])
+        fqdn = (await read_form(request)).get("fqdn")
+        container = request.match_info.get("container")
+        self._names.remove(hostname=_absolute(fqdn) if fqdn else None, container=container, address=address)
+        return web.Response(status=204)
+
+
+def _absolute(name: str) -> str:
+    return name if name.endswith(".") else f"{name}."

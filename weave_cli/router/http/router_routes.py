@@ -1,0 +1,147 @@
+"""Calls of the HTTP API about the router itself: targets, status, report."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from aiohttp import web
+
+from weave_cli.router.http import status_text
+from weave_cli.router.http.clients import ApiClients
+from weave_cli.router.http.parameters import accepts_json, list_values, read_flag, read_form, text_answer
+from weave_cli.router.http.roles import RouterService
+from weave_cli.router_api.report.reports import Report
+
+Pages = dict[str, Callable[[Report], str]]
+
+#: The report of more peers is encoded in a thread: with 200 it takes long enough to delay heartbeats.
+_LARGE_MESH: Final = 30
+
+STATUS_PAGES: Final[Pages] = {
+    "/status": status_text.overview,
+    "/status/targets": status_text.targets,
+    "/status/connections": status_text.connections,
+    "/status/peers": status_text.peers,
+    "/status/dns": status_text.dns,
+    "/status/ipam": status_text.ipam,
+}
+
+
+class RouterCalls:
+    """Targets, status and report."""
+
+    def __init__(self, router: RouterService, clients: ApiClients) -> None:
+        self._router = router
+        self._clients = clients
+        self._rendering = asyncio.Lock()
+
+    def routes(self) -> list[web.RouteDef]:
+        without_allocator = [web.delete("/peer/{id}", self.take_over_nothing)]
+        return [
+            *(without_allocator if self._router.addresses is None else ()),
+            web.post("/connect", self.connect),
+            web.post("/forget", self.forget),
+            web.delete("/peer", self.leave),
+            web.post("/rejoin", self.rejoin),
+            web.get("/inquiry/{want}", self.inquire, allow_head=False),
+            *self.telling_routes(),
+        ]
+
+    def telling_routes(self) -> list[web.RouteDef]:
+        return [
+            web.get("/", self.page, allow_head=False),
+            web.get("/overview", self.overview, allow_head=False),
+            web.get("/report", self.report, allow_head=False),
+            web.get("/metrics", self.metrics, allow_head=False),
+            *(web.get(path, self.status, allow_head=False) for path in STATUS_PAGES),
+        ]
+
+    async def connect(self, request: web.Request) -> web.Response:
+        form = await read_form(request)
+        problems = await self._router.connect(list_values(form, "peer"), replace=read_flag(form, "replace"))
+        if problems:
+            return text_answer("".join(f"{line}\n" for line in problems), status=400)
+        return web.Response()
+
+    async def forget(self, request: web.Request) -> web.Response:
+        self._router.forget(list_values(await read_form(request), "peer"))
+        return web.Response()
+
+    async def leave(self, _request: web.Request) -> web.Response:
+        await self._router.leave()
+        return web.Response(status=204)
+
+    async def rejoin(self, _request: web.Request) -> web.Response:
+        """A call of ours."""
+        return text_answer(await self._router.rejoin())
+
+    async def inquire(self, request: web.Request) -> web.Response:
+        """A call of ours: what the peers tell of themselves, as JSON."""
+        about = request.query.getall("about", [])
+        return web.json_response(await self._router.inquire(request.match_info["want"], about))
+
+    async def take_over_nothing(self, _request: web.Request) -> web.Response:
+        """Without an allocator no peer has anything to take over."""
+        return web.Response()
+
+    async def status(self, request: web.Request) -> web.Response:
+        try:
+            text = STATUS_PAGES[request.path](self._router.report())
+        except status_text.NoSuchPage:
+            return text_answer("error during template execution\n", status=500)
+        ready = request.path != "/status" or self._router.is_ready
+        return text_answer(text, status=200 if ready else 503)
+
+    async def page(self, _request: web.Request) -> web.Response:
+        from weave_cli.router.http.status_page import load_page  # most routers are never asked for it
+
+        body, headers = load_page()
+        return web.Response(body=body, headers=headers)
+
+    async def overview(self, _request: web.Request) -> web.Response:
+        from weave_cli.router.http.status_page import make_overview
+
+        router = self._router
+        overview = make_overview(router.report(), router.networks.networks(), router.ipv6_subnets.find())
+        return web.json_response(overview, headers={"Cache-Control": "no-store"})
+
+    async def metrics(self, _request: web.Request) -> web.Response:
+        # Most routers are never asked for it, and the library costs memory and a tenth of a second.
+        from weave_cli.router.http.metrics import CONTENT_TYPE, metrics
+
+        return web.Response(body=metrics(self._router.report()), headers={"Content-Type": CONTENT_TYPE})
+
+    async def report(self, request: web.Request) -> web.Response:
+        report = self._router.report()
+        self._clients.add_to(report)
+        if accepts_json(request):
+            encode = partial(json.dumps, report, indent=4, ensure_ascii=False)
+            is_large = len(report["Router"]["Peers"]) > _LARGE_MESH
+            text = await asyncio.to_thread(encode) if is_large else encode()
+            return web.Response(body=text.encode("utf-8", "replace"), content_type="application/json")
+        formats = request.query.getall("format", [])
+        if len(formats) != 1:
+            return text_answer("error: must supply one format parameter\n", status=400)
+        if formats[0] == "{{.Router.Name}}":
+            # The plugin asks before it registers names: it must not wait behind the templates of users.
+            return text_answer(report["Router"]["Name"])
+        # As for metrics: only `weave report -f` needs it.
+        from weave_cli.router.http.template.evaluator import TemplateRunError
+        from weave_cli.router.http.template.process import render_apart
+        from weave_cli.router.http.template.syntax import TemplateSyntaxError
+
+        try:
+            async with self._rendering:
+                return text_answer(
+                    await render_apart(
+                        formats[0], {"IPAM": None, "DNS": None, "Proxy": None, "Plugin": None, **report}
+                    )
+                )
+        except TemplateSyntaxError as problem:
+            return text_answer(f"template: format:1: {problem}\n", status=400)
+        except TemplateRunError:
+            return text_answer("error during template execution\n", status=500)

@@ -1,0 +1,134 @@
+"""Keeps addresses that are in use on this host from being allocated again after the router lost data.
+
+At each start the router compares its records with the kernel. It cannot ask Docker which container has an
+unrecorded address, so it records the address under RECOVERED_OWNER until the real owner is registered (by
+`weave launch`, the plugin or the proxy) or the address is no longer in use.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.base.errors import HostProblem, StoreProblem
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER
+from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_addresses_or_warn
+from weave_cli.host.devices.fdb import read_fdb
+from weave_cli.net.addresses import format_address
+from weave_cli.net.networks import AUTOMATIC
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router_api.report.address_use import RECOVERED_OWNER
+
+log = logging.getLogger(__name__)
+
+#: Other hosts dial a lost peer at least once a minute.
+_PEER_WAIT_S: Final = 75.0
+_CHECK_INTERVAL_S: Final = 5.0
+#: Request number of claims that no caller waits for; AllocatorService counts from 1.
+_NO_REQUEST: Final = 0
+
+
+class AddressRecovery:
+    """After `before_claim` and `intercept_release`, the caller runs the pump."""
+
+    def __init__(self, allocator: Allocator, clock: Callable[[], float], pump: Callable[[], None]) -> None:
+        self._allocator = allocator
+        self._clock = clock
+        self._pump = pump
+        #: Containers' addresses at the start. Their records may be outdated, and name former owners.
+        self._inherited: dict[int, BridgeAddress] = {}
+        #: Addresses that are recorded or being claimed under RECOVERED_OWNER.
+        self._held: dict[int, BridgeAddress] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    async def start(self, *, is_new_database: bool) -> None:
+        """Call this before the API or any peer can ask for an address."""
+        whole = self._allocator.view().whole
+        in_use = [entry for entry in await asyncio.to_thread(_list_in_use) if entry.cidr.address in whole]
+        self._inherited = {entry.cidr.address: entry for entry in in_use if entry.port}
+        for cidr in self._allocator.owned().get(RECOVERED_OWNER, ()):
+            self._allocator.drop_claim(RECOVERED_OWNER, cidr.address)
+        unrecorded = [entry for entry in in_use if self._allocator.owner_of(entry.cidr.address) is None]
+        if (unrecorded or is_new_database) and await asyncio.to_thread(_had_peers):
+            log.warning(
+                "this host was connected to others, and its records may be incomplete: allocating no"
+                " addresses until another host connects, for at most %.0f s",
+                _PEER_WAIT_S,
+            )
+            self._allocator.wait_for_peer(self._clock() + _PEER_WAIT_S)
+        for entry in unrecorded:
+            self._hold(entry)
+        self._settle()
+
+    def stop(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+
+    def before_claim(self, address: int, *, is_in_use: bool) -> None:
+        """Make way for a claim. is_in_use: the claim names the container that already has the address."""
+        if is_in_use:
+            self._inherited.pop(address, None)
+        entry = self._held.get(address)
+        if entry is not None and (is_in_use or not entry.is_on_container()):
+            del self._held[address]
+            self._allocator.drop_claim(RECOVERED_OWNER, address)
+
+    def intercept_release(self, owner: str, address: int) -> bool:
+        """Hold the address and return True if a container still has it: the record named a former owner."""
+        entry = self._inherited.get(address)
+        if entry is None or owner == RECOVERED_OWNER or self._allocator.owner_of(address) != owner:
+            return False
+        if not entry.is_on_container():
+            del self._inherited[address]
+            return False
+        self._allocator.drop_claim(owner, address)
+        self._hold(entry)
+        return True
+
+    def _hold(self, entry: BridgeAddress) -> None:
+        address = entry.cidr.address
+        user = f"the container at {entry.port}" if entry.port else "this host"
+        log.warning("%s is in use by %s, but not recorded: reserving it", format_address(address), user)
+        self._allocator.claim(
+            _NO_REQUEST,
+            RECOVERED_OWNER if entry.port else EXPOSE_OWNER,
+            entry.cidr,
+            no_error_on_unknown=True,
+            is_container=False,
+            now=self._clock(),
+        )
+        if entry.port:
+            self._held[address] = entry
+            self._schedule_check()
+
+    def _schedule_check(self) -> None:
+        if self._held and self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(_CHECK_INTERVAL_S, self._release_unused)
+
+    def _release_unused(self) -> None:
+        self._timer = None
+        for address in list(self._held):
+            self.before_claim(address, is_in_use=False)
+        self._settle()
+        self._schedule_check()
+
+    def _settle(self) -> None:
+        with suppress(StoreProblem):  # the disk is full: the pump logs it and retries
+            self._pump()
+
+
+def _list_in_use() -> list[BridgeAddress]:
+    """Only the automatic network: the kernel does not show which isolated ones use the allocator."""
+    return [entry for entry in list_addresses_or_warn() if entry.bridge == BRIDGE]
+
+
+def _had_peers() -> bool:
+    """Whether an earlier router left forwarding entries that lead to other hosts."""
+    for device in (AUTOMATIC.vxlan, AUTOMATIC.vxlan6):
+        with suppress(HostProblem, OSError):  # no such device
+            if any(entry.is_ours for entry in read_fdb(device)):
+                return True
+    return False

@@ -1,1 +1,0 @@
-"""How frames travel between routers. No I/O. See docs/protocol/overlay.md."""

@@ -1,0 +1,1 @@
+"""Connections to other routers: runs the mesh protocol on sockets."""

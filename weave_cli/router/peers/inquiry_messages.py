@@ -1,0 +1,84 @@
+"""Messages of the gossip channel `weave-inquiry` (docs/protocol/mesh.md#inquiries).
+
+Unicasts of JSON: `{"ask": 7, "want": "facts"}` and `{"answer": 7, "content": {...}}`. Go routers relay them
+but never answer.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from weave_cli.base.errors import RemoteProtocolError
+
+CHANNEL: Final = "weave-inquiry"
+
+#: What can be requested: facts about the host; an endpoint that answers test packets for a minute; and which
+#: packets it has received.
+FACTS: Final = "facts"
+RESPONDER: Final = "responder"
+SEEN: Final = "seen"
+
+_MOST_BYTES: Final = 32_768
+_HIGHEST_NUMBER: Final = 1 << 53
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Question:
+    """number is chosen by the sender and returned in the answer."""
+
+    number: int
+    want: str
+    about: tuple[str, ...] = ()
+    """Arguments, for the requests that take any."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """content comes from another host: validate it before use."""
+
+    number: int
+    content: Mapping[str, Any] = field(default_factory=dict)
+
+
+def encode_message(message: Question | Answer) -> bytes:
+    if isinstance(message, Question):
+        about = {"about": message.about} if message.about else {}
+        return _encode({"ask": message.number, "want": message.want, **about})
+    data = _encode({"answer": message.number, "content": dict(message.content)})
+    if len(data) <= _MOST_BYTES:
+        return data
+    return _encode({"answer": message.number, "content": {"problem": "the answer is too long"}})
+
+
+def decode_message(data: bytes) -> Question | Answer:
+    """Raises RemoteProtocolError for anything else. An unknown `want` is a valid question."""
+    if len(data) > _MOST_BYTES:
+        raise RemoteProtocolError(f"inquiry of {len(data)} bytes")
+    try:
+        message = json.loads(data, parse_constant=_read_number, parse_float=_read_number)
+    except (ValueError, RecursionError):
+        raise RemoteProtocolError("inquiry that is no JSON") from None
+    match message:
+        case {"ask": int(number), "want": str(want)} if 0 <= number < _HIGHEST_NUMBER:
+            about = message.get("about", [])
+            if isinstance(about, list) and all(isinstance(argument, str) for argument in about):
+                return Question(number=number, want=want, about=tuple(about))
+        case {"answer": int(number), "content": dict(content)} if 0 <= number < _HIGHEST_NUMBER:
+            return Answer(number=number, content=content)
+    raise RemoteProtocolError("inquiry that is neither question nor answer")
+
+
+def _read_number(text: str) -> float:
+    """Refuse NaN and infinity, which Python reads but JSON does not have."""
+    number = float(text)
+    if not math.isfinite(number):
+        raise ValueError(text)
+    return number
+
+
+def _encode(message: Mapping[str, Any]) -> bytes:
+    return json.dumps(message, separators=(",", ":")).encode()

@@ -1,0 +1,70 @@
+"""Checks about once a second which neighbours respond, and tells other parts of the router.
+
+One timer serves all connections; without connections there is none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Container, Iterable
+
+from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.router.mesh.failure_detector import FailureDetector
+
+log = logging.getLogger(__name__)
+
+
+class NeighbourMonitor:
+    """Call `watch` when there may be a new connection."""
+
+    def __init__(
+        self,
+        silences: Callable[[Container[PeerName]], Iterable[tuple[PeerName, float, int]]],
+        nickname_of: Callable[[PeerName], str],
+        *,
+        on_silent: Callable[[frozenset[PeerName]], None],
+        on_change: Callable[[frozenset[PeerName]], None],
+        while_silent: Callable[[frozenset[PeerName]], None],
+    ) -> None:
+        """silences: what FailureDetector needs to know, except about the given neighbours.
+        on_silent: gets those that just stopped responding.
+        on_change: gets all that do not respond, whenever that changes.
+        while_silent: gets them about once a second.
+        """
+        self._silences = silences
+        self._nickname_of = nickname_of
+        self._on_silent = on_silent
+        self._on_change = on_change
+        self._while_silent = while_silent
+        self._detector = FailureDetector()
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_stopped = False
+
+    def watch(self) -> None:
+        """Check now and from time to time, unless that goes on already."""
+        if self._timer is None and not self._is_stopped:
+            self._check()
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _check(self) -> None:
+        loop = asyncio.get_running_loop()
+        before = self._detector.silent
+        began = loop.time()
+        delay_s = self._detector.check(self._silences(self._detector.list_recent(began)), began)
+        self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
+        now = self._detector.silent
+        if now != before:
+            self._on_change(now)
+        if found := now - before:
+            hosts = ", ".join(
+                f"{format_peer_name(name)}({self._nickname_of(name)})" for name in sorted(found)
+            )
+            log.info("no response for 2 s: forgetting the MAC addresses of containers on %s", hosts)
+            self._on_silent(found)
+        if now:
+            self._while_silent(now)

@@ -1,1 +1,0 @@
-"""The sleeve process: a child of the router that carries the frames which the kernel cannot."""

@@ -1,8 +1,0 @@
-"""`python -m weave_cli.router.sleeve`: the sleeve process; only the router starts it."""
-
-import sys
-
-from weave_cli.router.sleeve.program import main
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,1 @@
+"""Types of the router's report, and functions that interpret it."""

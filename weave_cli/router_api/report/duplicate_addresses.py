@@ -1,0 +1,36 @@
+"""The inquiry that asks other hosts whether they use certain addresses. No I/O.
+
+The allocator keeps its own addresses unique. It does not know those that Docker assigns, or fixed ones
+outside its range.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from weave_cli.base.escaping import escape_line
+from weave_cli.net.addresses import format_address
+
+IN_USE: Final = "in-use"
+#: Per inquiry; keeps the URL and the message within their size limits.
+MAX_ADDRESSES: Final = 80
+
+#: How to get addresses that are unique on all hosts.
+UNIQUE_ADDRESSES_HINT: Final = (
+    "use the network 'weave' or one from 'weave network create' (in a Compose file: 'external: true'),"
+    " or create the network with another --ip-range on each host"
+)
+
+
+def make_key(bridge: str, address: int) -> str:
+    """Identifies an address in a network: a network's bridge has the same name on all hosts."""
+    return f"{bridge}/{format_address(address)}"
+
+
+def read_users(responses: Iterable[Mapping[str, Any]], keys: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Pairs of a key and the name of a host that uses the address. Ignores invalid responses."""
+    for response in responses:
+        match response:
+            case {"name": str(name), "nickname": nickname, "content": {"inUse": list(used)}}:
+                yield from ((key, escape_line(nickname or name)) for key in keys if key in used)
