@@ -40,8 +40,8 @@ def main(arguments: list[str]) -> None:
         sys.exit(f"make deb: install {', '.join(absent)} first; see docs/install.md")
     try:
         package = build(chosen.directory, f"{__version__}-{chosen.revision}", chosen.maintainer)
-    except subprocess.CalledProcessError as problem:
-        sys.exit(f"make deb: {Path(problem.cmd[0]).name} failed with status {problem.returncode}")
+    except subprocess.CalledProcessError as error:
+        sys.exit(f"make deb: {Path(error.cmd[0]).name} failed with status {error.returncode}")
     sys.stdout.write(f"{package}\n")
 
 

@@ -27,7 +27,7 @@ from tests.bench import (
 )
 from tests.bench import bench_isolated_networks as bench_isolated_networks
 from tests.bench.docker_hosts import Hosts, docker_hosts, restore, take_on
-from tests.bench.measure import NOISE, BenchProblem, Row, prepare_process, render
+from tests.bench.measure import NOISE, BenchError, Row, prepare_process, render
 
 _ALONE: Final[dict[str, Callable[[], list[Row]]]] = {
     "weaveDNS": bench_dns.take,
@@ -57,8 +57,8 @@ def main() -> int:
             for name, take in _ON_HOSTS.items():
                 problems.append(_add(rows, name, partial(take_on, hosts, take)))
                 restore(hosts)
-    except BenchProblem as problem:
-        problems.append(f"lab hosts: {problem}")
+    except BenchError as error:
+        problems.append(f"lab hosts: {error}")
     print(render(rows))
     print(NOISE)
     print(f"Took {time.monotonic() - begun:.0f} s.")
@@ -73,8 +73,8 @@ def _add(rows: list[Row], name: str, take: Callable[[], list[Row]]) -> str | Non
     print(f"measuring: {name}", file=sys.stderr, flush=True)
     try:
         rows.extend(take())
-    except BenchProblem as problem:
-        return f"{name}: {problem}"
+    except BenchError as error:
+        return f"{name}: {error}"
     return None
 
 

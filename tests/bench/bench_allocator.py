@@ -21,7 +21,7 @@ from typing import Final
 
 from aiohttp import web
 
-from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_alone, spread
 from tests.bench.routers import Node, nodes
 from weave_cli.base.names import HTTP_ADDRESS
 from weave_cli.daemon.sqlite_wal import reserve_log
@@ -80,7 +80,7 @@ def _requests_per_second(node: Node, address: str, method: str, path: str) -> fl
     load = [sys.executable, "-m", "tests.bench.http_load", address, method, path, str(_REQUESTS)]
     done = subprocess.run([*node.entry, *load], capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise BenchProblem(f"{method} {path}: {done.stderr.strip()}")
+        raise BenchError(f"{method} {path}: {done.stderr.strip()}")
     return float(done.stdout)
 
 
@@ -114,7 +114,7 @@ def _idle_server(node: Node) -> Iterator[None]:
     try:
         assert server.stdout is not None
         if not server.stdout.readline():
-            raise BenchProblem("the idle aiohttp server did not start")
+            raise BenchError("the idle aiohttp server did not start")
         yield
     finally:
         server.terminate()

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY
-from tests.bench.measure import BenchProblem, Row, run_alone
+from tests.bench.measure import BenchError, Row, run_alone
 from tests.lab import engines, needs
 from tests.lab.box import BoxBroken
 from tests.lab.hosts import EngineSilent, Lab, LabHost
@@ -51,16 +51,16 @@ class _Start:
 
 
 def take(versions: tuple[str, ...] = engines.VERSIONS, *, has_before: bool = True) -> list[Row]:
-    """The rows of all engines. Raises BenchProblem."""
+    """The rows of all engines. Raises BenchError."""
     if reason := needs.unmet():
-        raise BenchProblem(reason)
+        raise BenchError(reason)
     rows = []
     for version in versions:
         try:
             with Lab(engines.prepare(version)) as lab:
                 rows += _take(lab.host(1), version, has_before=has_before)
-        except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as problem:
-            raise BenchProblem(f"engine {version}: {problem}") from problem
+        except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as error:
+            raise BenchError(f"engine {version}: {error}") from error
     return rows
 
 

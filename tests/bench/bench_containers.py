@@ -18,7 +18,7 @@ from typing import Final
 
 from tests.bench.docker_hosts import time_on
 from tests.bench.growth import Figures, render_growth
-from tests.bench.measure import BenchProblem, prepare_process
+from tests.bench.measure import BenchError, prepare_process
 from tests.lab import engines, needs
 from tests.lab.box import BoxBroken
 from tests.lab.hosts import EngineSilent, Lab, LabHost
@@ -101,8 +101,8 @@ def main() -> None:
             bridge = {f"bridge {count}": measure(host, count, "plain") for count in arguments.containers}
             host.run("weave launch", timeout=300)
             ours = {f"weave {count}": measure(host, count, "weave") for count in arguments.containers}
-    except (BenchProblem, CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken) as problem:
-        raise SystemExit(f"not measured: {problem}") from problem
+    except (BenchError, CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken) as error:
+        raise SystemExit(f"not measured: {error}") from error
     print(render_growth("containers", ours | bridge))
 
 

@@ -23,7 +23,7 @@ from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_alone, spread
 from tests.fakes.directory import Everybody, NoNeighbours
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.registry import NameRegistry
@@ -104,14 +104,14 @@ def _measure(port: int, questions: Path, seconds: int) -> float:
     rate = re.search(r"Queries per second:\s+([\d.]+)", text)
     codes = re.search(r"Response codes:\s+(.*)", text)
     if not rate or not codes or codes[1] != "NOERROR " + codes[1].split()[1] + " (100.00%)":
-        raise BenchProblem(f"dnsperf is not content:\n{text}")
+        raise BenchError(f"dnsperf is not content:\n{text}")
     return float(rate[1])
 
 
 def _take_rates(runs: int, seconds: int) -> dict[str, list[float]]:
     """Answers per second of the echo and of each kind of question, in turns."""
     if not shutil.which("dnsperf"):
-        raise BenchProblem("dnsperf is not installed")
+        raise BenchError("dnsperf is not installed")
     wanted = {
         "1 name": [f"name0.{_DOMAIN} A"],
         "1000 names": [f"name{number}.{_DOMAIN} A" for number in range(1000)],

@@ -14,7 +14,7 @@ from typing import Final
 
 from tests.bench.bench_overlay import alternate_pings, path_in
 from tests.bench.docker_hosts import Hosts, time_on
-from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_streams, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_streams, spread
 from tests.lab import engines, needs
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.shell import CommandFailed
@@ -35,7 +35,7 @@ print(5000 / (time.perf_counter() - begun))
 
 def take(runs: int, seconds: int) -> list[Row]:
     if reason := needs.unmet():
-        raise BenchProblem(reason)
+        raise BenchError(reason)
     try:
         with Lab(engines.prepare(engines.DEFAULT)) as lab:
             hosts = lab.hosts(4)
@@ -46,8 +46,8 @@ def take(runs: int, seconds: int) -> list[Row]:
                 pair[0].run(f"weave launch {words}", timeout=120)
                 pair[1].run(f"weave launch --wait {words} {first}", timeout=120)
             return list(_measure(old, new, runs, seconds))
-    except (CommandFailed, engines.EngineMissing) as problem:
-        raise BenchProblem(str(problem)) from problem
+    except (CommandFailed, engines.EngineMissing) as error:
+        raise BenchError(str(error)) from error
 
 
 def _measure(old: Hosts, new: Hosts, runs: int, seconds: int) -> Iterator[Row]:

@@ -26,7 +26,7 @@ from typing import Final
 import dns.message
 
 from tests.bench.growth import Figures, render_growth
-from tests.bench.measure import BenchProblem, prepare_process
+from tests.bench.measure import BenchError, prepare_process
 from tests.bench.routers import GoNode, Node, nodes
 from tests.interop.go_version import WEAVER
 from tests.kernel.namespaces import udp_socket
@@ -121,7 +121,7 @@ def _rest(made: Sequence[Node], rest_s: float) -> Figures:
 
 
 def _kill(made: Sequence[Node]) -> Figures:
-    """One in twenty. Raises BenchProblem if the others lose names."""
+    """One in twenty. Raises BenchError if the others lose names."""
     count = len(made) - max(1, len(made) // 20)
     left, killed = made[:count], made[count:]
     ended = [_count_ended(node) for node in left]
@@ -160,7 +160,7 @@ def _wait_for_all(made: Sequence[Node], text: str) -> None:
         while text not in (page := node.ask(endpoints.get_status()).text):
             waited_s = time.monotonic() - begun
             if waited_s > _DEADLINE_S:
-                raise BenchProblem(f"no '{text}' after {_DEADLINE_S:.0f} s:\n{page}")
+                raise BenchError(f"no '{text}' after {_DEADLINE_S:.0f} s:\n{page}")
             time.sleep(max(0.05, waited_s / 20))
 
     wait(made[-1])
@@ -193,7 +193,7 @@ def _wait_for_name(resolvers: Sequence[socket.socket], name: str) -> None:
             if resolver.recv(4096)[6:8] != b"\0\0":  # the number of answers
                 break
             if time.monotonic() > deadline:
-                raise BenchProblem(f"{name} is not answered on all routers")
+                raise BenchError(f"{name} is not answered on all routers")
             time.sleep(0.001)
 
 
@@ -226,8 +226,8 @@ def main() -> None:
             for count in arguments.routers
             for label, kind in kinds.items()
         }
-    except BenchProblem as problem:
-        raise SystemExit(f"not measured: {problem}") from problem
+    except BenchError as error:
+        raise SystemExit(f"not measured: {error}") from error
     print(render_growth("routers", columns))
 
 

@@ -13,7 +13,7 @@ import time
 from typing import Final
 
 from tests.bench.growth import Figures, render_growth
-from tests.bench.measure import BenchProblem
+from tests.bench.measure import BenchError
 from tests.fakes.network import Station
 from tests.fakes.router_cores import RouterNetwork
 from weave_cli.router.ipam.allocator import InitialRing
@@ -45,7 +45,7 @@ def measure(count: int) -> Figures:
         )
 
     if not network.run_until(is_known_to_all, _DEADLINE_S):
-        raise BenchProblem(f"no full mesh of {count} after {_DEADLINE_S:.0f} simulated seconds")
+        raise BenchError(f"no full mesh of {count} after {_DEADLINE_S:.0f} simulated seconds")
     cpu_s, links = time.process_time() - spent, count * (count - 1) / 2
     return {
         "full mesh, simulated s": network.now - begun,
@@ -62,8 +62,8 @@ def main() -> None:
     arguments = parser.parse_args()
     try:
         columns = {str(count): measure(count) for count in arguments.peers}
-    except BenchProblem as problem:
-        raise SystemExit(f"not measured: {problem}") from problem
+    except BenchError as error:
+        raise SystemExit(f"not measured: {error}") from error
     print(render_growth("routers", columns))
 
 

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Final
 
 from tests.bench.docker_hosts import Hosts, launch, on_new_hosts
-from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_streams, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_streams, spread
 from tests.lab.hosts import LabHost
 
 _RUNS: Final = 11
@@ -95,13 +95,13 @@ def take(hosts: Hosts, runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
 
 
 def alternate_pings(one: Path, other: Path) -> tuple[list[float], list[float]]:
-    """Round trips of both in milliseconds, the groups in turns; raises BenchProblem without an answer."""
+    """Round trips of both in milliseconds, the groups in turns; raises BenchError without an answer."""
     trips: tuple[list[float], list[float]] = ([], [])
     for _ in range(_PING_GROUPS):
         trips[0].extend(one.round_trips())
         trips[1].extend(other.round_trips())
     if not trips[0] or not trips[1]:
-        raise BenchProblem("no ping was answered")
+        raise BenchError("no ping was answered")
     return trips
 
 
@@ -154,7 +154,7 @@ def await_our_rules(host: LabHost) -> None:
     deadline = time.monotonic() + 60
     while not host.run("iptables -S FORWARD 1").endswith("-j WEAVE-FORWARD"):
         if time.monotonic() > deadline:
-            raise BenchProblem(f"the router does not put its rules first on {host.name}")
+            raise BenchError(f"the router does not put its rules first on {host.name}")
         time.sleep(0.5)
 
 
@@ -166,7 +166,7 @@ def _wait_for_listener(host: LabHost, pid: str) -> None:
     deadline = time.monotonic() + 10
     while not host.run(f"nsenter -t {pid} -n ss -Hltn sport = :{_PORT}"):
         if time.monotonic() > deadline:
-            raise BenchProblem(f"iperf3 does not listen on {host.name}")
+            raise BenchError(f"iperf3 does not listen on {host.name}")
         time.sleep(0.05)
 
 

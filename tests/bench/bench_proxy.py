@@ -20,7 +20,7 @@ _ROUNDS: Final = 7
 _LOADS: Final = 5
 _CALLS: Final = 300
 _SIZE_MB: Final = int(os.environ.get("BENCH_PROXY_MB", "400"))
-_MOST_MB: Final = 100
+_MAX_MB: Final = 100
 _SOCKETS: Final = {"bare": "/var/run/docker.sock", "proxy": "/var/run/weave/weave.sock"}
 _IMAGE: Final = "/tmp/bench-image.tar"
 
@@ -63,8 +63,8 @@ def take(hosts: Hosts) -> list[Row]:
         Row(
             measure="memory of the proxy after all that",
             value=f"{highest_mb:.0f} MB",
-            target=f"< {_MOST_MB} MB",
-            is_met=highest_mb < _MOST_MB,
+            target=f"< {_MAX_MB} MB",
+            is_met=highest_mb < _MAX_MB,
         )
     )
     return rows

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY, Hosts, on_new_hosts, time_on
-from tests.bench.measure import BenchProblem, Row, alternate, paired_difference, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_difference, run_alone, spread
 from tests.lab.hosts import LabHost
 
 _PAIRS: Final = 10
@@ -97,7 +97,7 @@ def _idle_network(host: LabHost, *, pairs: int) -> Iterator[None]:
     try:
         wait = f"until grep -q ready {said}; do kill -0 {pid} || exit; sleep 0.1; done"
         if host.sh(f"timeout 30 bash -c '{wait}'").status != 0:
-            raise BenchProblem(f"the idle plugin did not start: {host.run(f'cat {said}')}")
+            raise BenchError(f"the idle plugin did not start: {host.run(f'cat {said}')}")
         create = f"docker network create --driver bench-idle --ipam-driver bench-idle --subnet {_IDLE_SUBNET}"
         host.run(f"{create} bench-idle")
         host.run(f"{create} --opt bare=yes bench-bare")

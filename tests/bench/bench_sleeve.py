@@ -30,7 +30,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, prepare_process, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, prepare_process, run_alone, spread
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.go_version import WEAVER
 from tests.interop.peers import GoPeer, OurPeer, Peer, wait_for_link
@@ -95,8 +95,8 @@ class Way:
             server.wait()
         try:
             rate: float = json.loads(said.stdout)["end"]["sum_received"]["bits_per_second"]
-        except (ValueError, KeyError) as problem:
-            raise BenchProblem(f"iperf3 to {self.target}: {said.stdout[-300:]}") from problem
+        except (ValueError, KeyError) as error:
+            raise BenchError(f"iperf3 to {self.target}: {said.stdout[-300:]}") from error
         return rate / 1e6
 
     def round_trips(self) -> list[float]:
@@ -129,7 +129,7 @@ class Way:
                 deadline = time.monotonic() + 5
                 while _received_bytes(arrived) < target:
                     if time.monotonic() > deadline:
-                        raise BenchProblem("frames got lost")
+                        raise BenchError("frames got lost")
                     time.sleep(0.001)
                 carried += _WINDOW * _LARGE_PAYLOAD
             return (self._cpu_seconds() - before) / (carried * 8 / 1e9)
@@ -139,7 +139,7 @@ class Way:
         command = ["ip", "netns", "exec", self.namespaces[1], "ss", "-Hltn", f"sport = {_PORT}"]
         while not subprocess.run(command, capture_output=True, text=True, check=True).stdout:
             if time.monotonic() > deadline:
-                raise BenchProblem("iperf3 does not listen")
+                raise BenchError("iperf3 does not listen")
             time.sleep(0.02)
 
     def _cpu_seconds(self) -> float:
@@ -292,7 +292,7 @@ def _sample_in(checkout: Path, kind: str, seconds: int) -> Sample:
     command = [sys.executable, "-m", __spec__.name, "--sample", kind, "--seconds", str(seconds)]
     said = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
     if said.returncode != 0:
-        raise BenchProblem(f"in {checkout}: {said.stderr[-300:]}")
+        raise BenchError(f"in {checkout}: {said.stderr[-300:]}")
     return Sample(*json.loads(said.stdout))
 
 
@@ -325,7 +325,7 @@ def _rows(
         ),
     ]
     if not trips[our] or (has_go and not trips[go]):
-        raise BenchProblem("no ping was answered")
+        raise BenchError("no ping was answered")
     middle = statistics.median(trips[our])
     rows.append(
         Row(

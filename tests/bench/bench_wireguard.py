@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
-from tests.bench.measure import BenchProblem, Row, alternate, paired_ratio, run_streams, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_streams, spread
 from tests.bench.two_hosts import our_way, way_by_hand
 from tests.sealed_overlay import sealed_overlay
 
@@ -26,9 +26,9 @@ _ROUND_TRIP_TARGET: Final = 1.05
 
 
 def take(runs: int, seconds: int) -> list[Row]:
-    """Throughput and round trip. Raises BenchProblem if the kernel has no WireGuard."""
+    """Throughput and round trip. Raises BenchError if the kernel has no WireGuard."""
     if sealed_overlay() != "wireguard":
-        raise BenchProblem("this kernel has no WireGuard")
+        raise BenchError("this kernel has no WireGuard")
     with ExitStack() as stack:
         ways = {
             "ours": stack.enter_context(our_way(overlay="wireguard", password=_PASSWORD)),
@@ -46,7 +46,7 @@ def take(runs: int, seconds: int) -> list[Row]:
             for name, found in trips.items():
                 found += ways[name].round_trips()
     if not all(trips.values()):
-        raise BenchProblem("no ping was answered")
+        raise BenchError("no ping was answered")
     tcp, times = (paired_ratio(rates["ours"], rates[name]) for name in ("by_hand", "sleeve"))
     ours, by_hand = (statistics.median(found) for found in trips.values())
     return [

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from tests.bench.measure import BenchProblem, Row
+from tests.bench.measure import BenchError, Row
 from tests.lab import engines, needs
 from tests.lab.box import BoxBroken
 from tests.lab.hosts import EngineSilent, Lab, LabHost
@@ -25,31 +25,31 @@ _WATCH_S: Final = 60.0
 
 @contextlib.contextmanager
 def docker_hosts() -> Iterator[Hosts]:
-    """Hosts with our image and nothing launched, gone with the context. Raises BenchProblem."""
+    """Hosts with our image and nothing launched, gone with the context. Raises BenchError."""
     if reason := needs.unmet():
-        raise BenchProblem(reason)
+        raise BenchError(reason)
     try:
         with Lab(engines.prepare(engines.DEFAULT)) as lab:
             one, other = lab.hosts(2)
             for host in (one, other):
                 host.run("weave setup", timeout=120)
             yield one, other
-    except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as problem:
-        raise BenchProblem(str(problem)) from problem
+    except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as error:
+        raise BenchError(str(error)) from error
 
 
 def on_new_hosts(take: Callable[[Hosts], list[Row]]) -> list[Row]:
-    """The rows of a bench that is run alone; raises BenchProblem."""
+    """The rows of a bench that is run alone; raises BenchError."""
     with docker_hosts() as hosts:
         return take_on(hosts, take)
 
 
 def take_on(hosts: Hosts, take: Callable[[Hosts], list[Row]]) -> list[Row]:
-    """The rows of one bench; what fails on a host is a BenchProblem."""
+    """The rows of one bench; what fails on a host is a BenchError."""
     try:
         return take(hosts)
-    except (CommandFailed, EngineSilent, BoxBroken) as problem:
-        raise BenchProblem(str(problem)) from problem
+    except (CommandFailed, EngineSilent, BoxBroken) as error:
+        raise BenchError(str(error)) from error
 
 
 def launch(hosts: Hosts, words: str = "") -> None:
@@ -63,13 +63,13 @@ def launch(hosts: Hosts, words: str = "") -> None:
 
 
 def restore(hosts: Hosts) -> None:
-    """Bring both hosts back to what docker_hosts gave; raises BenchProblem."""
+    """Bring both hosts back to what docker_hosts gave; raises BenchError."""
     try:
         for host in hosts:
             if host.clean():
                 host.run("weave setup", timeout=120)  # it is a new one
-    except (CommandFailed, EngineSilent, BoxBroken, OSError) as problem:
-        raise BenchProblem(f"the host cannot be restored: {problem}") from problem
+    except (CommandFailed, EngineSilent, BoxBroken, OSError) as error:
+        raise BenchError(f"the host cannot be restored: {error}") from error
 
 
 def time_on(host: LabHost, command: str) -> float:
@@ -99,8 +99,8 @@ class Watch:
         self._thread.start()
 
     def moment(self) -> float:
-        """The Unix time at which it did; raises BenchProblem when it did not in time."""
+        """The Unix time at which it did; raises BenchError when it did not in time."""
         self._thread.join()
         if not self._found:
-            raise BenchProblem(f"not seen: {self._what}")
+            raise BenchError(f"not seen: {self._what}")
         return self._found[0]

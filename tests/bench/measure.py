@@ -24,7 +24,7 @@ NOISE: Final = (
 )
 
 
-class BenchProblem(Exception):
+class BenchError(Exception):
     """A measure could not be taken; says why."""
 
 
@@ -66,12 +66,12 @@ def spread(values: Sequence[float], unit: str, digits: int = 0) -> str:
 
 
 def time_command(command: Sequence[str]) -> float:
-    """Milliseconds from start to end of a command that must succeed; raises BenchProblem."""
+    """Milliseconds from start to end of a command that must succeed; raises BenchError."""
     begun = time.perf_counter()
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     spent_ms = (time.perf_counter() - begun) * 1000
     if done.returncode != 0:
-        raise BenchProblem(f"{' '.join(command)}: status {done.returncode}: {done.stderr.strip()}")
+        raise BenchError(f"{' '.join(command)}: status {done.returncode}: {done.stderr.strip()}")
     return spent_ms
 
 
@@ -94,8 +94,8 @@ def run_alone(take: Callable[[], list[Row]]) -> None:
     prepare_process()
     try:
         rows = take()
-    except BenchProblem as problem:
-        raise SystemExit(f"not measured: {problem}") from problem
+    except BenchError as error:
+        raise SystemExit(f"not measured: {error}") from error
     print(render(rows))
     print(NOISE)
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, TypeVar
 
-from tests.bench.measure import BenchProblem
+from tests.bench.measure import BenchError
 from tests.interop.go_version import ENVIRONMENT, WEAVER
 from tests.kernel.namespaces import call_in
 from weave_cli.base.names import HTTP_ADDRESS
@@ -90,7 +90,7 @@ class Node:
     def wait_until_ready(self) -> tuple[float, float]:
         """When its API answered first and when it said that all is up, by time.perf_counter.
 
-        Raises BenchProblem with the router's last words.
+        Raises BenchError with the router's last words.
         """
         client = RouterClient(HTTP_ADDRESS)
         deadline = time.monotonic() + _START_S
@@ -104,20 +104,20 @@ class Node:
                     if status == 200:
                         return answered, time.perf_counter()
                 if time.monotonic() > deadline or (self._router and self._router.poll() is not None):
-                    raise BenchProblem(f"the router did not start: {self.log.strip()[-500:]}")
+                    raise BenchError(f"the router did not start: {self.log.strip()[-500:]}")
                 time.sleep(_POLL_S)
 
         return call_in(self.name, poll)
 
     def wait_until_connected(self) -> None:
-        """Return when the router's one connection is established; raises BenchProblem."""
+        """Return when the router's one connection is established; raises BenchError."""
         deadline = time.monotonic() + _CONNECT_S
         while True:
             page = call_in(self.name, lambda: RouterClient(HTTP_ADDRESS).get_status(["connections"])).text
             if " established " in page:
                 return
             if time.monotonic() > deadline:
-                raise BenchProblem(f"the routers did not connect: {page.strip()}")
+                raise BenchError(f"the routers did not connect: {page.strip()}")
             time.sleep(0.1)
 
     def stop_router(self) -> None:
@@ -157,9 +157,9 @@ class GoNode(Node):
 
 @contextlib.contextmanager
 def nodes(count: int, kind: type[Node] = Node) -> Iterator[list[Node]]:
-    """Namespaces on one bridge, gone with the context; raises BenchProblem when it cannot."""
+    """Namespaces on one bridge, gone with the context; raises BenchError when it cannot."""
     if os.geteuid() != 0:
-        raise BenchProblem("needs root, for network namespaces")
+        raise BenchError("needs root, for network namespaces")
     _remove_stale()
     hub = f"{_PREFIX}{os.getpid()}-hub"
     made = [kind(number) for number in range(1, count + 1)]
@@ -204,7 +204,7 @@ def _mac(number: int) -> str:
 def _ip(*words: str) -> None:
     done = subprocess.run(["ip", *words], check=False, capture_output=True, text=True)
     if done.returncode != 0:
-        raise BenchProblem(f"ip {' '.join(words)}: {done.stderr.strip()}")
+        raise BenchError(f"ip {' '.join(words)}: {done.stderr.strip()}")
 
 
 def _remove_stale() -> None:

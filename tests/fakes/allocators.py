@@ -312,8 +312,8 @@ class FakeAllocatorMesh:
                     allocator.on_broadcast(source, data, self.now)
                 else:
                     allocator.on_unicast(source, data, self.now)
-            except RemoteProtocolError as problem:  # ends a connection in the mesh
-                self.problems.append(f"{name & 0xFF} from {source & 0xFF}: {problem}")
+            except RemoteProtocolError as error:  # ends a connection in the mesh
+                self.problems.append(f"{name & 0xFF} from {source & 0xFF}: {error}")
 
         peer.do(receive)
 

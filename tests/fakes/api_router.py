@@ -16,7 +16,7 @@ import aiohttp
 from yarl import URL
 
 from weave_cli.base.control_socket import TcpChanges
-from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
@@ -192,7 +192,7 @@ class ApiRouter:
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[dict[str, Any]]:
         if want != "facts":
-            raise UsageProblem(f"nobody can be asked for {want!r}")
+            raise UsageError(f"nobody can be asked for {want!r}")
         return [{"name": "7a:42:00:00:00:02", "nickname": "host2", "content": {"mtu": 1450}}]
 
     async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:

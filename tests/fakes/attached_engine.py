@@ -10,7 +10,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 import requests
 from docker.errors import APIError, NotFound
 
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
@@ -119,7 +119,7 @@ class FakeDocker(AsyncDockerClient):
     ) -> T:
         await asyncio.sleep(0)
         if self.is_away:
-            raise DockerProblem("cannot reach Docker")
+            raise DockerError("cannot reach Docker")
         return function(self.engine.client, *arguments, **words)
 
     async def follow_events(

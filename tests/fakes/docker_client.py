@@ -432,5 +432,5 @@ def answer_quickly(engine: FakeEngine, path: str) -> tuple[int, Any]:
         if path.startswith("/plugins/"):
             return 200, api.inspect_plugin(path.split("/")[2])
         return 200, api.inspect_container(path.split("/")[2])
-    except NotFound as problem:
-        return 404, {"message": str(problem)}
+    except NotFound as error:
+        return 404, {"message": str(error)}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.plugin.protocol import host_link
 from weave_cli.plugin.veth_pairs import VethPairs
 
@@ -27,7 +27,7 @@ class FakeLinks(VethPairs):
         if self.hangs:
             await asyncio.Event().wait()
         if self.problem:
-            raise HostProblem(self.problem)
+            raise HostError(self.problem)
         self.made[endpoint_id] = mac or self.MAC
         return self.made[endpoint_id]
 

@@ -340,10 +340,10 @@ class FakeNetwork:
             )
             try:
                 end.node.check_introduction(features, end.address, end.outbound)
-            except RemoteProtocolError as problem:
-                self._close(end, str(problem), tell_node=False)
+            except RemoteProtocolError as error:
+                self._close(end, str(error), tell_node=False)
                 if end.outbound:
-                    end.node.dial_failed(end.address, str(problem), self.now)
+                    end.node.dial_failed(end.address, str(error), self.now)
                 self.drain(end.station)
                 return
             end.is_added = True

@@ -8,7 +8,7 @@ from tests.unit.router.datapath.forwarder.test_sleeve_forwarder import ADDRESS_A
 from weave_cli.base.names import pack_peer_name
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN
 
-_MOST_PAYLOAD = 65507
+_MAX_PAYLOAD = 65507
 
 
 def seeds() -> list[bytes]:
@@ -36,5 +36,5 @@ def check(data: bytes) -> None:
     assert all(len(frame) >= ETHERNET_HEADER_LEN for frame in host.bridge.written)
     if choice != 1:
         for _, _, frames in host.sent():
-            assert sum(len(one.frame) + 14 for one in frames) <= _MOST_PAYLOAD
+            assert sum(len(one.frame) + 14 for one in frames) <= _MAX_PAYLOAD
             assert all(one.source != A or one.destination != A for one in frames)

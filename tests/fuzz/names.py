@@ -63,8 +63,8 @@ def _check_again(registry: NameRegistry, data: bytes) -> None:
         for one in (registry, plain):
             try:
                 answers.append(one.on_gossip(data, _NOW + later) is None)
-            except RemoteProtocolError as problem:
-                answers.append(problem.message)
+            except RemoteProtocolError as error:
+                answers.append(error.message)
         assert answers[0] == answers[1]
         assert registry.entries() == plain.entries()
 

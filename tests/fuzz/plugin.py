@@ -81,8 +81,8 @@ def check(data: bytes) -> None:
         body[_KEYS[key % len(_KEYS)]] = _value(raw, 0)
     try:
         request = reader(body)
-    except WeaveError as problem:
-        assert str(problem)
+    except WeaveError as error:
+        assert str(error)
         return
     if isinstance(request, protocol.AddressRequest) and request.pool is not None:
         assert protocol.parse_pool_id(request.pool.id) == request.pool

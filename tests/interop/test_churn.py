@@ -23,8 +23,8 @@ from tests.kernel.programs import eventually
 
 _SECONDS: Final = float(os.environ.get("CHURN_SECONDS", "60"))
 _SEED: Final = int(os.environ.get("CHURN_SEED", "1"))
-_MOST_CUTS: Final = 3
-_MOST_NAMES: Final = 40
+_MAX_CUTS: Final = 3
+_MAX_NAMES: Final = 40
 #: Short cuts are survived, long ones end connections: heartbeats are missed after a minute.
 _CUT_S: Final = (2, 90)
 
@@ -47,11 +47,11 @@ class Unrest:
         for pair in [pair for pair, until in self.cuts.items() if until <= now]:
             self.heal(pair)
         what = self.rng.random()
-        if what < 0.05 and len(self.cuts) < _MOST_CUTS:
+        if what < 0.05 and len(self.cuts) < _MAX_CUTS:
             self._cut(now)
-        elif what < 0.5 and self.held and (what < 0.4 or len(self.held) >= _MOST_NAMES):
+        elif what < 0.5 and self.held and (what < 0.4 or len(self.held) >= _MAX_NAMES):
             self._let_go()
-        elif len(self.held) < _MOST_NAMES:
+        elif len(self.held) < _MAX_NAMES:
             self._take()
 
     def addresses(self) -> set[str]:

@@ -30,8 +30,8 @@ def call_in(namespace: str, function: Callable[[], T]) -> T:
                 if libc.setns(file.fileno(), _CLONE_NEWNET) != 0:
                     raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
             answers.append(function())
-        except BaseException as problem:
-            problems.append(problem)
+        except BaseException as error:
+            problems.append(error)
 
     thread = threading.Thread(target=run)
     thread.start()

@@ -11,7 +11,7 @@ import random
 import sys
 from typing import Any
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.logs import start_logging
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.datapath import DataPlane
@@ -90,8 +90,8 @@ async def run(name: int, linger_s: float) -> None:
     try:
         await plane.prepare()
         await plane.open()
-    except HostProblem as problem:
-        tell("problem", text=problem.message)
+    except HostError as error:
+        tell("problem", text=error.message)
         return
     tell("ready", mtu=plane.mtu)
     reader = asyncio.StreamReader()

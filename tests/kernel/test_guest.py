@@ -12,7 +12,7 @@ from typing import TypeVar
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace
@@ -154,13 +154,13 @@ def test_a_prefix_of_an_address_is_another_address(container: Container) -> None
 
 def test_what_failed_is_undone(container: Container) -> None:
     refused = Cidr(TWO.address, 33)
-    with pytest.raises(HostProblem, match=r"cannot add address 10\.2\.1\.2/33 to ethwe"):
+    with pytest.raises(HostError, match=r"cannot add address 10\.2\.1\.2/33 to ethwe"):
         container.attach(ONE, refused)
     container.from_host(lambda: restore_guest(container.pid, None))
     assert container.read() is None
     assert "vethwe" not in container.host.run("ip -o link")
     container.attach(ONE)
-    with pytest.raises(HostProblem):
+    with pytest.raises(HostError):
         container.attach(TWO, refused)
     container.from_host(lambda: restore_guest(container.pid, (ONE,)))
     assert container.read() == (ONE,)

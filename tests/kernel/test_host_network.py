@@ -14,7 +14,7 @@ from pyroute2.netlink.rtnl import RTMGRP_LINK
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.devices import veth
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.veth import (
@@ -61,8 +61,8 @@ def link(host: Host, name: str) -> dict[str, object]:
     return found
 
 
-def refusal(host: Host, config: HostNetworkConfig = CONFIG) -> HostProblem:
-    with pytest.raises(HostProblem) as caught:
+def refusal(host: Host, config: HostNetworkConfig = CONFIG) -> HostError:
+    with pytest.raises(HostError) as caught:
         ensure(host, config)
     return caught.value
 
@@ -234,13 +234,13 @@ def test_a_pair_has_the_mtu_that_the_bridge_gets_meanwhile(
 
 def test_a_pair_that_cannot_be_made_leaves_nothing(host: Host) -> None:
     ensure(host)
-    with pytest.raises(HostProblem, match="vethwg1"):
+    with pytest.raises(HostError, match="vethwg1"):
         call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1", mac="01:00:00:00:00:09"))
     assert call_in(host.namespace, lambda: list_links("vethw")) == []
 
 
 def test_a_pair_without_a_bridge_asks_for_a_launch(host: Host) -> None:
-    with pytest.raises(HostProblem, match=r"weave bridge not present\. Did you launch weave\?"):
+    with pytest.raises(HostError, match=r"weave bridge not present\. Did you launch weave\?"):
         call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1"))
 
 
@@ -268,7 +268,7 @@ def test_another_bridge_is_tied_to_ours_once_and_translated_no_more(host: Host) 
     assert ensure(host).rules_changed
     assert link(host, "weave-vxlan")["mtu"] == 1500, "what containers on the other bridge send"
     assert "-A WEAVE -o weave -j ACCEPT" in call_in(host.namespace, lambda: list_rules(DEFAULT, NAT))
-    with pytest.raises(HostProblem, match="there is no bridge nowhere"):
+    with pytest.raises(HostError, match="there is no bridge nowhere"):
         call_in(host.namespace, lambda: join_bridges("vethweblx", "vethwebgx", "nowhere"))
     call_in(host.namespace, tear_down)
     assert "vethweb" not in host.run("ip -o link")

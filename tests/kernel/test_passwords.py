@@ -19,7 +19,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.iptables import ensure_rules_without_router
 from weave_cli.host.firewall.rules import FirewallFacts
@@ -182,11 +182,11 @@ def test_forged_frames_in_clear_reach_no_container_of_a_sealed_network(
 
 def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, mocker: MockerFixture) -> None:
     host = underlay.host()
-    mocker.patch("weave_cli.host.network.ensure_rules", side_effect=HostProblem("no iptables"))
+    mocker.patch("weave_cli.host.network.ensure_rules", side_effect=HostError("no iptables"))
     config = make_network_config(
         DataPlaneSettings(name=PeerName(0x7A0000000001), mesh_port=6783, clear_sources=())
     )
-    with pytest.raises(HostProblem, match="no iptables"):
+    with pytest.raises(HostError, match="no iptables"):
         call_in(host.namespace, lambda: ensure_network(config))
     assert host.run("ip link show up type vxlan") == ""
 

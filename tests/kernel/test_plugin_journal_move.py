@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.plugin.journal import Journal
 
 _ADDRESSES = list(range(1, 50))
@@ -52,7 +52,7 @@ def test_move_on_a_full_disk(disk: Path, tmp_path: Path, was_killed: bool, has_d
         moved.parent.mkdir()
     _fill(disk)
     for _ in range(2):  # Docker starts the plugin again
-        with suppress(StoreProblem):  # it may refuse to start, but not start with less
+        with suppress(StoreError):  # it may refuse to start, but not start with less
             assert _read(moved) == _ADDRESSES
     for filler in disk.glob("filler*"):
         filler.unlink()

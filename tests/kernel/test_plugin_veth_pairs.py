@@ -12,7 +12,7 @@ import pytest
 from tests.fakes.until import until
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.interfaces import dump_interfaces
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin.journal import Journal
@@ -176,7 +176,7 @@ def test_missing_bridge_is_reported(underlay: Underlay, tmp_path: Path) -> None:
     host = underlay.host()
 
     async def scenario(links: VethPairs, _journal: Journal) -> None:
-        with pytest.raises(HostProblem, match="Did you launch weave"):
+        with pytest.raises(HostError, match="Did you launch weave"):
             await links.create(ENDPOINT, None)
 
     on_host(host, tmp_path, scenario)
@@ -220,7 +220,7 @@ def test_isolated_network_uses_its_own_bridge(underlay: Underlay, tmp_path: Path
         journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="shop", mtu=1300))
         journal.save_endpoint(ENDPOINT, "n1", "10.40.0.1/16")
         isolated_networks.is_there = False
-        with pytest.raises(HostProblem, match="no router"):
+        with pytest.raises(HostError, match="no router"):
             await links.create(ENDPOINT, None)
         isolated_networks.is_there = True
         await links.create(ENDPOINT, None)

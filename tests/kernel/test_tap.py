@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.namespaces import Host, Underlay, call_in
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.devices.bridge import ensure_bridge, get_bridge
 from weave_cli.host.devices.fdb import TapEntries
 from weave_cli.host.devices.tap import ensure_tap_port, is_tun_present, open_tap
@@ -94,7 +94,7 @@ def test_one_that_closes_soon_is_waited_for(host: Host) -> None:
 
 def test_something_else_of_that_name_is_told(host: Host) -> None:
     host.run("ip link add weave-tap type veth peer name other")
-    with pytest.raises(HostProblem, match="weave-tap") as caught:
+    with pytest.raises(HostError, match="weave-tap") as caught:
         call_in(host.namespace, open_tap)
     assert caught.value.hint == "Something else has that name: remove it with `ip link del weave-tap`."
 
@@ -102,7 +102,7 @@ def test_something_else_of_that_name_is_told(host: Host) -> None:
 def test_machine_without_the_driver_is_told(host: Host, tmp_path: Path) -> None:
     control = str(tmp_path / "tun")
     assert not is_tun_present(control)
-    with pytest.raises(HostProblem, match="cannot open") as caught:
+    with pytest.raises(HostError, match="cannot open") as caught:
         call_in(host.namespace, lambda: open_tap(control=control))
     assert caught.value.hint is not None and "modprobe tun" in caught.value.hint
 
@@ -149,7 +149,7 @@ def test_a_container_that_moves_here_takes_its_entry_over(host: Host, entries: T
 
 def test_refusals_are_told(host: Host, entries: TapEntries) -> None:
     host.run("ip link del weave")
-    with pytest.raises(HostProblem, match="cannot change the bridge's entries"):
+    with pytest.raises(HostError, match="cannot change the bridge's entries"):
         entries.put(MACS)
 
 

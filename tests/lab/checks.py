@@ -28,8 +28,8 @@ def until(condition: Callable[[], T], timeout: float, what: str, *, every: float
             if value:
                 return value
             last = value
-        except (AssertionError, CommandFailed) as problem:
-            last = problem
+        except (AssertionError, CommandFailed) as error:
+            last = error
         if time.monotonic() >= deadline:
             raise AssertionError(f"not within {timeout:g} s: {what}; last seen: {last}")
         time.sleep(max(every, min((time.monotonic() - began) / 4, 1)))

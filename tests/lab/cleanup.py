@@ -24,8 +24,8 @@ def remove_everything(host: LabHost) -> str | None:
     try:
         with closing(APIClient(f"unix://{host.outside('/run/docker.sock')}")) as docker:
             return _remove(host, docker) if _find(host, docker) else None
-    except DockerException as problem:
-        return str(problem)
+    except DockerException as error:
+        return str(error)
 
 
 def _remove(host: LabHost, docker: APIClient) -> str | None:

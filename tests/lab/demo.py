@@ -30,8 +30,8 @@ def main(arguments: list[str]) -> int:
             show(*lab.hosts(2))
         say("\nThe container on the other host answered, by name. Both hosts are removed again.")
         return 0
-    except (CommandFailed, EngineMissing, AssertionError) as problem:
-        say(f"\nThe demo failed: {problem}")
+    except (CommandFailed, EngineMissing, AssertionError) as error:
+        say(f"\nThe demo failed: {error}")
     except KeyboardInterrupt:
         say("\nInterrupted; everything is removed again.")
     return 1

@@ -99,8 +99,8 @@ def _fetch(version: str, releases: tuple[str, ...], root: Path) -> None:
             _expect(version, work / "root/usr/sbin/dockerd")
             os.rename(work / "root", root)
             return
-        except (EngineMissing, PackagesMissing) as problem:
-            problems.append(f"{release}: {problem}")
+        except (EngineMissing, PackagesMissing) as error:
+            problems.append(f"{release}: {error}")
         finally:
             shutil.rmtree(work, ignore_errors=True)
     raise EngineMissing(f"engine {version} cannot be had: {'; '.join(problems)}")
@@ -115,5 +115,5 @@ def _expect(version: str, dockerd: Path) -> None:
 def _ask_version(dockerd: Path) -> str:
     try:
         return subprocess.run([dockerd, "--version"], check=True, capture_output=True, text=True).stdout
-    except (OSError, subprocess.CalledProcessError) as problem:
-        raise EngineMissing(f"{dockerd} does not run: {problem}") from problem
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise EngineMissing(f"{dockerd} does not run: {error}") from error

@@ -66,8 +66,8 @@ def attack_tcp(address: str, rng: random.Random) -> None:
                     pass
             except (ConnectionResetError, BrokenPipeError):
                 pass
-            except OSError as problem:
-                if problem.errno != errno.ENOTCONN:  # refused before it was closed
+            except OSError as error:
+                if error.errno != errno.ENOTCONN:  # refused before it was closed
                     raise
 
 

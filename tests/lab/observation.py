@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 from tests.lab.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
 from tests.lab.hosts import LabHost
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, GUEST_LINK
 from weave_cli.base.plugin_sockets import follow
 from weave_cli.host.netlink.interfaces import dump_interfaces, read_mtu
@@ -67,8 +67,8 @@ class Observer:
             raise NotReadable(f"{self._host.name} is off")
         try:
             return self._observe()
-        except (OSError, http.client.HTTPException, HostProblem) as problem:
-            raise NotReadable(f"{self._host.name}: {problem!r}") from problem
+        except (OSError, http.client.HTTPException, HostError) as error:
+            raise NotReadable(f"{self._host.name}: {error!r}") from error
 
     def forget_taken(self, users: Mapping[str, str]) -> None:
         """A stopped container has lost its address if another one uses it; users: containers by address."""

@@ -95,8 +95,8 @@ class Runner:
             return ""
         try:
             result: Result = host.sh(step.command, timeout=_COMMAND_S)
-        except (BoxBroken, CommandFailed) as problem:  # the host may just be switched off
-            return str(problem)
+        except (BoxBroken, CommandFailed) as error:  # the host may just be switched off
+            return str(error)
         return "" if result.status == 0 else str(result)
 
     def _settle(self, steps: Round, before: Sequence[Host], limit: float) -> Sequence[Host]:
@@ -107,9 +107,9 @@ class Runner:
                 seen = [one.observe() for one in self._observers]
                 faults = [*find_faults(seen), *find_down(before, seen, {one.container for one in steps})]
                 problems = list(map(str, self._overdue(faults, began, limit)))
-            except NotReadable as problem:
+            except NotReadable as error:
                 seen, faults = [], []
-                problems = [str(problem)] if time.monotonic() - began > limit else []
+                problems = [str(error)] if time.monotonic() - began > limit else []
             if problems:
                 raise AssertionError(self._explain(problems))
             if seen and all(fault.rule in EVENTUAL for fault in faults):

@@ -55,8 +55,8 @@ def _until_answered(host: LabHost, command: str) -> None:
     def answered() -> bool:
         try:
             return ", 0% packet loss" in host.run(command)
-        except CommandFailed as problem:
-            raise AssertionError(problem) from problem
+        except CommandFailed as error:
+            raise AssertionError(error) from error
 
     until(answered, 10, command)
 

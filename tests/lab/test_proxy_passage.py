@@ -20,7 +20,7 @@ _VARIES: Final = re.compile(
 )
 #: Of the image that is loaded and the context that is built, in MiB; 1024 takes minutes.
 _SIZE: Final = int(os.environ.get("WEAVE_LAB_PROXY_MB", "60"))
-_MOST_KB: Final = 100_000
+_MAX_KB: Final = 100_000
 
 #: What is no request, a head that does not end, and silence; all at once. Bytes that begin with a letter may
 #: be a head that has not ended yet, and are waited for.
@@ -145,7 +145,7 @@ def check_large_bodies(host: LabHost) -> None:
     assert host.run(copied, timeout=240).endswith(wanted)
     sizes = {host.run(f"docker -H {where} save large:one | wc -c", timeout=240) for where in (_BARE, _PROXY)}
     assert len(sizes) == 1
-    assert highest_memory_kb(host) < _MOST_KB
+    assert highest_memory_kb(host) < _MAX_KB
     host.run(f"docker rm large; docker rmi -f large:one large:two; rm -r {_DATA}")
 
 

@@ -49,9 +49,9 @@ def test_docker_kernel_and_router_agree_after_random_steps(
         for steps in rounds_for(runner):
             runner.run(steps)
         runner.finish()
-    except AssertionError as problem:
+    except AssertionError as error:
         saved = tmp_path / "steps"
         saved.write_text(format_rounds(runner.rounds) + "\n")
-        problem.add_note(f"seed {_SEED}; the same steps again: WEAVE_LAB_STEPS_FILE={saved}")
+        error.add_note(f"seed {_SEED}; the same steps again: WEAVE_LAB_STEPS_FILE={saved}")
         raise
     sys.stdout.write(f"{sum(map(len, runner.rounds))} steps in {len(runner.rounds)} rounds\n")

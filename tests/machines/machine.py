@@ -134,8 +134,8 @@ class Machine:
         )
         try:
             return "\n".join(str(self.sh(question)) for question in questions) + f"\n{self.screen()}"
-        except (CommandFailed, MachineBroken, OSError) as problem:
-            return f"{problem}\n{self.screen()}"
+        except (CommandFailed, MachineBroken, OSError) as error:
+            return f"{error}\n{self.screen()}"
 
     def _power_on(self, disk: Path) -> None:
         """Start QEMU and connect to the agent."""
@@ -211,11 +211,11 @@ class Machine:
             try:
                 self._agent.connect(str(self._socket))
                 return
-            except OSError as problem:
+            except OSError as error:
                 assert self._process is not None
                 if self._process.poll() is not None or time.monotonic() > deadline:
                     log = self.console.with_suffix(".qemu").read_text()
-                    raise MachineBroken(f"QEMU did not start: {log}") from problem
+                    raise MachineBroken(f"QEMU did not start: {log}") from error
                 time.sleep(0.05)
 
     def _wait_for_boot(self) -> None:
@@ -237,8 +237,8 @@ class Machine:
             self._agent.settimeout(max(0.1, deadline - time.monotonic()))
             try:
                 received = self._agent.recv(1 << 20)
-            except TimeoutError as problem:
-                raise MachineBroken(f"{self.name} does not answer:\n{self.screen()}") from problem
+            except TimeoutError as error:
+                raise MachineBroken(f"{self.name} does not answer:\n{self.screen()}") from error
             if not received:
                 raise MachineBroken(f"{self.name} is gone:\n{self.screen()}")
             self._received += received

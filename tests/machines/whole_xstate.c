@@ -11,7 +11,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { XSTATE = 0x202, MOST_BYTES = 16384, SLOTS = 1 << 16 };
+enum { XSTATE = 0x202, MAX_BYTES = 16384, SLOTS = 1 << 16 };
 
 static struct {
     const void *buffer;
@@ -46,8 +46,8 @@ long ptrace(enum __ptrace_request request, ...)
     if ((request != PTRACE_GETREGSET && request != PTRACE_SETREGSET) || (uintptr_t)address != XSTATE)
         return syscall(SYS_ptrace, request, pid, address, data);
 
-    static unsigned char state[MOST_BYTES];
-    struct iovec whole = {state, MOST_BYTES};
+    static unsigned char state[MAX_BYTES];
+    struct iovec whole = {state, MAX_BYTES};
     struct iovec *part = data;
     if (syscall(SYS_ptrace, PTRACE_GETREGSET, pid, address, &whole) < 0)
         return -1;
@@ -62,7 +62,7 @@ long ptrace(enum __ptrace_request request, ...)
     }
     if (kept[slot].buffer == NULL) {
         kept[slot].buffer = part->iov_base;
-        kept[slot].state = malloc(MOST_BYTES);
+        kept[slot].state = malloc(MAX_BYTES);
     }
     kept[slot].size = whole.iov_len;
     memcpy(kept[slot].state, state, whole.iov_len);

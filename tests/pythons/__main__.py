@@ -38,8 +38,8 @@ def main(arguments: list[str]) -> int:
         parser.error(f"unknown: {', '.join(sorted(unknown))}")
     try:
         results = {name: _run(rows[name], shlex.split(chosen.pytest)) for name in chosen.rows or rows}
-    except (PythonMissing, debian.PackagesMissing) as problem:
-        parser.exit(1, f"{problem}\n")
+    except (PythonMissing, debian.PackagesMissing) as error:
+        parser.exit(1, f"{error}\n")
     for name, (status, seconds) in results.items():
         sys.stdout.write(f"{name}: {'passed' if status == 0 else 'FAILED'} in {seconds:.0f} s\n")
     return sum(status != 0 for status, _ in results.values())

@@ -56,8 +56,8 @@ def test_commands_of_a_page_are_accepted(page: Path) -> None:
             command.make_context(name, arguments)
         except click.exceptions.Exit:
             pass  # --help
-        except click.BadOptionUsage as problem:
+        except click.BadOptionUsage as error:
             # A sentence may name an option without a value.
-            assert "requires an argument" in problem.message and line.endswith(problem.option_name), line
-        except click.ClickException as problem:
-            pytest.fail(f"weave {line}: {problem.format_message()}")
+            assert "requires an argument" in error.message and line.endswith(error.option_name), line
+        except click.ClickException as error:
+            pytest.fail(f"weave {line}: {error.format_message()}")

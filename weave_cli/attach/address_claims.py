@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -53,20 +53,20 @@ def claim_addresses(
                 reporter.progress("waiting for an address")
                 try:
                     return api.allocate(subnet, ident=owner, check_alive=check_alive)
-                except NoAllocator as problem:
-                    raise UsageProblem(
+                except NoAllocator as error:
+                    raise UsageError(
                         "IP address allocation must be enabled to use 'net:'",
                         hint="Give a fixed address, or launch with --ipalloc-range.",
-                        code=problem.code,
-                    ) from problem
+                        code=error.code,
+                    ) from error
 
     cidrs: list[Cidr] = []
     for spec in specs:
         try:
             cidrs.append(_wait_and_retry(partial(claim, spec), reporter))
-        except RouterUnreachable as problem:
+        except RouterUnreachable as error:
             if isinstance(spec, FromSubnet) or not is_router_down(settings):
-                raise explain_unreachable(problem, settings) from problem
+                raise explain_unreachable(error, settings) from error
             assert isinstance(spec, Fixed)
             cidrs.append(spec.cidr)
     return tuple(cidrs)
@@ -94,13 +94,13 @@ def find_addresses(
 def check_still_owned(
     api: RouterClient, owner: str, specs: Sequence[AddressSpec], cidrs: Sequence[Cidr], settings: Settings
 ) -> None:
-    """Raise RouterProblem if `weave reset` released the addresses while this command waited."""
+    """Raise RouterError if `weave reset` released the addresses while this command waited."""
     for spec, cidr in zip(specs, cidrs, strict=True):
         if isinstance(spec, FromSubnet):
             with explained(settings):
                 is_owned = cidr in api.find_owned(owner, spec.subnet)
             if not is_owned:
-                raise RouterProblem(f"the address {cidr} was released meanwhile", hint="Try again.")
+                raise RouterError(f"the address {cidr} was released meanwhile", hint="Try again.")
 
 
 def warn_of_missing_addresses(
@@ -124,7 +124,7 @@ def release_all(api: RouterClient, owner: str, allocated: Sequence[Cidr], cidrs:
     for cidr in cidrs:
         try:
             api.release(owner, cidr.address)
-        except RouterProblem:
+        except RouterError:
             if cidr in allocated:
                 raise
 
@@ -134,7 +134,7 @@ def release_old_addresses(api: RouterClient, container_id: str, current: Collect
 
     Otherwise they stay allocated, and the plugin registers names for them.
     """
-    with suppress(RouterProblem):
+    with suppress(RouterError):
         for cidr in api.list_owned().get(container_id, ()):
             if cidr not in current:
                 api.release(container_id, cidr.address)
@@ -148,7 +148,7 @@ def find_obtained(api: RouterClient, owner: str, specs: Sequence[AddressSpec]) -
             case Fixed(cidr):
                 found.append(cidr)
             case FromSubnet(subnet):
-                with suppress(RouterProblem):
+                with suppress(RouterError):
                     found += api.find_owned(owner, subnet)
     return found
 
@@ -170,17 +170,17 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
 
     The plugin releases such addresses only a moment after the container was removed. A stopped container
     keeps addresses inside the allocation range for a while (see AddressReaper), but not others. Raises
-    RouterProblem if the address is in use.
+    RouterError if the address is in use.
     """
     try:
         api.claim(owner, cidr, check_alive=True)
     except RouterUnreachable:
         raise
-    except RouterProblem as problem:
-        held = _HELD.search(problem.message)
+    except RouterError as error:
+        held = _HELD.search(error.message)
         if held is None or not _is_dead(held[2], settings, is_outside=held[1] == _OUTSIDE):
             raise
-        with suppress(RouterProblem):  # the plugin may have released it already
+        with suppress(RouterError):  # the plugin may have released it already
             api.release(held[2], cidr.address)
         api.claim(owner, cidr, check_alive=True)
 
@@ -193,7 +193,7 @@ def _is_dead(container_id: str, settings: Settings, *, is_outside: bool) -> bool
 def with_ipv6(api: RouterClient, cidrs: Sequence[Cidr]) -> list[Cidr]:
     """These addresses, then the IPv6 addresses that go with them after `weave launch --ipv6`."""
     found = list(cidrs)
-    with suppress(RouterProblem):  # fixed addresses need no router
+    with suppress(RouterError):  # fixed addresses need no router
         found += (
             derive_address6(subnet, cidr.address) for cidr in cidrs if (subnet := api.find_subnet6(cidr))
         )

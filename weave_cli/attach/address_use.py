@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final, cast
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup, networks
@@ -147,7 +147,7 @@ def _list_waiting(api: RouterClient) -> Set[int]:
 
 def _read_claimed(owner: str, allocated: str) -> int:
     """The address as the container has it: it may be allocated as another one."""
-    with suppress(UsageProblem):
+    with suppress(UsageError):
         return parse_address(owner)
     return parse_address(allocated)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -40,7 +40,7 @@ def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
 
     subnet: of the containers.
     """
-    with suppress(HostProblem):
+    with suppress(HostError):
         trial = try_bridge(subnet) if has_foreign_filter() else BridgeTrial(passes=True)
         if not trial.passes:
             who = trial.dropper or "a firewall rule"
@@ -91,5 +91,5 @@ def firewall_facts(settings: Settings, exposures: tuple[Exposure, ...] = ()) -> 
 def _warn_on_failure(act: Callable[[], None], reporter: Reporter, code: NoticeCode) -> None:
     try:
         act()
-    except HostProblem as problem:
-        reporter.notice(f"WARNING: {problem.message}\n{problem.hint}", code)
+    except HostError as error:
+        reporter.notice(f"WARNING: {error.message}\n{error.hint}", code)

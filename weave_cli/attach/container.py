@@ -30,7 +30,7 @@ from weave_cli.attach.bridge import ensure_bridge
 from weave_cli.attach.dns import add_container_names, remove_container_names
 from weave_cli.attach.hosts_file import ExtraHost, read_linked, render_hosts, rewrite_hosts
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.interrupts import FINISHED, undoing, undone_by, uninterruptible
 from weave_cli.base.lock import host_lock, owner_lock
@@ -119,7 +119,7 @@ def _attach(
         with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
             if lookup.get_running(client, found.id).pid != found.pid:
-                raise HostProblem(
+                raise HostError(
                     f"Container {name} died",
                     hint="It was started again meanwhile; try again.",
                     code=Code.CONTAINER_DIED,
@@ -156,7 +156,7 @@ def find_present(
     """Specs of subnets that the container is in by a Docker network, with its address there.
 
     A second interface in the same subnet would answer ARP requests for the first one, and replies would leave
-    by either. Raises UsageProblem for another address in such a subnet.
+    by either. Raises UsageError for another address in such a subnet.
     """
     of_docker = {cidr.network: cidr for cidr in read_guest_of_docker(pid)}
     if not of_docker:
@@ -170,7 +170,7 @@ def find_present(
         if cidr is None:
             continue
         if isinstance(spec, Fixed) and spec.cidr != cidr:
-            raise UsageProblem(
+            raise UsageError(
                 f"{name} is on that network already, with {cidr}, and cannot have {spec.cidr} as well",
                 hint="Docker can replace the address: 'docker network disconnect', then"
                 " 'docker network connect --ip'.",
@@ -186,7 +186,7 @@ def _find_subnet(api: RouterClient, spec: AddressSpec) -> Cidr | None:
         return spec.cidr
     if spec.subnet is not None:
         return spec.subnet
-    with suppress(RouterProblem):
+    with suppress(RouterError):
         return api.default_subnet()
     return None
 
@@ -216,16 +216,16 @@ def naming_container(pid: int, name: str) -> Iterator[None]:
     """Turn kernel errors into errors that name the container, or say that it died."""
     try:
         yield
-    except (ProcessLookupError, HostProblem) as problem:
-        if not isinstance(problem, HostProblem) or not Path(f"/proc/{pid}").exists():
-            raise HostProblem(
+    except (ProcessLookupError, HostError) as error:
+        if not isinstance(error, HostError) or not Path(f"/proc/{pid}").exists():
+            raise HostError(
                 f"Container {name} died", hint=f"See 'docker logs {name}'.", code=Code.CONTAINER_DIED
-            ) from problem
-        raise HostProblem(
-            f"Failure during network configuration for container {name}:\n{problem.message}",
-            hint=problem.hint,
+            ) from error
+        raise HostError(
+            f"Failure during network configuration for container {name}:\n{error.message}",
+            hint=error.hint,
             code=Code.KERNEL,
-        ) from problem
+        ) from error
 
 
 def _rewrite_hosts(found: RunningContainer, cidrs: Sequence[Cidr], extra: Sequence[ExtraHost]) -> None:
@@ -248,22 +248,22 @@ def _undo_on_failure(
         is_ours = is_in_our_namespace(found.pid)
         before = None if is_ours else read_guest(found.pid)
     if is_ours:
-        raise HostProblem(
+        raise HostError(
             "Container is running in the host network namespace, and therefore cannot be\n"
             "connected to weave. Perhaps the container was started with --net=host.",
             code=Code.CONTAINER_ON_HOST,
         )
     try:
         yield before
-    except BaseException as problem:
-        with undoing(problem):
-            with suppress(HostProblem):
+    except BaseException as error:
+        with undoing(error):
+            with suppress(HostError):
                 restore_guest(found.pid, before)
             for cidr in find_obtained(api, found.id, specs):
                 if before is None or cidr not in before:
-                    with suppress(RouterProblem):
+                    with suppress(RouterError):
                         api.release(found.id, cidr.address)
-                    with suppress(RouterProblem):
+                    with suppress(RouterError):
                         api.remove_names(found.id, cidr.address)
         raise
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import HostProblem, RouterProblem
+from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.names import DEFAULT_DOMAIN
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -68,19 +68,19 @@ def make_dns_arguments(words: Sequence[str], settings: Settings, reporter: Repor
 
 
 def get_dns_address(settings: Settings) -> str:
-    """Where containers reach weaveDNS; raises HostProblem if Docker's bridge has no address."""
+    """Where containers reach weaveDNS; raises HostError if Docker's bridge has no address."""
     return find_dns_server(settings)[0]
 
 
 def find_dns_server(settings: Settings) -> tuple[str, int]:
     """Address and port of weaveDNS: the router's answer, or port 53 on Docker's bridge."""
-    with suppress(RouterProblem):
+    with suppress(RouterError):
         host, _, port = RouterClient(settings.http_address).send(get_dns_listener()).rpartition(":")
         if host != "0.0.0.0":
             return host, int(port)
     address = find_dns_address(settings.docker_bridge)
     if address is None:
-        raise HostProblem(
+        raise HostError(
             f"the bridge {settings.docker_bridge} has no address",
             hint="Is Docker running? Name its bridge in DOCKER_BRIDGE if it is another one.",
             code=Code.BRIDGE_MISSING,
@@ -100,20 +100,20 @@ def add_container_names(api: RouterClient, found: RunningContainer, cidrs: Seque
     """Register the container's names for the addresses, unless there is no router or no weaveDNS."""
     for fqdn in list_names(api, found):
         for cidr in cidrs:
-            with suppress(RouterProblem):
+            with suppress(RouterError):
                 api.add_name(found.id, cidr.address, fqdn, check_alive=True, is_hostname=fqdn == found.fqdn)
 
 
 def remove_container_names(api: RouterClient, container_id: str, cidrs: Sequence[Cidr]) -> None:
     """Remove all of its names for the addresses, which other containers may get now."""
     for cidr in cidrs:
-        with suppress(RouterProblem):
+        with suppress(RouterError):
             api.remove_names(container_id, cidr.address)
 
 
 def list_names(api: RouterClient, found: RunningContainer) -> tuple[str, ...]:
     domain = None
     if found.is_proxied:
-        with suppress(RouterProblem):
+        with suppress(RouterError):
             domain = api.find_domain()
     return found.list_names(domain)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.net.addresses import Cidr, format_address
 
 _DEFAULTS: Final = """
@@ -31,11 +31,11 @@ class ExtraHost:
 
 
 def parse_extra_host(text: str) -> ExtraHost:
-    """Parse `NAME:ADDRESS` as docker run does; the address may be IPv6. Raises UsageProblem."""
+    """Parse `NAME:ADDRESS` as docker run does; the address may be IPv6. Raises UsageError."""
     name, colon, address = text.partition(":")
     # A line break would inject further lines.
     if not (name and colon and address) or text.split() != [text]:
-        raise UsageProblem(
+        raise UsageError(
             f"bad format for add-host: {text!r}", hint="Use NAME:ADDRESS.", code=Code.BAD_ADDRESS
         )
     return ExtraHost(name, address)
@@ -90,7 +90,5 @@ def rewrite_hosts(path: Path, content: str, *, is_linked: bool = False) -> None:
         path.unlink()
         path.write_text(content)
         path.chmod(0o644)
-    except OSError as problem:
-        raise DockerProblem(
-            f"cannot write {path}, the container's /etc/hosts: {problem.strerror}"
-        ) from problem
+    except OSError as error:
+        raise DockerError(f"cannot write {path}, the container's /etc/hosts: {error.strerror}") from error

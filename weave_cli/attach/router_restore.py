@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from weave_cli.attach.address_use import list_attached, list_exposed, list_given_by_docker, warn_of_conflicts
 from weave_cli.attach.dns import add_container_names
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.cli.launch.name_transfer import restore_names
 from weave_cli.engine import lookup
@@ -82,6 +82,6 @@ def _claim(api: RouterClient, used: UsedAddress, reporter: Reporter) -> None:
     is_container = used.given_by is GivenBy.ATTACH
     try:
         api.claim(used.owner, used.cidr, check_alive=is_container, no_error_on_unknown=True)
-    except RouterProblem as problem:
-        if not any(words in problem.message for words in _CONFLICTS):
-            reporter.notice(f"WARNING: {used.user}: {problem.message}", NoticeCode.UNCLAIMED)
+    except RouterError as error:
+        if not any(words in error.message for words in _CONFLICTS):
+            reporter.notice(f"WARNING: {used.user}: {error.message}", NoticeCode.UNCLAIMED)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 _HEADERS_VARIABLE: Final = "DOCKER_CUSTOM_HEADERS"
 #: The keys that weave reads, with their types. The docker command accepts them in any case.
@@ -74,7 +74,7 @@ def find_current_context(config: Mapping[str, Any]) -> str | None:
 def find_headers(config: Mapping[str, Any], environment: Mapping[str, str]) -> Headers:
     """HTTP headers for each request to the engine, as authorization plugins and proxies before it want them.
 
-    DOCKER_CUSTOM_HEADERS replaces those of the file. Raises UsageProblem if it does not parse.
+    DOCKER_CUSTOM_HEADERS replaces those of the file. Raises UsageError if it does not parse.
     """
     given = environment.get(_HEADERS_VARIABLE)
     if given:
@@ -89,7 +89,7 @@ def _parse_headers(text: str) -> Headers:
 
     pairs = [field.partition("=") for field in next(csv.reader([text]))]
     if not all(name.strip() and equals for name, equals, _ in pairs):
-        raise UsageProblem(
+        raise UsageError(
             f"invalid value in {_HEADERS_VARIABLE}",
             hint="It takes NAME=VALUE pairs, separated by commas.",
             code=Code.BAD_SETTING,

@@ -20,7 +20,7 @@ from weave_cli.base.docker_client_config import (
     read_client_config,
 )
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 #: The context that has no files: it means DOCKER_HOST, or the socket of this machine.
 _NO_CONTEXT: Final = "default"
@@ -71,30 +71,30 @@ class Endpoint:
 
 
 def split_client_arguments(text: str) -> list[str]:
-    """The words of DOCKER_CLIENT_ARGS; raises UsageProblem for a quotation mark without its pair."""
+    """The words of DOCKER_CLIENT_ARGS; raises UsageError for a quotation mark without its pair."""
     if not text:
         return []
     import shlex  # imported here, as most have no such words
 
     try:
         return shlex.split(text)
-    except ValueError as problem:
+    except ValueError as error:
         hint = "It takes options of the docker command, quoted as in a shell."
-        raise _invalid(f"{text!r}: {problem}", hint) from problem
+        raise _invalid(f"{text!r}: {error}", hint) from error
 
 
-def _invalid(what: str, hint: str | None = None) -> UsageProblem:
-    return UsageProblem(f"invalid value in DOCKER_CLIENT_ARGS: {what}", hint=hint, code=Code.BAD_SETTING)
+def _invalid(what: str, hint: str | None = None) -> UsageError:
+    return UsageError(f"invalid value in DOCKER_CLIENT_ARGS: {what}", hint=hint, code=Code.BAD_SETTING)
 
 
 def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
     """Where DOCKER_CLIENT_ARGS, DOCKER_HOST, DOCKER_CONTEXT or docker's configuration lead.
 
-    Raises UsageProblem for words and files that do not parse, and for a context that is not there.
+    Raises UsageError for words and files that do not parse, and for a context that is not there.
     """
     given = _parse(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
     if "host" in given and "context" in given:
-        raise UsageProblem(
+        raise UsageError(
             "DOCKER_CLIENT_ARGS names both a host and a context",
             hint="Give -H or --context, not both.",
             code=Code.BAD_SETTING,
@@ -118,7 +118,7 @@ def find_config_warning(environment: Mapping[str, str]) -> str | None:
     """Why docker's config.json is ignored in whole or in part; None if it is valid or absent."""
     try:
         given = _parse(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
-    except UsageProblem:
+    except UsageError:
         return None  # commands that use Docker report that as an error
     return read_client_config(_configuration_directory(given, environment))[1]
 
@@ -189,7 +189,7 @@ def _read_context(name: str, configuration: Path | None) -> Endpoint:
     import hashlib
 
     directory = hashlib.sha256(name.encode()).hexdigest()
-    problem = UsageProblem(
+    problem = UsageError(
         f"there is no Docker context {name!r}", hint="'docker context ls' lists them.", code=Code.BAD_SETTING
     )
     if configuration is None:

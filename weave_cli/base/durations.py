@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 _UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 _PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h)")
@@ -18,9 +18,9 @@ def looks_like_duration(text: str) -> bool:
 
 
 def parse_duration(text: str) -> float:
-    """Seconds; raises UsageProblem that names the text."""
+    """Seconds; raises UsageError that names the text."""
     if not looks_like_duration(text):
-        raise UsageProblem(f"{text!r} is no length of time", hint="It looks like 30s, 2m or 1m30s.")
+        raise UsageError(f"{text!r} is no length of time", hint="It looks like 30s, 2m or 1m30s.")
     if _BARE.fullmatch(text):
         return float(text)
     return sum(float(number) * _UNITS_S[unit] for number, unit in _PART.findall(text))

@@ -27,31 +27,31 @@ class WeaveError(Exception):
             self.code = code
 
 
-class UsageProblem(WeaveError):
+class UsageError(WeaveError):
     """The caller's words are wrong: an unknown option, a value that does not parse."""
 
     code = Code.USAGE
 
 
-class DockerProblem(WeaveError):
+class DockerError(WeaveError):
     """Docker is absent, too old, refuses, or something of ours in it is not as it should be."""
 
     code = Code.DOCKER
 
 
-class RouterProblem(WeaveError):
+class RouterError(WeaveError):
     """The router is absent, does not answer, or refused a call."""
 
     code = Code.ROUTER
 
 
-class HostProblem(WeaveError):
+class HostError(WeaveError):
     """The kernel, its network or its firewall refused a change or lacks a feature."""
 
     code = Code.HOST
 
 
-class StoreProblem(WeaveError):
+class StoreError(WeaveError):
     """The database of the router or of the plugin cannot be read or written."""
 
     code = Code.STORE

@@ -113,8 +113,8 @@ def undone_by(undo: Callable[[], object]) -> Iterator[None]:
     """Take back what was begun if the block fails or is interrupted."""
     try:
         yield
-    except BaseException as problem:
-        with undoing(problem):
+    except BaseException as error:
+        with undoing(error):
             undo()
         raise
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
 
@@ -65,10 +65,10 @@ def _held(
     path = on_host(_PATH) if path is None else path
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    except OSError as problem:
-        raise HostProblem(
-            f"cannot open the lock {path}: {problem.strerror}", hint="Run weave as root."
-        ) from problem
+    except OSError as error:
+        raise HostError(
+            f"cannot open the lock {path}: {error.strerror}", hint="Run weave as root."
+        ) from error
     try:
         yield _take_or_wait(path, descriptor, take, byte, reporter)
     finally:

@@ -10,7 +10,7 @@ from typing import Final, NewType
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 PeerName = NewType("PeerName", int)
 
@@ -150,9 +150,9 @@ def find_network_id(device: str) -> str | None:
 def parse_peer_name(text: str) -> PeerName:
     """A peer name as a user or a peer writes it: six hex groups, or `::` for the missing ones.
 
-    Raises UsageProblem naming the text when it is no such thing.
+    Raises UsageError naming the text when it is no such thing.
     """
-    problem = UsageProblem(
+    problem = UsageError(
         f"invalid peer name: {text!r}",
         hint="A peer name looks like a MAC address: 7a:42:00:00:00:01.",
         code=Code.BAD_PEER_NAME,

@@ -14,7 +14,7 @@ from base64 import b64decode, b64encode
 from typing import BinaryIO, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import quote_argument
 
 #: Bytes; longer ones are some other file.
@@ -26,34 +26,34 @@ _TWO: Final = b"\0weave passwords, new and old: "
 def read_password_file(path: str) -> bytes:
     """The password's bytes, without the newline that editors put behind it.
 
-    Raises UsageProblem naming the file when it cannot be read, is empty, or is open to group or others.
+    Raises UsageError naming the file when it cannot be read, is empty, or is open to group or others.
     """
     try:
         with open(path, "rb") as file:
             mode = os.fstat(file.fileno()).st_mode
             if stat.S_IMODE(mode) & 0o077:
-                raise UsageProblem(
+                raise UsageError(
                     f"password file {path} is open to others (mode {stat.S_IMODE(mode):04o})",
                     hint=f"Make it its owner's alone: chmod 600 {quote_argument(str(path))}",
                     code=Code.BAD_PASSWORD,
                 )
             return read_password(file, f"password file {path}")
-    except OSError as problem:
-        raise UsageProblem(
-            f"cannot read password file {path}: {problem.strerror or problem}",
+    except OSError as error:
+        raise UsageError(
+            f"cannot read password file {path}: {error.strerror or error}",
             hint="Name a file that holds the password of the network and nothing else.",
             code=Code.BAD_PASSWORD,
-        ) from problem
+        ) from error
 
 
 def read_password(file: BinaryIO, what: str) -> bytes:
-    """The password in an open file that messages call `what`; raises UsageProblem when there is none."""
+    """The password in an open file that messages call `what`; raises UsageError when there is none."""
     data = file.read(_MAX_SIZE + 1)
     if len(data) > _MAX_SIZE:
-        raise UsageProblem(f"{what} is longer than {_MAX_SIZE} bytes", code=Code.BAD_PASSWORD)
+        raise UsageError(f"{what} is longer than {_MAX_SIZE} bytes", code=Code.BAD_PASSWORD)
     password = data.removesuffix(b"\n").removesuffix(b"\r")
     if not password:
-        raise UsageProblem(
+        raise UsageError(
             f"{what} is empty",
             hint="Without a password, launch without --password-file.",
             code=Code.BAD_PASSWORD,
@@ -62,12 +62,12 @@ def read_password(file: BinaryIO, what: str) -> bytes:
 
 
 def join_passwords(new: bytes, old: bytes | None) -> bytes:
-    """What `read_password` returns for a file with both; raises UsageProblem if they are too long for one."""
+    """What `read_password` returns for a file with both; raises UsageError if they are too long for one."""
     if old is None or old == new:
         return new
     joined = _TWO + b" ".join(map(b64encode, (new, old)))
     if len(joined) >= _MAX_SIZE:
-        raise UsageProblem("the two passwords are too long", code=Code.BAD_PASSWORD)
+        raise UsageError("the two passwords are too long", code=Code.BAD_PASSWORD)
     return joined
 
 

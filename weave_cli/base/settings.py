@@ -20,7 +20,7 @@ from weave_cli.base.docker_endpoint import (
     split_client_arguments,
 )
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import (
     DOCKER_BRIDGE,
     HTTP_ADDRESS,
@@ -137,7 +137,7 @@ class Settings:
 def read_settings(environment: Mapping[str, str] | None = None) -> Settings:
     """The settings in `environment` (default: that of this process).
 
-    Raises UsageProblem naming variable and value when a value does not parse.
+    Raises UsageError naming variable and value when a value does not parse.
     """
     words = _trim(os.environ if environment is None else environment)
     return Settings(
@@ -292,8 +292,8 @@ def plugin_look_s() -> int | None:
     return _number(os.environ, "WEAVE_PLUGIN_LOOK_S", lowest=1, highest=3600)
 
 
-def _invalid(name: str, text: str, hint: str) -> UsageProblem:
-    return UsageProblem(f"invalid value in {name}: {text!r}", hint=hint, code=Code.BAD_SETTING)
+def _invalid(name: str, text: str, hint: str) -> UsageError:
+    return UsageError(f"invalid value in {name}: {text!r}", hint=hint, code=Code.BAD_SETTING)
 
 
 def _container_name(words: Mapping[str, str]) -> str:

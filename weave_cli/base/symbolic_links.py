@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-_MOST_LINKS: Final = 40  # as the kernel has it
+_MAX_LINKS: Final = 40  # as the kernel has it
 
 
 def follow_links(path: str, root: str) -> str:
@@ -24,7 +24,7 @@ def follow_links(path: str, root: str) -> str:
             found.append(part)
             continue
         links += 1
-        if links > _MOST_LINKS:
+        if links > _MAX_LINKS:
             return path
         found = [] if target.startswith("/") else found
         waiting = [*(one for one in target.split("/") if one), *waiting]

@@ -15,7 +15,7 @@ import threading
 from typing import Final
 
 from weave_cli.base.error_codes import ExitStatus
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import adopt_environment
 from weave_cli.cli.output.console import tell, tell_problem
 from weave_cli.cli.root import run
@@ -31,9 +31,9 @@ def main() -> int:
     """Run the requested command and return its exit status."""
     try:
         request = read_request(lambda most: os.read(_STDIN, most))
-    except UsageProblem as problem:
-        tell_problem(problem)
-        return problem.exit_status
+    except UsageError as error:
+        tell_problem(error)
+        return error.exit_status
     adopt_environment(request.environment, root=_HOST_ROOT)
     attach_terminals(request.terminals, request.input)
     try:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 
 class Entry(NamedTuple):
@@ -141,9 +141,9 @@ def suggest_command(name: str) -> str | None:
     return None if meant is None else f"weave {meant}"
 
 
-def unknown_command(name: str) -> UsageProblem:
+def unknown_command(name: str) -> UsageError:
     """The error for a command that does not exist."""
     meant = suggest_command(name)
     suggestion = f"Did you mean '{meant}'?\n" if meant else ""
     hint = f"{suggestion}Run 'weave --help' for a list of commands."
-    return UsageProblem(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)
+    return UsageError(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)

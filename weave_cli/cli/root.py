@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NoReturn
 import click
 
 from weave_cli.base.error_codes import Code, ExitStatus
-from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.interrupts import Interrupted
 from weave_cli.base.settings import wants_trace
 from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, help_option
@@ -31,8 +31,8 @@ class CommandTree(click.Group):
         ctx.meta[ARGUMENTS] = tuple(args)
         try:
             return super().parse_args(ctx, args)
-        except click.UsageError as problem:
-            problem.ctx = problem.ctx or ctx
+        except click.UsageError as error:
+            error.ctx = error.ctx or ctx
             raise
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -69,7 +69,7 @@ class CommandTree(click.Group):
 
 def _refuse_missing(context: click.Context) -> NoReturn:
     if get_output(context).is_json:
-        raise UsageProblem("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
+        raise UsageError("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
     tell(context.get_help())
     context.exit(ExitStatus.FAILURE)
 
@@ -133,10 +133,10 @@ def run(arguments: Sequence[str]) -> int:
         # The reader is gone. The interpreter flushes stdout once more when it exits.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return ExitStatus.FAILURE
-    except OSError as problem:
+    except OSError as error:
         # The interpreter flushes stdout once more when it exits, which would fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        tell(f"cannot write output: {problem.strerror or problem}")
+        tell(f"cannot write output: {error.strerror or error}")
         return ExitStatus.FAILURE
 
 
@@ -151,14 +151,14 @@ def _run(arguments: Sequence[str], output: Output) -> int:
     try:
         status = weave.main(list(arguments), prog_name="weave", standalone_mode=False, obj=output)
         return status if isinstance(status, int) else ExitStatus.SUCCESS
-    except click.UsageError as problem:
+    except click.UsageError as error:
         # click may fail before it has parsed --output.
         output.is_json = output.is_json or asks_for_json(arguments)
-        _report_usage_error(problem, output)
-    except WeaveError as problem:
+        _report_usage_error(error, output)
+    except WeaveError as error:
         output.is_json = output.is_json or asks_for_json(arguments)
-        output.fail(problem)
-        return problem.exit_status
+        output.fail(error)
+        return error.exit_status
     except (click.Abort, KeyboardInterrupt):
         output.fail(WeaveError("interrupted", code=Code.INTERRUPTED))
         return ExitStatus.INTERRUPTED
@@ -167,9 +167,9 @@ def _run(arguments: Sequence[str], output: Output) -> int:
     except Interrupted as end:
         output.fail(WeaveError(f"interrupted: {end.outcome}", code=Code.INTERRUPTED))
         return end.status
-    except UnicodeEncodeError as problem:
-        word = ascii(problem.object[problem.start : problem.end])
-        output.fail(UsageProblem(f"argument is not valid UTF-8: {word}"))
+    except UnicodeEncodeError as error:
+        word = ascii(error.object[error.start : error.end])
+        output.fail(UsageError(f"argument is not valid UTF-8: {word}"))
     except Exception as defect:  # users see a traceback only with WEAVE_DEBUG
         if output.is_json:
             output.fail(WeaveError(describe_defect(defect), hint=DEFECT_HINT, code=Code.DEFECT))
@@ -182,4 +182,4 @@ def _report_usage_error(problem: click.UsageError, output: Output) -> None:
     usage = None if problem.ctx is None else problem.ctx.get_usage()
     help_hint = None if problem.ctx is None else f"Try '{problem.ctx.command_path} --help'."
     hint = "\n".join(line for line in (usage, help_hint) if line)
-    output.fail(UsageProblem(problem.format_message(), hint=hint or None))
+    output.fail(UsageError(problem.format_message(), hint=hint or None))

@@ -45,9 +45,9 @@ def run_daemon(
         options = read_options(arguments, settings)
         start_logging(options.log_level)
         asyncio.run(run(options, settings))
-    except WeaveError as problem:
-        log_fatal(problem)
-        return problem.exit_status
+    except WeaveError as error:
+        log_fatal(error)
+        return error.exit_status
     return 0
 
 
@@ -58,8 +58,8 @@ def supervise(name: str, run: Callable[[], Awaitable[None]]) -> asyncio.Task[Non
         while True:
             try:
                 await run()
-            except WeaveError as problem:
-                log.error("%s: %s", name, problem)
+            except WeaveError as error:
+                log.error("%s: %s", name, error)
             except Exception:
                 log.exception("%s failed; it starts again in %.0f s", name, _RESTART_S)
             await asyncio.sleep(_RESTART_S)

@@ -14,7 +14,7 @@ from typing import Final
 INTERVAL_S: Final = 30.0
 _LINES: Final = 3
 #: What is told apart at once; all others are of one kind.
-_MOST_KINDS: Final = 64
+_MAX_KINDS: Final = 64
 
 
 _VALUE: Final = re.compile(r"[^A-Za-z -]")
@@ -44,7 +44,7 @@ class RateLimitedLog:
     def tell(self, kind: str, text: str) -> None:
         """Kind: who did it, for one; it may be anything, and as often as a stranger likes."""
         if kind not in self._kinds:
-            kind = kind if len(self._kinds) < _MOST_KINDS else ""
+            kind = kind if len(self._kinds) < _MAX_KINDS else ""
         found = self._kinds.get(kind)
         if found is None:
             found = self._kinds[kind] = _Kind()

@@ -34,9 +34,9 @@ async def keep_socket(
             await listen()
             log.warning("%s was removed: listening there again", path.removeprefix(host_root() or ""))
             last_problem = ""
-        except (WeaveError, OSError) as problem:
+        except (WeaveError, OSError) as error:
             directory = os.path.dirname(path)
-            text = str(problem)
+            text = str(error)
             if _is_removed(directory):
                 text = (
                     f"directory {directory} was removed on the host, and this container still has the old one"

@@ -43,5 +43,5 @@ def reserve_log(database: sqlite3.Connection, path: str | os.PathLike[str]) -> N
                 # Real zeros: blocks that were only promised would cost as much as a longer file.
                 file.write(bytes(_LOG_BYTES - length))
                 os.fsync(file.fileno())
-    except OSError as problem:
-        log.info("%s-wal grows as it is used: %s", os.fspath(path), problem.strerror)
+    except OSError as error:
+        log.info("%s-wal grows as it is used: %s", os.fspath(path), error.strerror)

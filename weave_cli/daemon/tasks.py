@@ -75,8 +75,8 @@ async def in_thread(function: Callable[[], T], name: str) -> T:
     def run() -> None:
         try:
             result = function()
-        except Exception as problem:
-            answer = partial(future.set_exception, problem)
+        except Exception as error:
+            answer = partial(future.set_exception, error)
         else:
             answer = partial(future.set_result, result)
         with suppress(RuntimeError):  # the loop has been closed

@@ -14,7 +14,7 @@ from typing import Final
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import HostProblem, WeaveError
+from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -44,7 +44,7 @@ def _find_own_content() -> str | None:
     """None on a machine that cannot build the image."""
     try:
         return content_id()
-    except HostProblem:
+    except HostError:
         return None
 
 

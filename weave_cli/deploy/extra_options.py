@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_variable
 
 _UNITS: Final = {"": 1, "b": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
@@ -125,7 +125,7 @@ _VALUED: Final = ("--publish", "--expose", "--net", "--network")
 
 
 def parse_extra_options(variable: str, text: str) -> ExtraOptions:
-    """Raises UsageProblem naming the invalid option."""
+    """Raises UsageError naming the invalid option."""
     try:
         words = iter(shlex.split(text))
     except ValueError as problem:
@@ -163,7 +163,7 @@ def resolve_variables(environment: Mapping[str, str]) -> dict[str, str]:
     """Append the value of each `-e NAME` to its variable, for a command that runs in another environment."""
     resolved = dict(environment)
     for variable in environment.keys() & _VARIABLES:
-        with suppress(UsageProblem):  # the command that uses the variable reports it
+        with suppress(UsageError):  # the command that uses the variable reports it
             passed = parse_extra_options(variable, environment[variable]).environment
             resolved[variable] += "".join(f" -e {shlex.quote('='.join(pair))}" for pair in passed.items())
     return resolved
@@ -183,8 +183,8 @@ def _pairs(texts: list[str] | tuple[str, ...]) -> dict[str, str]:
     return {name: value for name, _, value in split}
 
 
-def _bad(variable: str, word: str, reason: str) -> UsageProblem:
-    return UsageProblem(
+def _bad(variable: str, word: str, reason: str) -> UsageError:
+    return UsageError(
         f"invalid value in {variable}: {word!r}: {reason}",
         hint=f"Supported options: {' '.join(_OPTIONS)}",
         code=Code.BAD_SETTING,

@@ -23,7 +23,7 @@ from urllib.parse import quote
 
 from weave_cli import __version__
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.extra_options import add_to_host_config, parse_extra_options
@@ -58,14 +58,14 @@ _MAX_INTERRUPTS: Final = 3  # interrupts until we stop waiting
 _OK, _CREATED, _NO_CONTENT = 200, 201, 204
 
 
-class HelperConnectionLost(DockerProblem):
+class HelperConnectionLost(DockerError):
     """The connection to the helper broke."""
 
 
 def run_in_helper(settings: Settings, image: str, request: HelperRequest, on_output: OnOutput) -> int:
     """Run a command in a new container and return its exit status; the container is removed.
 
-    Interrupts are forwarded to the helper, which cleans up. Raises DockerProblem if it cannot be started.
+    Interrupts are forwarded to the helper, which cleans up. Raises DockerError if it cannot be started.
     """
     with forwarded_signals() as caught:
         return _run_in_new(settings, _create(settings, image), request, on_output, caught)
@@ -89,7 +89,7 @@ def _run_in_new(
             return _read_status(answer)
     finally:
         if not is_started:
-            with suppress(DockerProblem):
+            with suppress(DockerError):
                 call(settings, "DELETE", f"/containers/{container_id}?force=1")
 
 
@@ -178,7 +178,7 @@ def _start(settings: Settings, container_id: str) -> None:
 def _expect(wanted: int, status: int, action: str, answer: Any) -> None:
     if status != wanted:
         reason = answer.get("message") if isinstance(answer, dict) else None
-        raise DockerProblem(
+        raise DockerError(
             f"cannot {action}: {reason or f'Docker answered with status {status}'}",
             hint="See the log of that Docker engine.",
         )
@@ -263,8 +263,8 @@ def _read_status(answer: http.client.HTTPResponse) -> int:
     try:
         found = json.loads(answer.read())
         return int(found["StatusCode"])
-    except (OSError, http.client.HTTPException, ValueError, KeyError) as problem:
+    except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
         raise HelperConnectionLost(
             "Docker closed the connection while a command was running in its helper container",
             hint="Check what the command has done, then try again.",
-        ) from problem
+        ) from error

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 LENGTH: Final = struct.Struct(">I")
 _LARGEST: Final = 1 << 24
@@ -49,10 +49,10 @@ def pack_request(request: HelperRequest) -> bytes:
 
 
 def read_request(read: Callable[[int], bytes]) -> HelperRequest:
-    """Read exactly one request with `read(most)`. Raises UsageProblem."""
+    """Read exactly one request with `read(most)`. Raises UsageError."""
     size = LENGTH.unpack(_read_exactly(read, LENGTH.size))[0]
     if size > _LARGEST:
-        raise UsageProblem("invalid request to the helper container")
+        raise UsageError("invalid request to the helper container")
     body = json.loads(_read_exactly(read, size))
     return HelperRequest(
         words=tuple(body["words"]),
@@ -67,6 +67,6 @@ def _read_exactly(read: Callable[[int], bytes], count: int) -> bytes:
     while len(found) < count:
         more = read(count - len(found))
         if not more:
-            raise UsageProblem("the command that started this helper container is gone")
+            raise UsageError("the command that started this helper container is gone")
         found += more
     return found

@@ -70,12 +70,12 @@ def create_managed(client: Docker, config: Mapping[str, Any], *, image: str) -> 
 
 
 def enable_managed(client: Docker) -> None:
-    """Returns once the plugin listens. Raises DockerProblem with Docker's message."""
+    """Returns once the plugin listens. Raises DockerError with Docker's message."""
     with docker_errors(f"enable plugin {SWARM_DRIVER}"):
         try:
             client.api.enable_plugin(SWARM_DRIVER, timeout=_CALL_LIMIT_S)
-        except APIError as problem:
-            if "already enabled" not in str(problem.explanation):
+        except APIError as error:
+            if "already enabled" not in str(error.explanation):
                 raise
 
 
@@ -86,8 +86,8 @@ def disable_managed(client: Docker) -> None:
             client.api.disable_plugin(SWARM_DRIVER, force=True)
         except NotFound:
             return
-        except APIError as problem:
-            if "already disabled" not in str(problem.explanation):
+        except APIError as error:
+            if "already disabled" not in str(error.explanation):
                 raise
 
 

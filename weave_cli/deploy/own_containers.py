@@ -18,7 +18,7 @@ from docker.utils import version_lt
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code, ExitStatus
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, STATE_VOLUME
 from weave_cli.base.settings import RESTARTED
 from weave_cli.deploy.extra_options import add_to_host_config
@@ -39,18 +39,18 @@ _NONRECURSIVE_SINCE: Final = "1.40"
 _START_LIMIT_S: Final = 60
 
 
-class NameTaken(DockerProblem):
+class NameTaken(DockerError):
     """A foreign container has one of weave's names."""
 
     exit_status = ExitStatus.NOT_RUNNING
     code = Code.NAME_TAKEN
 
 
-class AlreadyRunning(DockerProblem):
+class AlreadyRunning(DockerError):
     code = Code.ALREADY_RUNNING
 
 
-class Restarting(DockerProblem):
+class Restarting(DockerError):
     exit_status = ExitStatus.RESTARTING
     code = Code.RESTARTING
 
@@ -123,8 +123,8 @@ def remove_container(client: Docker, name_or_id: str) -> None:
             client.api.remove_container(name_or_id, force=True, v=True)
         except NotFound:
             return
-        except APIError as problem:
-            if problem.status_code != _CONFLICT or "already in progress" not in str(problem.explanation):
+        except APIError as error:
+            if error.status_code != _CONFLICT or "already in progress" not in str(error.explanation):
                 raise
 
 
@@ -157,8 +157,8 @@ def _conflict_ignored() -> Iterator[None]:
     """Docker answers so when something is in use, or not running."""
     try:
         yield
-    except APIError as problem:
-        if problem.status_code != _CONFLICT:
+    except APIError as error:
+        if error.status_code != _CONFLICT:
             raise
 
 

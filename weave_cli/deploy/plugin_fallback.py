@@ -34,9 +34,9 @@ def install_failfast_spec(reporter: Reporter, *, directory: Path | None = None) 
                 new = path.with_suffix(".new")
                 new.write_text(_specification(driver))
                 new.replace(path)
-    except OSError as problem:
+    except OSError as error:
         reporter.notice(
-            f"WARNING: cannot write to {place}: {problem.strerror}. Do not leave the plugin"
+            f"WARNING: cannot write to {place}: {error.strerror}. Do not leave the plugin"
             " stopped: Docker would wait 15 s for it at each call."
         )
 

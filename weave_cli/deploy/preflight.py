@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.reporter import Reporter
@@ -56,15 +56,15 @@ class NeededPort(NamedTuple):
 
 
 def check_machine(reporter: Reporter) -> None:
-    """Raise HostProblem without root or on another system than Linux; warn about an old kernel."""
+    """Raise HostError without root or on another system than Linux; warn about an old kernel."""
     if platform.system() != "Linux":
-        raise HostProblem(
+        raise HostError(
             f"weave cannot run on {platform.system()}",
             hint="Run it on the Linux host that Docker runs on.",
             code=Code.NOT_LINUX,
         )
     if os.geteuid() != 0:
-        raise HostProblem("weave must be run as root", hint="Try again with sudo.", code=Code.NOT_ROOT)
+        raise HostError("weave must be run as root", hint="Try again with sudo.", code=Code.NOT_ROOT)
     release = platform.release()
     if is_older(release, LOWEST_KERNEL):
         reporter.notice(
@@ -74,9 +74,9 @@ def check_machine(reporter: Reporter) -> None:
 
 
 def check_tun() -> None:
-    """Raise HostProblem without /dev/net/tun; Docker's own error would be hard to understand."""
+    """Raise HostError without /dev/net/tun; Docker's own error would be hard to understand."""
     if not is_tun_present(str(on_host(TUN_CONTROL))):
-        raise HostProblem(
+        raise HostError(
             f"this host has no {TUN_CONTROL}, which the router needs for overlay sleeve",
             hint="Load the kernel's module with `modprobe tun`, then launch again.",
             code=Code.KERNEL_FEATURE,
@@ -84,9 +84,9 @@ def check_tun() -> None:
 
 
 def check_ipv6(settings: Settings, *, has_password: bool) -> None:
-    """Raise HostProblem or UsageProblem if containers cannot have IPv6 addresses."""
+    """Raise HostError or UsageError if containers cannot have IPv6 addresses."""
     if not has_ipv6():
-        raise HostProblem(
+        raise HostError(
             "cannot give containers IPv6 addresses: the kernel of this host has no IPv6",
             hint="Boot it without ipv6.disable=1, or launch without --ipv6.",
             code=Code.KERNEL_FEATURE,
@@ -105,9 +105,9 @@ def check_ipv6(settings: Settings, *, has_password: bool) -> None:
 
 
 def check_host(address: str | None) -> None:
-    """Raise UsageProblem if --host names another host, such as a peer."""
+    """Raise UsageError if --host names another host, such as a peer."""
     if address is not None and not is_own_address(address):
-        raise UsageProblem(
+        raise UsageError(
             f"--host {address} is not an address of this host",
             hint="Peers are named without an option: 'weave launch PEER'.",
             code=Code.BAD_ADDRESS,
@@ -115,10 +115,10 @@ def check_host(address: str | None) -> None:
 
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
-    """Report what weaveDNS answers to other machines; raise UsageProblem for clients that it cannot have."""
+    """Report what weaveDNS answers to other machines; raise UsageError for clients that it cannot have."""
     address, allowed = options.dns_listen_address, options.dns_allow_recursion
     if allowed and is_ipv6(allowed):
-        raise UsageProblem(
+        raise UsageError(
             f"--dns-allow-recursion {allowed} has an IPv6 subnet, but weaveDNS listens on IPv4 only",
             hint="Give IPv4 subnets, such as 192.168.1.0/24.",
             code=Code.BAD_ADDRESS,
@@ -179,7 +179,7 @@ def check_port(needed: NeededPort) -> None:
         place = (
             f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
         )
-        raise HostProblem(
+        raise HostError(
             f"cannot use {place} for {needed.purpose}: in use by {owner}",
             hint=f"Stop that program, or {needed.instead}.",
             code=Code.PORT_IN_USE,
@@ -201,7 +201,7 @@ def check_range(given: str | None, reporter: Reporter) -> None:
     if given is None:
         network = find_network_id(device)
         removal = f" Or remove that Docker network: docker network rm {network}" if network else ""
-        raise HostProblem(
+        raise HostError(
             f"the default address range {wanted} overlaps with the route {route} of this host ({device})",
             hint=f"Choose another range with --ipalloc-range, the same one on all hosts.{removal}",
             code=Code.RANGE_OVERLAP,
@@ -226,17 +226,17 @@ def warn_of_overlap(cidr: Cidr, reporter: Reporter) -> None:
 
 
 def check_subnet(given: str | None, subnet: str | None) -> None:
-    """Raise UsageProblem if the default subnet is outside the allocation range."""
+    """Raise UsageError if the default subnet is outside the allocation range."""
     if subnet is None:
         return
     if given == "":
-        raise UsageProblem(
+        raise UsageError(
             f"--ipalloc-default-subnet {subnet} needs an allocation range",
             hint="Leave it out, or give --ipalloc-range.",
         )
     whole = parse_cidr(DEFAULT_RANGE if given is None else given)
     if not whole.network.overlaps(parse_cidr(subnet).network):
-        raise UsageProblem(
+        raise UsageError(
             f"the default subnet {subnet} does not overlap with the allocation range {whole}",
             hint="Give both --ipalloc-range and --ipalloc-default-subnet, the second inside the first.",
             code=Code.BAD_ADDRESS,
@@ -244,9 +244,9 @@ def check_subnet(given: str | None, subnet: str | None) -> None:
 
 
 def check_first_ring(given: str | None, init: str | None) -> None:
-    """Raise UsageProblem for --ipalloc-init without an allocation range."""
+    """Raise UsageError for --ipalloc-init without an allocation range."""
     if given == "" and init is not None:
-        raise UsageProblem(
+        raise UsageError(
             f"--ipalloc-init {init} needs an allocation range",
             hint="Leave it out, or give --ipalloc-range.",
         )
@@ -261,7 +261,7 @@ def find_overlap(wanted: Cidr) -> tuple[Cidr, str] | None:
 
 
 def check_peers(peers: Sequence[str], settings: Settings) -> None:
-    """Raise UsageProblem only for peers that the router would refuse as well."""
+    """Raise UsageError only for peers that the router would refuse as well."""
     names = []
     for host, _ in map(split_target, peers):
         if re.fullmatch(r"\d+(\.\d+)+", host):
@@ -295,15 +295,15 @@ def _check_names(names: Sequence[str]) -> None:
             resolve_host(name)
         except UnicodeError:
             raise _bad_peer(f"invalid peer name: {name}") from None
-        except OSError as problem:
-            if problem.errno == socket.EAI_NONAME:
+        except OSError as error:
+            if error.errno == socket.EAI_NONAME:
                 raise _bad_peer(f"lookup {name}: no such host") from None
             return  # at boot, the name server may be up by the time the router asks
 
 
-def _bad_peer(message: str) -> UsageProblem:
+def _bad_peer(message: str) -> UsageError:
     # Scripts see the same code whether we or the router refuse the peer.
-    return UsageProblem(
+    return UsageError(
         message,
         hint="Give the IP address of another host, or a name that resolves.",
         code=Code.START_FAILED,

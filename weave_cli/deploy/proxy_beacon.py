@@ -9,7 +9,7 @@ import socket
 from collections.abc import Iterable
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.escaping import is_plain_word
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
@@ -56,7 +56,7 @@ def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:
 
     try:
         found = fast_lookup.find_our_container(settings, PROXY_CONTAINER)
-    except DockerProblem:
+    except DockerError:
         return None
     if found is None or not (found.is_ours and found.is_running):
         return None
@@ -69,7 +69,7 @@ def _read_addresses(texts: Iterable[str]) -> tuple[str, ...] | None:
     for text in texts:
         try:
             address = str(parse_place(text))
-        except UsageProblem:
+        except UsageError:
             continue
         if is_plain_word(address.replace("[", "").replace("]", "")):
             found.append(address)

@@ -20,7 +20,7 @@ from docker.errors import APIError, NotFound
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE
 from weave_cli.base.settings import HOST_ROOT, Settings
 from weave_cli.deploy.helper_container import make_container_config
@@ -70,12 +70,12 @@ def _read_files(client: Docker, container_id: str) -> Iterator[tuple[str, str]]:
 def find_copied_image(client: Docker, copy: Copy) -> str:
     """The image that the container ran: its name, or its ID if a later build has taken the name.
 
-    Raises DockerProblem if it was removed.
+    Raises DockerError if it was removed.
     """
     for reference in (copy["config"]["Image"], copy["image_id"]):
         if lookup.find_image_id(client, reference) == copy["image_id"]:
             return str(reference)
-    raise DockerProblem(
+    raise DockerError(
         f"cannot start {copy['name']} again: its image was removed",
         hint="Run 'weave launch --resume' with the options of the last launch.",
         code=Code.IMAGE,
@@ -137,8 +137,8 @@ def start_copy(client: Docker, copy: Copy, image: str) -> None:
     with docker_errors(f"start {copy['name']} again"):
         try:
             made = _create(client, {**copy["config"], "Image": image}, copy["name"])
-        except APIError as problem:
-            if problem.status_code != _CONFLICT:
+        except APIError as error:
+            if error.status_code != _CONFLICT:
                 raise
             return
         for directory, archive in copy["files"]:

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem, RouterProblem, WeaveError
+from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
 
 if TYPE_CHECKING:
@@ -24,14 +24,14 @@ _START_S: Final = 5.0
 _POLL_S: Final = 0.1
 
 
-class RouterStopped(RouterProblem):
+class RouterStopped(RouterError):
     """The router's container exists, but does not run."""
 
     code = Code.ROUTER_STOPPED
 
 
 def call_router(call: Callable[[RouterClient], Answer], settings: Settings) -> Answer:
-    """Return the result of `call`; raises RouterProblem with the state of the router's container.
+    """Return the result of `call`; raises RouterError with the state of the router's container.
 
     Waits for a router that is just starting.
     """
@@ -41,9 +41,9 @@ def call_router(call: Callable[[RouterClient], Answer], settings: Settings) -> A
     while True:
         try:
             return call(RouterClient(settings.http_address))
-        except RouterUnreachable as problem:
-            if time.monotonic() > deadline or not _is_starting(problem, settings):
-                raise explain_unreachable(problem, settings) from problem
+        except RouterUnreachable as error:
+            if time.monotonic() > deadline or not _is_starting(error, settings):
+                raise explain_unreachable(error, settings) from error
         time.sleep(_POLL_S)
 
 
@@ -53,7 +53,7 @@ def _is_starting(problem: RouterUnreachable, settings: Settings) -> bool:
         return False
     try:
         return not is_router_down(settings)
-    except DockerProblem:
+    except DockerError:
         return False
 
 
@@ -66,9 +66,9 @@ def is_router_down(settings: Settings) -> bool:
     if found is None:
         try:
             found = fast_lookup.find_our_container(settings, settings.router_container)
-        except DockerProblem as problem:
+        except DockerError as error:
             # Scripts expose the host before they start Docker.
-            if isinstance(problem.__cause__, (ConnectionRefusedError, FileNotFoundError)):
+            if isinstance(error.__cause__, (ConnectionRefusedError, FileNotFoundError)):
                 return True
             raise
     return found is None or not found.is_running
@@ -81,8 +81,8 @@ def explained(settings: Settings) -> Iterator[None]:
 
     try:
         yield
-    except RouterUnreachable as problem:
-        raise explain_unreachable(problem, settings) from problem
+    except RouterUnreachable as error:
+        raise explain_unreachable(error, settings) from error
 
 
 def explain_unreachable(problem: RouterUnreachable, settings: Settings) -> WeaveError:
@@ -98,17 +98,17 @@ def explain_unreachable(problem: RouterUnreachable, settings: Settings) -> Weave
         )
     try:
         found = fast_lookup.find_our_container(settings, settings.router_container)
-    except DockerProblem:
+    except DockerError:
         return problem
     name = f"{settings.router_container} container"
     if found is None:
-        return RouterProblem(
+        return RouterError(
             f"{name} is not present. Have you launched it?",
             hint="Start it with 'weave launch'.",
             code=Code.ROUTER_ABSENT,
         )
     if found.status == "restarting":
-        return RouterProblem(
+        return RouterError(
             f"{name} is restarting.",
             hint=f"See 'docker logs {settings.router_container}'.",
             code=Code.ROUTER_RESTARTING,

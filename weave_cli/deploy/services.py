@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import host_root
 from weave_cli.deploy.service_units import (
@@ -42,7 +42,7 @@ def are_installed() -> bool:
 def find_service(name: str) -> OurContainer | None:
     """The service that replaces the container of that name; None if there is none or it is disabled.
 
-    Raises HostProblem in a helper container, which cannot ask systemd.
+    Raises HostError in a helper container, which cannot ask systemd.
     """
     if name == PROXY_CONTAINER:
         return None  # the proxy always runs in a container, because it needs Docker
@@ -72,7 +72,7 @@ def stop(unit: str) -> None:
     """Stop and disable a unit, the plugin with its sockets."""
     units = (SOCKET_UNIT, PLUGIN_UNIT) if unit == PLUGIN_UNIT else (unit,)
     systemd.control("disable", "--now", *units)
-    with suppress(HostProblem):  # units that did not fail have nothing to reset
+    with suppress(HostError):  # units that did not fail have nothing to reset
         systemd.control("reset-failed", *units)
 
 
@@ -83,7 +83,7 @@ def stop_all() -> None:
 
 
 def uninstall() -> None:
-    """Stop the services, and remove units and state; raises HostProblem for files that cannot be removed."""
+    """Stop the services, and remove units and state; raises HostError for files that cannot be removed."""
     import shutil
 
     if are_installed():
@@ -95,11 +95,11 @@ def uninstall() -> None:
         shutil.rmtree(SERVICE_STATE)
     except FileNotFoundError:
         pass
-    except OSError as problem:
-        raise HostProblem(
-            f"cannot remove {problem.filename or SERVICE_STATE}: {problem.strerror}",
+    except OSError as error:
+        raise HostError(
+            f"cannot remove {error.filename or SERVICE_STATE}: {error.strerror}",
             hint=f"Remove {SERVICE_STATE} by hand: the password of the network may be in it.",
-        ) from problem
+        ) from error
 
 
 def list_units() -> list[str]:
@@ -113,9 +113,9 @@ def list_files() -> list[str]:
 
 
 def check_place() -> None:
-    """Raise HostProblem in a helper container, which cannot ask systemd."""
+    """Raise HostError in a helper container, which cannot ask systemd."""
     if host_root() is not None:
-        raise HostProblem(
+        raise HostError(
             "router and plugin are systemd services, which a container cannot control",
             hint="Run the command on the host itself, as root.",
             code=Code.HOST,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -43,7 +43,7 @@ def read_services(settings: Settings) -> Services:
 
 
 def read_report(settings: Settings) -> Report:
-    """The router's full report; raises RouterProblem if it does not answer."""
+    """The router's full report; raises RouterError if it does not answer."""
     import json  # imported late: plain text does not need it
 
     found: Report = json.loads(call_router(lambda api: api.get_report(), settings))
@@ -77,5 +77,5 @@ def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str,
 def _read_router_version(settings: Settings) -> str:
     try:
         return read_report(settings)["Version"]
-    except RouterProblem:
+    except RouterError:
         return "unknown"

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.client import Docker, open_docker
@@ -41,7 +41,7 @@ class AsyncDockerClient:
     async def call(
         self, function: Callable[Concatenate[Docker, P], T], *arguments: P.args, **options: P.kwargs
     ) -> T:
-        """Run `function` with a client in a thread. Raises DockerProblem as it does."""
+        """Run `function` with a client in a thread. Raises DockerError as it does."""
         return await in_thread(lambda: function(self._opened(), *arguments, **options), "docker")
 
     async def follow_events(
@@ -58,8 +58,8 @@ class AsyncDockerClient:
             try:
                 await self._follow_once(on_subscribed, on_event)
                 log.warning("Docker ended its event stream")
-            except DockerProblem as problem:
-                log.warning("%s", problem)
+            except DockerError as error:
+                log.warning("%s", error)
             if loop.time() - started > delay_s:
                 delay_s = _FIRST_DELAY_S
             await asyncio.sleep(delay_s)

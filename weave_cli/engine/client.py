@@ -15,7 +15,7 @@ import requests
 from docker.errors import APIError, DockerException, InvalidVersion
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import LOWEST_ENGINE, Settings, is_older
 from weave_cli.engine.engine_http import advise, find_cause, first_line, unreachable
 from weave_cli.engine.sdk import Client
@@ -28,20 +28,20 @@ Docker = docker.DockerClient
 
 
 def open_docker(settings: Settings) -> Docker:
-    """Raises DockerProblem if the engine is unreachable or too old."""
+    """Raises DockerError if the engine is unreachable or too old."""
     where = settings.docker_place
     try:
         client = Client(settings, timeout_s=_ANSWER_TIMEOUT_S)
         version = str(client.version().get("Version", ""))
-    except InvalidVersion as problem:
-        raise DockerProblem(
-            f"Docker Engine at {where} is too old: {first_line(problem)}",
+    except InvalidVersion as error:
+        raise DockerError(
+            f"Docker Engine at {where} is too old: {first_line(error)}",
             hint=_needs_newer(),
             code=Code.DOCKER_TOO_OLD,
-        ) from problem
-    except (DockerException, requests.RequestException, ValueError) as problem:
+        ) from error
+    except (DockerException, requests.RequestException, ValueError) as error:
         # ValueError: invalid port in DOCKER_HOST
-        raise unreachable(settings, problem) from problem
+        raise unreachable(settings, error) from error
     check_engine_version(version)
     return client
 
@@ -55,9 +55,9 @@ def is_reachable(client: Docker) -> bool:
 
 
 def check_engine_version(version: str) -> None:
-    """Raises DockerProblem for an unsupported engine; accepts versions that are not numbers."""
+    """Raises DockerError for an unsupported engine; accepts versions that are not numbers."""
     if is_older(version, LOWEST_ENGINE):
-        raise DockerProblem(
+        raise DockerError(
             f"Docker Engine {version} is too old", hint=_needs_newer(), code=Code.DOCKER_TOO_OLD
         )
 
@@ -68,18 +68,18 @@ def _needs_newer() -> str:
 
 @contextmanager
 def docker_errors(action: str) -> Iterator[None]:
-    """Turn the SDK's errors into a DockerProblem: `cannot ACTION: Docker's message`."""
+    """Turn the SDK's errors into a DockerError: `cannot ACTION: Docker's message`."""
     try:
         yield
-    except APIError as problem:
-        raise DockerProblem(f"cannot {action}: {problem.explanation or first_line(problem)}") from problem
-    except requests.Timeout as problem:
-        raise DockerProblem(
+    except APIError as error:
+        raise DockerError(f"cannot {action}: {error.explanation or first_line(error)}") from error
+    except requests.Timeout as error:
+        raise DockerError(
             f"cannot {action}: Docker did not answer within {_ANSWER_TIMEOUT_S} s",
             hint="Docker may be waiting for a missing network plugin: see the engine's log.",
-        ) from problem
-    except (DockerException, requests.RequestException) as problem:
-        raise DockerProblem(f"cannot {action}: {find_cause(problem)}", hint=advise(problem)) from problem
+        ) from error
+    except (DockerException, requests.RequestException) as error:
+        raise DockerError(f"cannot {action}: {find_cause(error)}", hint=advise(error)) from error
 
 
 def list_container_rows(client: Docker, **query: Any) -> list[dict[str, Any]]:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.engine.transport import connect, read_head, request_headers, request_path
 
@@ -29,7 +29,7 @@ _SSH_HINT: Final = "Check that 'ssh HOST docker version' works there, and asks f
 def call(
     settings: Settings, method: str, path: str, body: object = None, *, timeout_s: float | None = _TIMEOUT_S
 ) -> tuple[int, Any]:
-    """Return status and decoded JSON, None without a body. Raises DockerProblem if Docker does not answer.
+    """Return status and decoded JSON, None without a body. Raises DockerError if Docker does not answer.
 
     The body of an error is an object with a message. Without DOCKER_API_VERSION the engine uses its newest
     API version.
@@ -40,9 +40,9 @@ def call(
         connection.sock.settimeout(timeout_s)
         answer = send(connection, settings, method, path, body)
         found = _read_body(answer, method)
-    except (OSError, http.client.HTTPException, ValueError) as problem:
+    except (OSError, http.client.HTTPException, ValueError) as error:
         connection.close()
-        raise unreachable(settings, problem) from problem
+        raise unreachable(settings, error) from error
     except BaseException:
         connection.close()
         raise
@@ -111,7 +111,7 @@ def _request(
 
 
 def open_stream(settings: Settings, path: str, body: object = None) -> socket.socket:
-    """POST a request and return the socket, which then carries bytes both ways. Raises DockerProblem."""
+    """POST a request and return the socket, which then carries bytes both ways. Raises DockerError."""
     connection = open_connection(settings)
     opened = connection.sock
     assert opened is not None
@@ -121,10 +121,10 @@ def open_stream(settings: Settings, path: str, body: object = None) -> socket.so
         status = int(head.split(b" ", 2)[1])
         if status not in _STREAMING:
             reason = opened.recv(65536).decode(errors="replace").strip()
-            raise DockerProblem(f"Docker refused the connection: {reason or f'status {status}'}")
-    except (OSError, ValueError, IndexError) as problem:
+            raise DockerError(f"Docker refused the connection: {reason or f'status {status}'}")
+    except (OSError, ValueError, IndexError) as error:
         opened.close()
-        raise unreachable(settings, problem) from problem
+        raise unreachable(settings, error) from error
     except BaseException:
         opened.close()
         raise
@@ -132,17 +132,17 @@ def open_stream(settings: Settings, path: str, body: object = None) -> socket.so
 
 
 def open_connection(settings: Settings) -> http.client.HTTPConnection:
-    """A connection without timeout. Raises DockerProblem if Docker is unreachable."""
+    """A connection without timeout. Raises DockerError if Docker is unreachable."""
     connection = http.client.HTTPConnection("docker")
     try:
         connection.sock = connect(settings)
         connection.sock.settimeout(None)
-    except (OSError, ValueError) as problem:
-        raise unreachable(settings, problem) from problem
+    except (OSError, ValueError) as error:
+        raise unreachable(settings, error) from error
     return connection
 
 
-def unreachable(settings: Settings, problem: BaseException) -> DockerProblem:
+def unreachable(settings: Settings, problem: BaseException) -> DockerError:
     """The same message as for errors of the SDK."""
     where = settings.docker_place
     refusal = next((one for one in _causes(problem) if type(one).__module__ == "ssl"), None)
@@ -150,12 +150,12 @@ def unreachable(settings: Settings, problem: BaseException) -> DockerProblem:
         reason = (
             getattr(refusal, "verify_message", "") or getattr(refusal, "reason", "") or find_cause(refusal)
         )
-        return DockerProblem(
+        return DockerError(
             f"cannot connect to Docker with TLS at {where}: {reason}",
             hint="Check DOCKER_TLS_VERIFY and DOCKER_CERT_PATH.",
             code=Code.DOCKER_UNREACHABLE,
         )
-    return DockerProblem(
+    return DockerError(
         f"cannot reach Docker at {where}: {find_cause(problem)}",
         hint=_SSH_HINT if settings.endpoint.is_ssh else advise(problem),
         code=Code.DOCKER_UNREACHABLE,

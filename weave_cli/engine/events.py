@@ -42,7 +42,7 @@ class EventStream:
     """Events from its creation until Docker or `close` ends it."""
 
     def __init__(self, client: Docker) -> None:
-        """Returns once the subscription is active. Raises DockerProblem."""
+        """Returns once the subscription is active. Raises DockerError."""
         filters = {"type": ["container", "network"], "event": list(_ACTIONS)}
         with docker_errors("subscribe to Docker's events"):
             self._stream = client.api.events(filters=filters, decode=True)

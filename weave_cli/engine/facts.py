@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, ExitStatus
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
 
 SHORT_ID_LENGTH: Final = 12
@@ -131,7 +131,7 @@ def is_wrapped(entrypoint: Sequence[str] | None) -> bool:
     return bool(entrypoint and is_wrapper(entrypoint[0]))
 
 
-class NotRunning(DockerProblem):
+class NotRunning(DockerError):
     """The container exists but is stopped."""
 
     exit_status = ExitStatus.NOT_RUNNING
@@ -201,7 +201,7 @@ def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
 
 
 def require_running(facts: Facts | None, name: str) -> RunningContainer:
-    """Raises DockerProblem if the container does not exist, and NotRunning if it is stopped."""
+    """Raises DockerError if the container does not exist, and NotRunning if it is stopped."""
     if facts is None:
         raise no_such_container(name)
     found = read_running(facts)
@@ -212,7 +212,7 @@ def require_running(facts: Facts | None, name: str) -> RunningContainer:
     return found
 
 
-def no_such_container(name: str) -> DockerProblem:
-    return DockerProblem(
+def no_such_container(name: str) -> DockerError:
+    return DockerError(
         f"Error: No such container: {name}", hint="'docker ps -a' lists them.", code=Code.CONTAINER_UNKNOWN
     )

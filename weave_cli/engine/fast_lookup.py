@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote
 
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.engine.engine_http import call
@@ -70,5 +70,5 @@ def _find_facts(settings: Settings, name_or_id: str) -> dict[str, Any] | None:
 
 def _checked(status: int, answer: Any) -> Any:
     if status != 200:
-        raise DockerProblem(f"Docker refused the query: {answer.get('message', status)}")
+        raise DockerError(f"Docker refused the query: {answer.get('message', status)}")
     return answer

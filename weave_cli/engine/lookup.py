@@ -44,12 +44,12 @@ def find_running(client: Docker, name_or_id: str) -> RunningContainer | None:
 
 
 def get_running(client: Docker, name_or_id: str) -> RunningContainer:
-    """Raises DockerProblem if the container is unknown, and NotRunning if it is stopped."""
+    """Raises DockerError if the container is unknown, and NotRunning if it is stopped."""
     return require_running(inspect_container(client, name_or_id), name_or_id)
 
 
 def get_container_id(client: Docker, name_or_id: str) -> str:
-    """The full id, also of a stopped container. Raises DockerProblem if it is unknown."""
+    """The full id, also of a stopped container. Raises DockerError if it is unknown."""
     facts = inspect_container(client, name_or_id)
     if facts is None:
         raise no_such_container(name_or_id)
@@ -75,7 +75,7 @@ def find_image_id(client: Docker, name: str) -> str | None:
 
 
 def read_image_environment(client: Docker, name: str) -> tuple[str, ...]:
-    """The image's variables, as `NAME=value`. Raises DockerProblem if there is no such image."""
+    """The image's variables, as `NAME=value`. Raises DockerError if there is no such image."""
     with docker_errors(f"inspect image {name}"):
         facts: dict[str, Any] = client.images.get(name).attrs
     return tuple((facts.get("Config") or {}).get("Env") or ())

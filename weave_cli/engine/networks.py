@@ -60,8 +60,8 @@ def inspect_network(client: Docker, name_or_id: str) -> dict[str, Any] | None:
             facts: dict[str, Any] = client.api.inspect_network(name_or_id)
         except NotFound:
             return None
-        except APIError as problem:
-            if "ambiguous" not in str(problem.explanation):
+        except APIError as error:
+            if "ambiguous" not in str(error.explanation):
                 raise
             # One of two networks of that name, until the plugin removes the duplicate.
             first = next((row["Id"] for row in list_rows(client) if row["Name"] == name_or_id), None)
@@ -143,15 +143,15 @@ def create_network(
                 internal=is_internal,
                 check_duplicate=True,
             )
-        except APIError as problem:
-            if problem.status_code == _CONFLICT:
+        except APIError as error:
+            if error.status_code == _CONFLICT:
                 return False
             raise
     return True
 
 
 def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:
-    """Raises DockerProblem while it has endpoints. Docker calls the plugin."""
+    """Raises DockerError while it has endpoints. Docker calls the plugin."""
     with docker_errors(f"remove network {name or network_id[:12]}"), suppress(NotFound):
         client.api.remove_network(network_id)
 
@@ -163,6 +163,6 @@ def disconnect(client: Docker, network: WeaveNetwork, attached: ConnectedContain
     with docker_errors(f"disconnect {attached.name} from network {network.name}"), suppress(NotFound):
         try:
             client.api.disconnect_container_from_network(key, network.id, force=True)
-        except APIError as problem:
-            if "is not connected" not in str(problem.explanation):
+        except APIError as error:
+            if "is not connected" not in str(error.explanation):
                 raise

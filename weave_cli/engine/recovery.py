@@ -129,7 +129,7 @@ def _to_failed(facts: Facts) -> FailedContainer:
 
 
 def restart_failed(client: Docker, failed: FailedContainer) -> bool:
-    """Start it if it still has the same problem; True if we did. Raises DockerProblem."""
+    """Start it if it still has the same problem; True if we did. Raises DockerError."""
     facts = inspect_container(client, failed.id)
     if facts is None or not (failed_without_plugin(facts) or _failed(facts, _OWNER_STOPPED)):
         return False

@@ -41,23 +41,23 @@ def connect_by_ssh(address: str) -> socket.socket:
                 stderr=errors,
                 start_new_session=True,  # else Ctrl-C would end it while we still need it
             )
-        except OSError as problem:
+        except OSError as error:
             here.close()
-            raise OSError(problem.errno, f"cannot run ssh: {problem.strerror}") from problem
+            raise OSError(error.errno, f"cannot run ssh: {error.strerror}") from error
         weakref.finalize(here, _end, process)
         there.close()
         here.settimeout(_LOGIN_S)
         try:
             _expect_docker(here)
-        except TimeoutError as problem:
+        except TimeoutError as error:
             here.close()
-            raise TimeoutError(errno.ETIMEDOUT, "ssh did not connect in time") from problem
-        except ConnectionError as problem:
+            raise TimeoutError(errno.ETIMEDOUT, "ssh did not connect in time") from error
+        except ConnectionError as error:
             here.close()
             with suppress(subprocess.TimeoutExpired):
                 process.wait(_END_S)  # it may not have said all
             reason = _last_line(errors) or f"ssh ended with status {process.returncode}"
-            raise ConnectionError(errno.ECONNABORTED, reason) from problem
+            raise ConnectionError(errno.ECONNABORTED, reason) from error
         except BaseException:
             here.close()
             raise

@@ -105,6 +105,6 @@ def _tls_context(files: TlsFiles) -> ssl.SSLContext:
             context.load_cert_chain(files.certificate, files.key)
     except ssl.SSLError:
         raise
-    except OSError as problem:
-        raise ssl.SSLError(problem.errno, f"cannot read the certificates: {problem.strerror}") from problem
+    except OSError as error:
+        raise ssl.SSLError(error.errno, f"cannot read the certificates: {error.strerror}") from error
     return context

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import MESH_PORT, TUN_CONTROL
 from weave_cli.host.devices.bridge import ensure_bridge
@@ -41,7 +41,7 @@ def try_kernel() -> dict[str, str | None]:
 
 def _find_backend() -> tuple[str, str | None]:
     """The iptables program, or why there is none."""
-    with suppress(HostProblem):
+    with suppress(HostError):
         return find_backend(), None
     return "iptables", "no iptables is installed"
 
@@ -49,6 +49,6 @@ def _find_backend() -> tuple[str, str | None]:
 def _try(trial: Callable[[], object]) -> str | None:
     try:
         trial()
-    except HostProblem as problem:
-        return problem.message
+    except HostError as error:
+        return error.message
     return None

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import (
     BRIDGE,
     TAP_DEVICE,
@@ -147,7 +147,7 @@ class HostNetwork:
 
 
 def ensure_network(config: HostNetworkConfig) -> HostNetwork:
-    """Create or repair bridge, VXLAN device, sysctls and firewall rules; raises HostProblem."""
+    """Create or repair bridge, VXLAN device, sysctls and firewall rules; raises HostError."""
     underlay_mtu = read_underlay_mtu()
     mtu = _choose_mtu(config.mtu, underlay_mtu, config.overhead)
     if config.mtu is None:
@@ -248,7 +248,7 @@ def release_ports(config: HostNetworkConfig) -> None:
     """Remove devices that an earlier run left on UDP ports which other devices get now, or nothing guards.
 
     Whether VXLAN or WireGuard has a port depends on the password and on trusted subnets. VXLAN devices of
-    isolated networks are created again with their networks. Raises HostProblem.
+    isolated networks are created again with their networks. Raises HostError.
     """
     if is_link_present(TUNNEL_DEVICE) and read_tunnel_port() == config.udp_port:
         remove_tunnel()
@@ -261,8 +261,8 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
         return False, "its kernel has no IPv6"
     try:
         return ensure_rules(facts, ipv6=True), ""
-    except HostProblem as problem:
-        return False, problem.message
+    except HostError as error:
+        return False, error.message
 
 
 def _try_guard(config: HostNetworkConfig) -> str:
@@ -276,8 +276,8 @@ def _try_guard(config: HostNetworkConfig) -> str:
             return f"cannot set sysctl {refused[0]}"
         else:
             ensure_guard(config.udp_port, trusted)
-    except OSError as problem:
-        return "" if trusted is None else f"cannot add an IPsec policy: {problem}"
+    except OSError as error:
+        return "" if trusted is None else f"cannot add an IPsec policy: {error}"
     return ""
 
 
@@ -287,8 +287,8 @@ def _try_tunnel(wanted: TunnelSettings | None, mtu: int) -> tuple[Tunnel | None,
         return None, ""
     try:
         return ensure_tunnel(wanted, mtu), ""
-    except HostProblem as problem:
-        return None, problem.message
+    except HostError as error:
+        return None, error.message
 
 
 def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
@@ -303,7 +303,7 @@ def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
 def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
     mtu = wanted if wanted is not None else min(underlay_mtu, _LARGEST_MTU) - overhead
     if not _LEAST_MTU <= mtu <= _LARGEST_MTU - VXLAN_OVERHEAD:
-        raise HostProblem(
+        raise HostError(
             f"an MTU of {mtu} bytes is out of range",
             hint=f"Set WEAVE_MTU between {_LEAST_MTU} and {_LARGEST_MTU - VXLAN_OVERHEAD}.",
             code=Code.BAD_SETTING,

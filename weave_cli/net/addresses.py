@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final, NewType
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 Address = NewType("Address", int)
 
@@ -31,11 +31,11 @@ _CONTAINER = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]*", re.ASCII)
 
 
 def parse_address(text: str) -> Address:
-    """A dotted quad as an integer; raises UsageProblem naming the text otherwise."""
+    """A dotted quad as an integer; raises UsageError naming the text otherwise."""
     match = _DOTTED_QUAD.fullmatch(text)
     data = [int(group) for group in match.groups()] if match else []
     if not data or max(data) > 255:
-        raise UsageProblem(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS)
+        raise UsageError(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS)
     return Address(int.from_bytes(bytes(data), "big"))
 
 
@@ -123,22 +123,22 @@ def is_address6(address: int) -> bool:
 
 
 def parse_any_address(text: str) -> Address:
-    """An address of either family, for `is_address6`; raises UsageProblem naming the text otherwise."""
+    """An address of either family, for `is_address6`; raises UsageError naming the text otherwise."""
     if not is_ipv6(text):
         return parse_address(text)
     if "%" in text or not is_address6(address := parse_address6(text)):
-        raise UsageProblem(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS)
+        raise UsageError(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS)
     return Address(address)
 
 
 def parse_address6(text: str) -> int:
-    """An IPv6 address as an integer, without its `%device`; raises UsageProblem naming the text otherwise."""
+    """An IPv6 address as an integer, without its `%device`; raises UsageError naming the text otherwise."""
     from ipaddress import IPv6Address  # most commands do without it
 
     try:
         return int(IPv6Address(text))
     except ValueError:
-        raise UsageProblem(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS) from None
+        raise UsageError(f"invalid IP Address: {text}", code=Code.BAD_ADDRESS) from None
 
 
 def format_address6(address: int) -> str:
@@ -148,7 +148,7 @@ def format_address6(address: int) -> str:
 
 
 def normalize_ip(text: str) -> str:
-    """An address of either family as the kernel writes it. Raises UsageProblem."""
+    """An address of either family as the kernel writes it. Raises UsageError."""
     if not is_ipv6(text):
         return format_address(parse_address(text))
     address, device = parse_address6(text), text.partition("%")[2]
@@ -157,7 +157,7 @@ def normalize_ip(text: str) -> str:
     if address >> 118 != 0xFE80 >> 6:
         return format_address6(address)
     if not device:
-        raise UsageProblem(
+        raise UsageError(
             f"{text} is a link-local address, and needs the interface of this host that leads there",
             hint=f"Give it like {text}%eth0; 'ip -6 address' lists the interfaces.",
             code=Code.BAD_ADDRESS,
@@ -180,48 +180,48 @@ def split_host_port(text: str) -> tuple[str, str]:
 
 
 def parse_any_cidr(text: str) -> Cidr:
-    """A CIDR of either family; raises UsageProblem naming the text otherwise."""
+    """A CIDR of either family; raises UsageError naming the text otherwise."""
     if not is_ipv6(text):
         return parse_cidr(text)
     if (found := re.fullmatch(r"([0-9A-Fa-f:.]+)/([0-9]{1,3})", text)) and int(found[2]) <= Cidr6.BITS:
-        with suppress(UsageProblem):
+        with suppress(UsageError):
             return Cidr6(parse_address6(found[1]), int(found[2]))
-    raise UsageProblem(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
+    raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
 
 
 def parse_cidr(text: str) -> Cidr:
-    """`a.b.c.d/n` as a value; raises UsageProblem naming the text otherwise."""
+    """`a.b.c.d/n` as a value; raises UsageError naming the text otherwise."""
     address_text, slash, prefix_text = text.partition("/")
     if not slash or not re.fullmatch(r"\d{1,2}", prefix_text, re.ASCII) or int(prefix_text) > 32:
-        raise UsageProblem(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
+        raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
     try:
         return Cidr(parse_address(address_text), int(prefix_text))
-    except UsageProblem:
-        raise UsageProblem(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS) from None
+    except UsageError:
+        raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS) from None
 
 
 def parse_subnet(text: str) -> Cidr:
     """A CIDR with zero host bits and at least four addresses (docs/protocol/addresses.md)."""
     cidr = parse_cidr(text)
     if not cidr.is_network:
-        raise UsageProblem(
+        raise UsageError(
             f"invalid subnet - bits after network prefix are not all zero: {text}", code=Code.BAD_ADDRESS
         )
     if cidr.prefix_len > 30:
-        raise UsageProblem(f"invalid subnet - smaller than minimum size 4: {text}", code=Code.BAD_ADDRESS)
+        raise UsageError(f"invalid subnet - smaller than minimum size 4: {text}", code=Code.BAD_ADDRESS)
     return cidr
 
 
 def parse_trusted_subnets(text: str) -> tuple[Cidr, ...]:
     """Networks separated by commas, none for an empty text; host bits are cut off, as the Go routers do.
 
-    Raises UsageProblem naming the part that is no CIDR.
+    Raises UsageError naming the part that is no CIDR.
     """
     try:
         found = [parse_any_cidr(part.strip()) for part in text.split(",")] if text.strip() else []
-    except UsageProblem as problem:
-        raise UsageProblem(
-            problem.message, hint="Subnets look like 10.0.0.0/8,2001:db8::/48.", code=Code.BAD_ADDRESS
+    except UsageError as error:
+        raise UsageError(
+            error.message, hint="Subnets look like 10.0.0.0/8,2001:db8::/48.", code=Code.BAD_ADDRESS
         ) from None
     return tuple(one.subnet for one in found)
 
@@ -251,13 +251,13 @@ _SPECIAL: Final = (
 
 
 def check_assignable(specs: Iterable[AddressSpec]) -> None:
-    """Raise UsageProblem for a fixed address that neither a container nor a host can have.
+    """Raise UsageError for a fixed address that neither a container nor a host can have.
 
     Not for commands that remove addresses: earlier versions accepted these.
     """
     for spec in specs:
         if isinstance(spec, Fixed) and (kind := _find_special(spec.cidr)) is not None:
-            raise UsageProblem(
+            raise UsageError(
                 f"{spec.cidr} is {kind}, which no container or host can have",
                 hint="Choose another address.",
                 code=Code.BAD_ADDRESS,
@@ -279,7 +279,7 @@ def split_address_specs(words: Sequence[str]) -> tuple[tuple[AddressSpec, ...], 
     """Split a command line into the address specs that it begins with, and the other arguments.
 
     Without any, the first part is `net:default`. Blanks and line breaks around them do not count. Raises
-    UsageProblem for an invalid address.
+    UsageError for an invalid address.
     """
     trimmed = [word.strip() for word in words]
     count = _count_leading(_ADDRESS_SPEC, trimmed)

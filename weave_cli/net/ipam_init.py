@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
 _HINT: Final = "Give consensus, consensus=NUMBER_OF_HOSTS, seed=PEER_NAME,... or observer."
@@ -36,7 +36,7 @@ class IpamInit:
 
 
 def parse_ipam_init(text: str) -> IpamInit:
-    """The value of `--ipalloc-init`; raises UsageProblem with the Go routers' words for what is wrong."""
+    """The value of `--ipalloc-init`; raises UsageError with the Go routers' words for what is wrong."""
     mode, has_parameter, parameter = text.partition("=")
     match mode:
         case "consensus":
@@ -53,9 +53,9 @@ def parse_ipam_init(text: str) -> IpamInit:
 
 
 def choose_ipam_init(init: str | None, init_peer_count: int | None) -> IpamInit:
-    """Of the newer option and the one that only counts; raises UsageProblem when both are given."""
+    """Of the newer option and the one that only counts; raises UsageError when both are given."""
     if init is not None and init_peer_count is not None:
-        raise UsageProblem(
+        raise UsageError(
             "--ipalloc-init and --init-peer-count exclude each other",
             hint=f"Give only --ipalloc-init; consensus={init_peer_count} is what the other one says.",
         )
@@ -76,12 +76,12 @@ def _parse_seeds(text: str) -> tuple[PeerName, ...]:
     for word in text.split(",") if text else ():
         try:
             seeds.add(parse_peer_name(word))
-        except UsageProblem as problem:
-            raise _problem(f"bad seed parameter: {problem.message}") from problem
+        except UsageError as error:
+            raise _problem(f"bad seed parameter: {error.message}") from error
     if UNKNOWN_PEER in seeds:
         raise _problem(f"bad seed parameter: {format_peer_name(UNKNOWN_PEER)} means nobody")
     return tuple(sorted(seeds))
 
 
-def _problem(reason: str) -> UsageProblem:
-    return UsageProblem(f"Unable to parse --ipalloc-init: {reason}", hint=_HINT)
+def _problem(reason: str) -> UsageError:
+    return UsageError(f"Unable to parse --ipalloc-init: {reason}", hint=_HINT)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
 
 #: RFC 8200, section 5. The kernel turns IPv6 off on an interface with a lower MTU.
@@ -23,25 +23,25 @@ _DERIVED: Final = 0xEA7E
 
 
 def parse_subnet6(text: str) -> Cidr6:
-    """Raises UsageProblem for anything but a unicast subnet with room for random addresses."""
+    """Raises UsageError for anything but a unicast subnet with room for random addresses."""
     cidr = parse_any_cidr(text) if is_ipv6(text) else None
     hint = "Give a subnet such as fd12:3456:789a::/64."
     if not isinstance(cidr, Cidr6) or not cidr.is_network:
-        raise UsageProblem(f"invalid IPv6 subnet: {text}", hint=hint, code=Code.BAD_ADDRESS)
+        raise UsageError(f"invalid IPv6 subnet: {text}", hint=hint, code=Code.BAD_ADDRESS)
     if not 0x2000 <= cidr.address >> 112 < 0xFE00 or cidr.prefix_len < 8:
         problem = f"{cidr} has neither global nor unique local addresses"
-        raise UsageProblem(problem, hint=hint, code=Code.BAD_ADDRESS)
+        raise UsageError(problem, hint=hint, code=Code.BAD_ADDRESS)
     if cidr.prefix_len > _LONGEST_PREFIX:
         problem = f"the IPv6 subnet {cidr} is too small: its prefix may have {_LONGEST_PREFIX} bits at most"
-        raise UsageProblem(problem, hint=hint, code=Code.BAD_ADDRESS)
+        raise UsageError(problem, hint=hint, code=Code.BAD_ADDRESS)
     return cidr
 
 
 def check_ipv6_mtu(mtu: int, subject: str, hint: str) -> None:
-    """Raise UsageProblem if the MTU is too low for IPv6. subject: what has this MTU, for the message."""
+    """Raise UsageError if the MTU is too low for IPv6. subject: what has this MTU, for the message."""
     if mtu < MIN_IPV6_MTU:
         message = f"IPv6 needs an MTU of at least {MIN_IPV6_MTU}, but {subject} is {mtu}"
-        raise UsageProblem(message, hint=hint, code=Code.BAD_SETTING)
+        raise UsageError(message, hint=hint, code=Code.BAD_SETTING)
 
 
 def derive_subnet6(cidr: Cidr) -> Cidr6:

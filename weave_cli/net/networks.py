@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, TAP_DEVICE, VXLAN6_DEVICE, VXLAN_DEVICE
 from weave_cli.net.addresses import is_ipv6
 
@@ -74,9 +74,9 @@ AUTOMATIC: Final = Network(SHARED_VNI)
 
 
 def derive_isolated_network(key: str) -> Network:
-    """Raises UsageProblem for a key with blanks in it, a long or an empty one."""
+    """Raises UsageError for a key with blanks in it, a long or an empty one."""
     if not _KEY.fullmatch(key):
-        raise UsageProblem(
+        raise UsageError(
             f"{key!r:.80} does not name a network", hint="Use up to 128 visible ASCII characters."
         )
     import hashlib  # three megabytes, which the sleeve process has no use for

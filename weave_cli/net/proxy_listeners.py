@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 ANYWHERE: Final = "0.0.0.0"
 
@@ -28,11 +28,11 @@ class Place:
 
 
 def parse_place(text: str) -> Place:
-    """`unix:///path`, `tcp://address:port`, or the same without scheme; raises UsageProblem."""
+    """`unix:///path`, `tcp://address:port`, or the same without scheme; raises UsageError."""
     if text.startswith("unix://") or text.startswith("/"):
         path = text.removeprefix("unix://")
         if not path.startswith("/") or path.endswith("/") or "\0" in path:
-            raise UsageProblem(
+            raise UsageError(
                 f"cannot listen on {text}: the path of a socket must be absolute",
                 hint="Give it like unix:///var/run/weave/weave.sock.",
             )
@@ -43,7 +43,7 @@ def parse_place(text: str) -> Place:
     except ValueError:
         parts, port = urlsplit(""), None
     if parts.scheme != "tcp" or not port or parts.path not in ("", "/"):
-        raise UsageProblem(
+        raise UsageError(
             f"cannot listen on {text}: it is neither unix:///PATH nor tcp://ADDRESS:PORT",
             hint="Give it like tcp://0.0.0.0:12375.",
         )

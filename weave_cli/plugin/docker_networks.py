@@ -11,7 +11,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
     IPV6_OPTION,
@@ -49,7 +49,7 @@ class _Networks:
         self._warned: set[str] = set()
 
     async def _reconnect(self, network: str) -> None:
-        """Connect stopped containers whose network of that name was pruned. Raises DockerProblem."""
+        """Connect stopped containers whose network of that name was pruned. Raises DockerError."""
         for container in await self._docker.call(lambda client: list(list_disconnected(client, network))):
             if container.is_lost:
                 self._warn_once(
@@ -64,9 +64,9 @@ class _Networks:
                     container.name,
                     network,
                 )
-            except DockerProblem as problem:
+            except DockerError as error:
                 self._warn_once(
-                    f"{problem.message}. It starts without the network until you connect it:"
+                    f"{error.message}. It starts without the network until you connect it:"
                     f" {container.describe_connecting(network)}",
                 )
 
@@ -112,9 +112,9 @@ class DefaultNetwork(_Networks):
             try:
                 await self._ensure_once()
                 return
-            except (DockerProblem, RouterProblem) as problem:
-                if problem.message != last_message:
-                    last_message = problem.message
+            except (DockerError, RouterError) as error:
+                if error.message != last_message:
+                    last_message = error.message
                     log.warning("cannot create network %s yet: %s", self._name, last_message)
             await asyncio.sleep(delay_s)
             delay_s = min(delay_s * 2, _LONGEST_RETRY_S)
@@ -155,8 +155,8 @@ class DefaultNetwork(_Networks):
                 await self._docker.call(remove_network, network_id)
                 log.warning("removed duplicate network %s (%s)", self._name, network_id[:12])
                 left -= 1
-            except DockerProblem as problem:  # it has containers: remove the other one instead
-                log.info("%s", problem)
+            except DockerError as error:  # it has containers: remove the other one instead
+                log.info("%s", error)
 
     def _log_existing(self, driver: str) -> None:
         if driver == MESH_DRIVER:
@@ -189,8 +189,8 @@ class MeshWideNetworks(_Networks):
         while True:
             try:
                 await self.sync()
-            except (DockerProblem, RouterProblem) as problem:
-                log.debug("cannot synchronize the networks of all hosts yet: %s", problem)
+            except (DockerError, RouterError) as error:
+                log.debug("cannot synchronize the networks of all hosts yet: %s", error)
             await asyncio.sleep(_INTERVAL_S)
 
     async def sync(self) -> None:
@@ -211,8 +211,8 @@ class MeshWideNetworks(_Networks):
             if row["removed"]:
                 return await self._remove(row, present)
             return await self._create(row, present)
-        except DockerProblem as problem:
-            self._warn_once(f"network {row['name']}: {problem.message}")
+        except DockerError as error:
+            self._warn_once(f"network {row['name']}: {error.message}")
             return False
 
     async def _create(self, row: Row, present: DockerNetwork | None) -> bool:

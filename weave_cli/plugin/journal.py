@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.net.addresses import format_address, is_address6, parse_address6
@@ -83,7 +83,7 @@ class Endpoint(NamedTuple):
 
 
 class Journal:
-    """Every method may raise StoreProblem."""
+    """Every method may raise StoreError."""
 
     def __init__(self, path: str) -> None:
         """Open or create the database. A corrupt file is renamed, and the reconciler rebuilds the contents
@@ -95,10 +95,10 @@ class Journal:
             _move_from_former_place(Path(path))
             try:
                 self._database = _open(path)
-            except sqlite3.DatabaseError as problem:
-                if isinstance(problem, sqlite3.OperationalError):
+            except sqlite3.DatabaseError as error:
+                if isinstance(error, sqlite3.OperationalError):
                     raise
-                log.error("%s is corrupt (%s): renamed it and created a new one", path, problem)
+                log.error("%s is corrupt (%s): renamed it and created a new one", path, error)
                 _rename_corrupt(path)
                 self._database = _open(path)
 
@@ -349,7 +349,7 @@ def _rename_corrupt(path: str) -> None:
 def _translated_errors(doing: str) -> Iterator[None]:
     try:
         yield
-    except (sqlite3.Error, OSError) as problem:
-        raise StoreProblem(
-            f"cannot {doing}: {problem}", hint="Is the disk full, or the directory not writable?"
-        ) from problem
+    except (sqlite3.Error, OSError) as error:
+        raise StoreError(
+            f"cannot {doing}: {error}", hint="Is the disk full, or the directory not writable?"
+        ) from error

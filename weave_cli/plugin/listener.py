@@ -18,7 +18,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import HOST_PROCESSES, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.base.plugin_sockets import follow, link_to
 from weave_cli.host.system.unix_sockets import bind_unix_socket
@@ -46,12 +46,12 @@ class DriverSocket(NamedTuple):
 def listen(
     path: str, *, own_directory: str = _OWN_DIRECTORY, processes: str = HOST_PROCESSES
 ) -> DriverSocket:
-    """Listen on `path`, atomically replacing a dead socket. Raises HostProblem.
+    """Listen on `path`, atomically replacing a dead socket. Raises HostError.
 
     own_directory: for the socket itself if `processes` is the host's /proc.
     """
     if _is_alive(path, processes):
-        raise HostProblem(
+        raise HostError(
             f"another process is already listening on {path}", hint="Is another weave plugin running?"
         )
     new = f"{path}.new"  # Docker only looks for *.sock
@@ -71,8 +71,8 @@ def listen(
             inode = os.lstat(new).st_ino
             os.rename(new, path)
             undo.pop_all()
-    except OSError as problem:
-        raise HostProblem(f"cannot listen on {path}: {problem.strerror}") from problem
+    except OSError as error:
+        raise HostError(f"cannot listen on {path}: {error.strerror}") from error
     return DriverSocket(socket=listener, inode=inode)
 
 
@@ -86,7 +86,7 @@ def listen_early(arguments: Sequence[str]) -> dict[str, DriverSocket]:
     path = f"{PLUGIN_SOCKET_DIRECTORY}/{SWARM_SOCKET}"
     try:
         return {path: listen(path)}
-    except HostProblem:
+    except HostError:
         return {}
 
 
@@ -111,6 +111,6 @@ def _is_alive(path: str, processes: str) -> bool:
         probe.settimeout(1.0)
         try:
             probe.connect(follow(path, processes))
-        except OSError as problem:
-            return isinstance(problem, TimeoutError)
+        except OSError as error:
+            return isinstance(error, TimeoutError)
         return True

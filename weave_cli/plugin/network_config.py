@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
     IPV6_OPTION,
@@ -50,14 +50,14 @@ class NetworkConfig(NamedTuple):
 
 
 def parse_config(driver: str, network_id: str, options: Mapping[str, object]) -> NetworkConfig:
-    """Ignores values that are not strings. Raises UsageProblem naming the invalid option and its value."""
+    """Ignores values that are not strings. Raises UsageError naming the invalid option and its value."""
     texts = {key: value for key, value in options.items() if isinstance(value, str)}
     supports_isolation = driver in _ISOLATED_DRIVERS
     is_isolated = _parse_flag(texts, ISOLATED_OPTION, default=supports_isolation)
     text = texts.get(SHARED_KEY_OPTION, "")
     if not supports_isolation and (is_isolated or text):
         option = SHARED_KEY_OPTION if text else ISOLATED_OPTION
-        raise UsageProblem(
+        raise UsageError(
             f"networks of driver {driver} do not support option {option}: they are one shared network",
             hint=f"Use driver {GLOBAL_DRIVER}.",
         )
@@ -86,7 +86,7 @@ def _parse_flag(texts: Mapping[str, str], option: str, *, default: bool) -> bool
         return default
     if text in _TRUE or text in FALSE_VALUES:
         return text in _TRUE
-    raise UsageProblem(f"invalid value of option {option}: {text!r}", hint="Use true or false.")
+    raise UsageError(f"invalid value of option {option}: {text!r}", hint="Use true or false.")
 
 
 def _parse_mtu(text: str) -> int:
@@ -94,7 +94,7 @@ def _parse_mtu(text: str) -> int:
         return 0
     if text.isascii() and text.isdigit() and _SMALLEST_MTU <= int(text[:6]) <= _LARGEST_MTU:
         return int(text)
-    raise UsageProblem(
+    raise UsageError(
         f"invalid value of option {MTU_OPTION}: {text!r}",
         hint=f"Use a number between {_SMALLEST_MTU} and {_LARGEST_MTU}.",
     )

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from weave_cli.base.errors import StoreProblem, UsageProblem, WeaveError
+from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin import protocol
@@ -48,7 +48,7 @@ class NetworkDriver:
 
         on_unknown_network: awaited when a container joins a network that we were not told about; on_unused:
         called with the key of an isolated network that was deleted or that a container has left.
-        check_other_hosts: raises UsageProblem if another host uses one of the addresses on that bridge.
+        check_other_hosts: raises UsageError if another host uses one of the addresses on that bridge.
         """
         self._check_other_hosts = check_other_hosts
         self._on_unused = on_unused
@@ -168,7 +168,7 @@ class NetworkDriver:
 
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)
-        with suppress(UsageProblem, StoreProblem):
+        with suppress(UsageError, StoreError):
             address = parse_cidr(self._journal.read_endpoint(endpoint_id).cidr).address
             if self._journal.find_serial(address) is not None:  # else we do not hear of its release
                 self._conflicts.hold_back(address)
@@ -199,8 +199,8 @@ class NetworkDriver:
         try:
             facts = self._journal.find_network_of(endpoint_id)
             self._journal.mark_endpoint_gone(endpoint_id)
-        except WeaveError as problem:
-            log.error("endpoint %s: %s", endpoint_id, problem)
+        except WeaveError as error:
+            log.error("endpoint %s: %s", endpoint_id, error)
         self._links.delete_later(endpoint_id)
         if facts is not None and facts.isolated_network:
             self._on_unused(facts.isolated_network)

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.engine.endpoint_options import INTERFACE_NAME_OPTION, MAC_OPTION
 from weave_cli.net.addresses import (
     Cidr,
@@ -123,7 +123,7 @@ class CreateEndpointRequest(NamedTuple):
         """The IPv4 address in `cidr`, if any."""
         try:
             return parse_cidr(self.cidr).address
-        except UsageProblem:
+        except UsageError:
             return None
 
 
@@ -141,21 +141,21 @@ def has_body(method: str) -> bool:
 
 
 def parse_pool_request(body: Body) -> PoolRequest:
-    """Raises UsageProblem for an invalid subnet or range."""
+    """Raises UsageError for an invalid subnet or range."""
     pool, part = _text(body, "Pool"), _text(body, "SubPool")
     ipv6 = bool(body.get("V6")) or is_ipv6(pool)
     parse = parse_subnet6 if ipv6 else parse_subnet
     subnet = parse(pool) if pool else None
     if part and subnet is None:
-        raise UsageProblem(f"address range {part} without a subnet", hint="Add --subnet.")
+        raise UsageError(f"address range {part} without a subnet", hint="Add --subnet.")
     inner = parse(part) if part else None
     if inner and subnet and (inner.prefix_len < subnet.prefix_len or inner.address not in subnet.network):
-        raise UsageProblem(f"address range {inner} is not within subnet {subnet}")
+        raise UsageError(f"address range {inner} is not within subnet {subnet}")
     return PoolRequest(subnet=subnet, part=inner, is_ipv6=ipv6)
 
 
 def parse_address_request(body: Body) -> AddressRequest:
-    """Raises UsageProblem for an unknown pool id or an invalid address."""
+    """Raises UsageError for an unknown pool id or an invalid address."""
     address = _text(body, "Address")
     options = body.get("Options")
     if not isinstance(options, Mapping):
@@ -171,12 +171,12 @@ def parse_address_request(body: Body) -> AddressRequest:
 
 
 def parse_pool_id(text: str) -> Pool | None:
-    """None for the pool id of weave 1.4. Raises UsageProblem for an unknown id."""
+    """None for the pool id of weave 1.4. Raises UsageError for an unknown id."""
     if text == OLD_POOL_ID:
         return None
     match = _POOL_ID.fullmatch(text)
     if not match:
-        raise UsageProblem(f"unknown pool id: {text!r}")
+        raise UsageError(f"unknown pool id: {text!r}")
     parse = parse_subnet6 if is_ipv6(text) else parse_cidr
     return Pool(subnet=parse(match[1]), part=parse(match[2]))
 
@@ -193,9 +193,9 @@ def parse_create_network(body: Body) -> CreateNetworkRequest:
 
 
 def parse_create_endpoint(body: Body) -> CreateEndpointRequest:
-    """Raises UsageProblem if Docker expects the driver to choose the address."""
+    """Raises UsageError if Docker expects the driver to choose the address."""
     if not isinstance(body.get("Interface"), Mapping):
-        raise UsageProblem("endpoints without an address are not supported")
+        raise UsageError("endpoints without an address are not supported")
     interface = _object(body, "Interface")
     return CreateEndpointRequest(
         network_id=read_network_id(body) if body.get("NetworkID") else "",
@@ -297,10 +297,10 @@ def _option_mac(body: Body) -> str | None:
 
 
 def _interface_name(body: Body) -> str:
-    """Raises UsageProblem for a name that the kernel refuses, as Docker reports that with less."""
+    """Raises UsageError for a name that the kernel refuses, as Docker reports that with less."""
     name = _text(_object(body, "Options"), INTERFACE_NAME_OPTION)
     if name and not _INTERFACE_NAME.fullmatch(name):
-        raise UsageProblem(
+        raise UsageError(
             f"invalid interface name {name!r}",
             hint="It has up to 15 characters, without blanks, slashes and colons.",
         )

@@ -15,7 +15,7 @@ from typing import Any, Final
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_subnets
@@ -132,8 +132,8 @@ class PluginRegistrar(Registrar):
         if names != self._names.get(container_id, frozenset()):
             try:
                 self._journal.save_names(container_id, ((name.address, name.fqdn) for name in names))
-            except StoreProblem as problem:
-                log.warning("%s", problem)
+            except StoreError as error:
+                log.warning("%s", error)
         super()._remember(container_id, names)
 
 

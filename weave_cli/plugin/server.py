@@ -68,7 +68,7 @@ class DriverServer:
         """Makes the socket's file again."""
 
     async def start(self) -> None:
-        """Raises HostProblem if another process listens there, or the path is not writable."""
+        """Raises HostError if another process listens there, or the path is not writable."""
         listener = self._socket or listen(self.path)
         server = web.Server(self._handle, access_log=None, keepalive_timeout=_KEEPALIVE_S)
         self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_LIMIT_S)
@@ -114,16 +114,16 @@ class DriverServer:
                 reply = await call(body)
                 inject_fault(name, "after")
                 return _respond(200, reply)
-        except BadRequest as problem:
-            log.warning("%s: bad request: %s", name, problem)
-            return web.Response(status=400, text=f"{problem}\n")
+        except BadRequest as error:
+            log.warning("%s: bad request: %s", name, error)
+            return web.Response(status=400, text=f"{error}\n")
         except TimeoutError:
             return _failure(name, f"the weave plugin timed out after {self._deadline_s:.0f} s")
-        except WeaveError as problem:
-            return _failure(name, f"{problem.message}. {problem.hint}" if problem.hint else problem.message)
-        except Exception as problem:
+        except WeaveError as error:
+            return _failure(name, f"{error.message}. {error.hint}" if error.hint else error.message)
+        except Exception as error:
             log.exception("%s failed", name)
-            return _failure(name, f"internal error in the weave plugin: {problem!r}")
+            return _failure(name, f"internal error in the weave plugin: {error!r}")
 
 
 async def _read_body(request: web.BaseRequest) -> Mapping[str, Any]:
@@ -137,8 +137,8 @@ async def _read_body(request: web.BaseRequest) -> Mapping[str, Any]:
         raise BadRequest(f"the body is longer than {_BODY_LIMIT_BYTES} bytes")
     try:
         body = json.loads(_PORTS.sub(rb"\1[]", data)) if data else {}
-    except (ValueError, RecursionError) as problem:
-        raise BadRequest(f"the body is not valid JSON: {problem}") from problem
+    except (ValueError, RecursionError) as error:
+        raise BadRequest(f"the body is not valid JSON: {error}") from error
     if not isinstance(body, dict):
         raise BadRequest("the body is not a JSON object")
     return body

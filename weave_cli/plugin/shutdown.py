@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, StoreProblem
+from weave_cli.base.errors import DockerError, StoreError
 from weave_cli.base.names import HOST_PROCESSES
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
@@ -59,7 +59,7 @@ async def is_docker_reachable(settings: Settings, timeout_s: float = _ANSWER_S) 
     """Does Docker's API answer? It does not during a shutdown."""
     try:
         await in_thread(lambda: call(settings, "GET", "/version", timeout_s=timeout_s), "docker")
-    except DockerProblem:
+    except DockerError:
         return False
     return True
 
@@ -101,5 +101,5 @@ async def drain_endpoints(
         await asyncio.sleep(_LAST_RELEASE_S)
         if left:
             log.warning("%d endpoints were not deleted in time", len(left))
-    except StoreProblem as problem:
-        log.error("%s", problem)
+    except StoreError as error:
+        log.error("%s", error)

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import HostProblem, StoreProblem
+from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, MTU_OPTION
 from weave_cli.host.devices.arp import announce_endpoint
 from weave_cli.host.devices.bridge import BridgeAbsent
@@ -57,7 +57,7 @@ class VethPairs:
     async def create(self, endpoint_id: str, mac: str | None, *addresses: int) -> str:
         """Create a pair and return the MAC address of the guest end, `mac` if given.
 
-        Announces the IP addresses to the other hosts. Raises HostProblem without a bridge, or if the kernel
+        Announces the IP addresses to the other hosts. Raises HostError without a bridge, or if the kernel
         refuses.
         """
         return await self._startup.retry(partial(self._create, endpoint_id, mac, addresses), BridgeAbsent)
@@ -88,9 +88,9 @@ class VethPairs:
         """Without a router an existing bridge still works."""
         try:
             await self._router.ensure_isolated_network(key)
-        except RouterUnreachable as problem:
+        except RouterUnreachable as error:
             if not is_link_present(bridge):
-                raise BridgeAbsent(f"{problem.message} It makes the bridge of this network.") from problem
+                raise BridgeAbsent(f"{error.message} It makes the bridge of this network.") from error
 
     async def ensure_guest(self, endpoint_id: str) -> None:
         """Ensure that the guest end is on the host for Docker to take, with a new pair if necessary.
@@ -108,7 +108,7 @@ class VethPairs:
         self._wake.set()
 
     async def list_unknown(self, endpoint_ids: Collection[str]) -> frozenset[str]:
-        """Interfaces that belong to none of these endpoints and to no container. Raises HostProblem.
+        """Interfaces that belong to none of these endpoints and to no container. Raises HostError.
 
         Includes pairs of an interrupted `weave attach`: both of their ends are still on the host.
         """
@@ -128,7 +128,7 @@ class VethPairs:
         return frozenset(devices).difference(map(host_link, endpoint_ids))
 
     async def delete(self, device: str) -> None:
-        """Delete an interface and thereby its peer; no error if it does not exist. Raises HostProblem."""
+        """Delete an interface and thereby its peer; no error if it does not exist. Raises HostError."""
         await asyncio.get_running_loop().run_in_executor(self._thread, delete_link, device)
 
     async def run(self) -> None:
@@ -158,10 +158,8 @@ class VethPairs:
                 if is_link_present(host_link(endpoint_id)):
                     await self.delete(host_link(endpoint_id))
                 self._journal.remove_endpoint(endpoint_id)
-            except (HostProblem, StoreProblem) as problem:
-                log.warning(
-                    "could not delete the veth pair of endpoint %s, retrying: %s", endpoint_id, problem
-                )
+            except (HostError, StoreError) as error:
+                log.warning("could not delete the veth pair of endpoint %s, retrying: %s", endpoint_id, error)
                 return False
             self._gone.remove(endpoint_id)
         return True
@@ -179,5 +177,5 @@ def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_name
 def _announce(mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:
     try:
         announce_endpoint(mac, addresses, bridge=bridge, uplinks=uplinks)
-    except (HostProblem, OSError) as problem:
-        log.warning("could not announce %s to other hosts: %s", format_address(addresses[0]), problem)
+    except (HostError, OSError) as error:
+        log.warning("could not announce %s to other hosts: %s", format_address(addresses[0]), error)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
-from weave_cli.base.errors import DockerProblem, RouterProblem, UsageProblem, describe_error
+from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.base.settings import Settings, plugin_look_s
@@ -59,7 +59,7 @@ _REMOVAL_DELAY_S: Final = 3.0
 
 class Plugin:
     def __init__(self, options: PluginOptions, settings: Settings, sockets: dict[str, DriverSocket]) -> None:
-        """sockets: those that listen already, by path. Raises StoreProblem if the journal is unusable."""
+        """sockets: those that listen already, by path. Raises StoreError if the journal is unusable."""
         drivers = (SWARM_DRIVER,) if options.managed else (MESH_DRIVER, GLOBAL_DRIVER)
         self._options = options
         self._settings = settings
@@ -116,7 +116,7 @@ class Plugin:
         self._monitor.add_listener(self._resync)
 
     async def serve(self, stop: asyncio.Event) -> None:
-        """Answer Docker until `stop` is set. Raises HostProblem if a socket cannot be opened."""
+        """Answer Docker until `stop` is set. Raises HostError if a socket cannot be opened."""
         options = self._options
         try:
             if options.swarm_socket:
@@ -237,8 +237,8 @@ class Plugin:
         await asyncio.sleep(_REMOVAL_DELAY_S)
         try:
             await self._router.drop_isolated_network(key)
-        except RouterProblem as problem:
-            log.info("could not remove the devices of network %s yet: %s", key, problem)
+        except RouterError as error:
+            log.info("could not remove the devices of network %s yet: %s", key, error)
 
     async def _check_engine(self) -> None:
         """Record the scope for the next start: Docker does not let a running driver change it."""
@@ -247,8 +247,8 @@ class Plugin:
             self._subscribed.clear()
             try:
                 shares = (await self._docker.call(read_engine_facts)).has_cluster_store
-            except DockerProblem as problem:
-                log.info("%s", problem)
+            except DockerError as error:
+                log.info("%s", error)
                 continue
             answer = "yes" if shares else "no"
             if self._journal.find_fact(_SHARING_KEY) not in (answer, None):
@@ -268,8 +268,8 @@ class Plugin:
                 async with asyncio.timeout(_ENGINE_LIMIT_S):
                     answer = "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
                 self._journal.save_fact(_SHARING_KEY, answer)
-            except (DockerProblem, TimeoutError) as problem:
-                log.warning("cannot find out whether Docker shares networks: %s", describe_error(problem))
+            except (DockerError, TimeoutError) as error:
+                log.warning("cannot find out whether Docker shares networks: %s", describe_error(error))
         if answer != "yes":
             log.info("no cluster store: networks of driver %s are local to this host", GLOBAL_DRIVER)
         return answer == "yes"
@@ -284,7 +284,7 @@ def _require_body(call: CallHandler) -> CallHandler:
 
     async def checked(body: Mapping[str, Any]) -> dict[str, Any]:
         if not body:
-            raise UsageProblem(
+            raise UsageError(
                 "the weave plugin was restarted during this call, and Docker repeated it without parameters:"
                 " try again"
             )

@@ -57,8 +57,8 @@ def _lower_all(problems: set[str]) -> None:
             )
         except ProcessLookupError:  # it has ended
             continue
-        except (WeaveError, OSError) as problem:
-            text = f"cannot set the MTU of the container behind {found.port}: {problem}"
+        except (WeaveError, OSError) as error:
+            text = f"cannot set the MTU of the container behind {found.port}: {error}"
             if text not in problems:
                 log.warning("%s", text)
                 problems.add(text)

@@ -37,6 +37,6 @@ if __name__ == "__main__":
     try:
         limit_privileges(_KEPT)
         isolate_from_other_processes()
-    except OSError as problem:
-        logging.getLogger(__name__).warning("the router keeps all its rights: %s", problem.strerror)
+    except OSError as error:
+        logging.getLogger(__name__).warning("the router keeps all its rights: %s", error.strerror)
     sys.exit(_run())

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import unless
 from weave_cli.host.system.host_names import renew_copies
@@ -322,7 +322,7 @@ class Router:
     def forget(self, peers: Sequence[str]) -> None:
         self._targets.forget(peers)
         for peer in peers:
-            with contextlib.suppress(UsageProblem):
+            with contextlib.suppress(UsageError):
                 self._dataplane.connections.expel_host(split_target(peer)[0])
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[Mapping[str, Any]]:
@@ -354,7 +354,7 @@ class Router:
     # What happens by itself
 
     def _settle(self) -> None:
-        """What the node wants, the journal, then answers and messages. Raises StoreProblem."""
+        """What the node wants, the journal, then answers and messages. Raises StoreError."""
         if self._has_data_path:
             self._runner.settle()
             self._monitor.watch()

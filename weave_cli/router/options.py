@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 
 from weave_cli import __version__
 from weave_cli.base.control_socket import TcpChanges
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.logs import LEVELS
 from weave_cli.base.names import (
     DEFAULT_DOMAIN,
@@ -33,14 +33,14 @@ from weave_cli.router.wire.intro import HIGHEST_VERSION, LOWEST_VERSION
 def _parse_name(text: str) -> PeerName | None:
     name = parse_peer_name(text) if text else None
     if name == 0:
-        raise UsageProblem(f"invalid peer name: {text}", hint="00:00:00:00:00:00 means nobody.")
+        raise UsageError(f"invalid peer name: {text}", hint="00:00:00:00:00:00 means nobody.")
     return name
 
 
 def _parse_endpoint(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     if not host or not port.isdigit() or not 0 <= int(port) < 65536:
-        raise UsageProblem(f"invalid address: {text}, should be ip:port")
+        raise UsageError(f"invalid address: {text}, should be ip:port")
     return host, int(port)
 
 
@@ -113,11 +113,11 @@ class Options:
 
 class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
-        raise UsageProblem(message, hint="See `weave help launch` for the options.")
+        raise UsageError(message, hint="See `weave help launch` for the options.")
 
 
 def parse_options(arguments: Sequence[str]) -> Options:
-    """The options; raises UsageProblem naming what is wrong."""
+    """The options; raises UsageError naming what is wrong."""
     parser = _Parser(prog="weaver", allow_abbrev=False, description="The router of Weave.")
     add = parser.add_argument
     add("--version", action="version", version=f"weave router {__version__}")
@@ -130,7 +130,7 @@ def parse_options(arguments: Sequence[str]) -> Options:
     add("peers", nargs="*", metavar="PEER", help="host[:port] of peers to connect to")
     found = parser.parse_intermixed_args(list(arguments))
     if found.resumes and found.peers:
-        raise UsageProblem(
+        raise UsageError(
             f"--resume is for the peers of the last time, but {' '.join(found.peers)} is given too",
             hint="Give either.",
         )
@@ -138,19 +138,19 @@ def parse_options(arguments: Sequence[str]) -> Options:
     range_text = DEFAULT_RANGE if found.address_range is None else found.address_range
     found.address_range, found.default_subnet = _parse_ranges(range_text, found.default_subnet)
     if not 0 < found.port < 65535:
-        raise UsageProblem(f"invalid port: {found.port}", hint="Give a port from 1 to 65534.")
+        raise UsageError(f"invalid port: {found.port}", hint="Give a port from 1 to 65534.")
     # Version 1 introduces itself in clear, to every client that asks.
     if found.lowest_protocol_version is None:
         found.lowest_protocol_version = HIGHEST_VERSION if found.password_file else LOWEST_VERSION
     if not LOWEST_VERSION <= found.lowest_protocol_version <= HIGHEST_VERSION:
-        raise UsageProblem(
+        raise UsageError(
             f"invalid --min-protocol-version: {found.lowest_protocol_version}",
             hint=f"It takes a number from {LOWEST_VERSION} to {HIGHEST_VERSION}.",
         )
     if found.init_peer_count is not None and found.init_peer_count < 0:
-        raise UsageProblem(f"invalid --init-peer-count: {found.init_peer_count}")
+        raise UsageError(f"invalid --init-peer-count: {found.init_peer_count}")
     if found.address_range is None and (found.first_ring or found.init_peer_count):
-        raise UsageProblem("--ipalloc-init needs an --ipalloc-range")
+        raise UsageError("--ipalloc-init needs an --ipalloc-range")
     found.first_ring = choose_ipam_init(found.first_ring or None, found.init_peer_count)
     found.host = found.host or None
     found.dns_domain = found.dns_domain.removesuffix(".") + "."
@@ -163,12 +163,12 @@ def parse_options(arguments: Sequence[str]) -> Options:
 def _parse_ranges(range_text: str, subnet_text: str | None) -> tuple[Cidr | None, Cidr | None]:
     if not range_text:
         if subnet_text:
-            raise UsageProblem("--ipalloc-default-subnet needs an --ipalloc-range")
+            raise UsageError("--ipalloc-default-subnet needs an --ipalloc-range")
         return None, None
     address_range = parse_subnet(range_text)
     subnet = parse_subnet(subnet_text) if subnet_text else address_range
     if not subnet.network.overlaps(address_range.network):
-        raise UsageProblem(
+        raise UsageError(
             f"IP address allocation default subnet {subnet} does not overlap --ipalloc-range {address_range}"
         )
     return address_range, subnet

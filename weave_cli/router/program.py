@@ -24,9 +24,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         start_logging(options.log_level)
         log.info("weave router %s: %s", __version__, " ".join(sys.argv[1:]))
         asyncio.run(_run(options))
-    except WeaveError as problem:
-        log_fatal(problem)
-        return problem.exit_status
+    except WeaveError as error:
+        log_fatal(error)
+        return error.exit_status
     return 0
 
 

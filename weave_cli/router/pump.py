@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 
 log = logging.getLogger(__name__)
 
@@ -37,7 +37,7 @@ class Pump:
         self, sleepers: Sequence[Sleeper], clock: Callable[[], float], settle: Callable[[], None]
     ) -> None:
         """sleepers: parts that may want to be woken. settle: does everything that is due; raises
-        StoreProblem.
+        StoreError.
         """
         self._sleepers = sleepers
         self._clock = clock
@@ -51,13 +51,13 @@ class Pump:
 
     def run(self) -> None:
         """Settle everything. While the journal cannot be written, nothing is sent."""
-        with suppress(StoreProblem):
+        with suppress(StoreError):
             self.run_for_caller()
 
     def run_for_caller(self) -> None:
         """Settle everything, then set the timer.
 
-        Raises StoreProblem; noted changes are kept and written later.
+        Raises StoreError; noted changes are kept and written later.
         """
         if self._is_running:
             # links that close while we settle call this again; one loop is enough
@@ -75,10 +75,10 @@ class Pump:
             if self._told:
                 self._told = ""
                 log.info("the database can be written again")
-        except StoreProblem as problem:
-            if problem.message != self._told:
-                self._told = problem.message
-                log.error("%s. %s Trying again", problem.message, problem.hint)
+        except StoreError as error:
+            if error.message != self._told:
+                self._told = error.message
+                log.error("%s. %s Trying again", error.message, error.hint)
             raise
         finally:
             self._is_running = False

@@ -55,7 +55,7 @@ def name_responder(name: PeerName, nickname: str) -> str:
 
 
 def make_introduction(options: Options, features: Callable[[str], Features]) -> Introduction:
-    """With a password, each time with a key pair of its own. Raises UsageProblem if its file is none."""
+    """With a password, each time with a key pair of its own. Raises UsageError if its file is none."""
     lowest = options.lowest_protocol_version
     if options.password_file is None:
         return Introduction(features=features, host=options.host, lowest_version=lowest)

@@ -10,7 +10,7 @@ import logging
 from dataclasses import replace
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import UNKNOWN_PEER, format_peer_name
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.ring import as_cidr
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 
 def keep_shared_range(options: Options, store: Store) -> Options:
-    """Raise UsageProblem if the options name another range or peer; without a range, use the stored one.
+    """Raise UsageError if the options name another range or peer; without a range, use the stored one.
 
     A host that has the whole range to itself may change it, as nobody else relies on it.
     """
@@ -34,7 +34,7 @@ def keep_shared_range(options: Options, store: Store) -> Options:
         return options
     # 'weave rejoin' replaces the name, also one that the options go on giving.
     if options.name and us not in (options.name, find_replacement(store, options.name)):
-        raise UsageProblem(
+        raise UsageError(
             f"this host owns its addresses under the peer name {format_peer_name(us)}, and would lose them"
             f" as {format_peer_name(options.name)}",
             hint="To keep them, launch without --name. On a copy of another host, run 'weave rejoin' then.",
@@ -44,7 +44,7 @@ def keep_shared_range(options: Options, store: Store) -> Options:
     if stored == options.address_range:
         return options
     if options.is_range_given:
-        raise UsageProblem(
+        raise UsageError(
             f"this host shares the address range {stored} with others, and cannot change to"
             f" {options.address_range} on its own",
             hint="To stay with them, launch without --ipalloc-range. To change the range, run 'weave reset'"

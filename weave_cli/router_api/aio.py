@@ -86,7 +86,7 @@ class AsyncRouterClient:
         return await self.send(endpoints.get_allocator_status(), timeout_s=1.0)
 
     async def send(self, call: Call[T], *, timeout_s: float = _ANSWER_TIMEOUT_S) -> T:
-        """The result of the call. Raises RouterUnreachable without an answer, RouterProblem if refused.
+        """The result of the call. Raises RouterUnreachable without an answer, RouterError if refused.
 
         A waiting call has no time limit but the caller's own.
         """
@@ -99,16 +99,14 @@ class AsyncRouterClient:
             except (aiohttp.ServerDisconnectedError, ConnectionResetError):
                 # A router that was restarted has closed the connection that we kept from the one before.
                 answer = await self._ask(call, limit)
-        except aiohttp.ClientConnectorError as problem:
-            raise RouterUnreachable(ABSENT) from problem
-        except TimeoutError as problem:
+        except aiohttp.ClientConnectorError as error:
+            raise RouterUnreachable(ABSENT) from error
+        except TimeoutError as error:
+            raise RouterUnreachable(f"the router did not answer {call.method} {call.path} in time") from error
+        except (aiohttp.ClientError, OSError, ValueError) as error:
             raise RouterUnreachable(
-                f"the router did not answer {call.method} {call.path} in time"
-            ) from problem
-        except (aiohttp.ClientError, OSError, ValueError) as problem:
-            raise RouterUnreachable(
-                f"the router did not answer {call.method} {call.path}: {describe_error(problem)}"
-            ) from problem
+                f"the router did not answer {call.method} {call.path}: {describe_error(error)}"
+            ) from error
         return call.read(answer)
 
     async def _ask(self, call: Call[T], limit: aiohttp.ClientTimeout) -> Answer:

@@ -26,7 +26,7 @@ _IS_CUT: Final = 0x0200
 _RECURSION_DESIRED: Final = 0x0100
 _LONGEST_LABEL: Final = 63
 _LONGEST_NAME: Final = 253
-_MOST_BYTES: Final = 65535
+_MAX_BYTES: Final = 65535
 _POINTER: Final = 0xC0
 
 
@@ -92,8 +92,8 @@ def read_addresses(data: bytes, ident: int) -> list[str]:
                 family = socket.AF_INET if kind == _TYPE_A else socket.AF_INET6
                 found.append(socket.inet_ntop(family, data[place : place + length]))
             place += length
-    except (IndexError, struct.error) as problem:
-        raise BadAnswer("the answer is cut off") from problem
+    except (IndexError, struct.error) as error:
+        raise BadAnswer("the answer is cut off") from error
     return found
 
 
@@ -102,8 +102,8 @@ def _spell(name: str) -> bytes:
     whole = name.removesuffix(".")
     try:
         labels = [label.encode("ascii") for label in whole.split(".")] if whole else []
-    except UnicodeEncodeError as problem:
-        raise BadName("it has letters beyond ASCII") from problem
+    except UnicodeEncodeError as error:
+        raise BadName("it has letters beyond ASCII") from error
     if not all(0 < len(label) <= _LONGEST_LABEL for label in labels):
         raise BadName(f"parts between dots have 1 to {_LONGEST_LABEL} letters")
     if len(whole) > _LONGEST_NAME:
@@ -128,7 +128,7 @@ def _ask_by_datagram(question: bytes, ident: int, place: tuple[str, int], timeou
         opened.send(question)
         while (left := until - time.monotonic()) > 0:
             opened.settimeout(left)
-            answer = opened.recv(_MOST_BYTES)
+            answer = opened.recv(_MAX_BYTES)
             if answer[:2] == _LENGTH.pack(ident) and _has_no_other_question(answer, question):
                 return answer
     raise TimeoutError

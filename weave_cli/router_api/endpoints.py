@@ -36,7 +36,7 @@ class Call(Generic[T_co]):
     is_waiting: bool = False
     """The router answers when it can, perhaps never: no read timeout."""
     read: Callable[[Answer], T_co]
-    """Returns the result of the call; raises RouterProblem."""
+    """Returns the result of the call; raises RouterError."""
 
     @property
     def target(self) -> str:
@@ -164,7 +164,7 @@ def list_owned() -> Call[dict[str, tuple[Cidr, ...]]]:
 
 
 def release(ident: str, address: int) -> Call[None]:
-    """Give an address back; raises RouterProblem when it is not `ident`'s."""
+    """Give an address back; raises RouterError when it is not `ident`'s."""
     return Call(method="DELETE", path=_path("ip", ident, format_address(address)), read=answers.check)
 
 
@@ -196,7 +196,7 @@ def leave() -> Call[None]:
 def take_over(peer: str) -> Call[str]:
     """Make all that a dead peer owns ours, by its nickname or name; the router's sentence on how much it was.
 
-    Raises RouterProblem for a peer that is alive.
+    Raises RouterError for a peer that is alive.
     """
     return Call(method="DELETE", path=_path("peer", peer), read=answers.read_takeover)
 
@@ -250,7 +250,7 @@ def create_network(name: str, subnet: str | None, options: Iterable[str], *, is_
 
 
 def remove_network(name: str) -> Call[None]:
-    """Let no host have it; raises RouterProblem naming the hosts that use it."""
+    """Let no host have it; raises RouterError naming the hosts that use it."""
     return Call(method="DELETE", path=_path("network", name), read=answers.check)
 
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.endpoints import tell_presence
 from weave_cli.router_api.sync import RouterUnreachable
@@ -26,6 +26,6 @@ async def tell_router(http_address: str, daemon: str, facts: Iterable[tuple[str,
                 await router.send(tell_presence(daemon, told))
             except RouterUnreachable:
                 pass
-            except RouterProblem:
+            except RouterError:
                 pause_s = _REFUSED_S
             await asyncio.sleep(pause_s)

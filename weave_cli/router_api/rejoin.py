@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.router_api import responses as answers
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.rejoin_contract import Rejoined
@@ -16,7 +16,7 @@ def rejoin() -> Call[Rejoined]:
 
 def _read(answer: Answer) -> Rejoined:
     if answer.status == 404:
-        raise RouterProblem(
+        raise RouterError(
             "the running router is of an earlier version, which cannot rejoin",
             hint="'weave stop' and 'weave launch' start this one.",
         )
@@ -24,4 +24,4 @@ def _read(answer: Answer) -> Rejoined:
     try:
         return Rejoined(text)
     except ValueError:
-        raise RouterProblem(f"the router answered {text[:40]!r}") from None
+        raise RouterError(f"the router answered {text[:40]!r}") from None

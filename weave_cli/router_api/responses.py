@@ -1,6 +1,6 @@
 """How the answers of the router's HTTP API are read. No I/O.
 
-All readers raise RouterProblem: with the router's own text when it refused the call, or saying what is wrong
+All readers raise RouterError: with the router's own text when it refused the call, or saying what is wrong
 with its answer.
 """
 
@@ -11,7 +11,7 @@ import re
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
 
@@ -21,7 +21,7 @@ _CANCELLED: Final = "cancelled"
 _IPAM_STATUS = re.compile(r"Service: ipam\s+Status: ([^\n]+)")
 
 
-class NoAllocator(RouterProblem):
+class NoAllocator(RouterError):
     """The router was launched without addresses to give out."""
 
     code = Code.ALLOCATION_OFF
@@ -32,7 +32,7 @@ class NoAllocator(RouterProblem):
         )
 
 
-class NoDns(RouterProblem):
+class NoDns(RouterError):
     """The router was launched without weaveDNS."""
 
     code = Code.DNS_OFF
@@ -101,7 +101,7 @@ def check(answer: Answer, *, refused: Code | None = None) -> None:
     """refused: the code of the error when the router refused the call."""
     if not answer.is_success:
         reason = answer.text.strip() or f"the router refused with status {answer.status}"
-        raise RouterProblem(reason, code=refused)
+        raise RouterError(reason, code=refused)
 
 
 def read_text(answer: Answer) -> str:
@@ -113,8 +113,8 @@ def read_json(answer: Answer) -> Any:
     text = read_text(answer)
     try:
         return json.loads(text)
-    except ValueError as problem:
-        raise RouterProblem(f"the router answered with no JSON but {text[:40]!r}") from problem
+    except ValueError as error:
+        raise RouterError(f"the router answered with no JSON but {text[:40]!r}") from error
 
 
 def read_takeover(answer: Answer) -> str:
@@ -128,7 +128,7 @@ def check_allocator(answer: Answer) -> None:
         raise NoAllocator
     check(answer)
     if answer.text == _CANCELLED:
-        raise RouterProblem(
+        raise RouterError(
             "the router gave up before there was an address: it may be stopping",
             hint="Try again.",
             code=Code.ALLOCATION_ENDED,
@@ -215,8 +215,8 @@ def read_peer_name(answer: Answer) -> PeerName:
     text = read_text(answer)
     try:
         return parse_peer_name(text.strip())
-    except UsageProblem as problem:
-        raise RouterProblem(f"the router gave no peer name but {text!r}") from problem
+    except UsageError as error:
+        raise RouterError(f"the router gave no peer name but {text!r}") from error
 
 
 def read_allocator_status(answer: Answer) -> str | None:
@@ -228,5 +228,5 @@ def read_allocator_status(answer: Answer) -> str | None:
 def _parse_cidr(text: str) -> Cidr:
     try:
         return parse_any_cidr(text)
-    except UsageProblem as problem:
-        raise RouterProblem(f"the router answered with no address but {text!r}") from problem
+    except UsageError as error:
+        raise RouterError(f"the router answered with no address but {text!r}") from error

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import RouterProblem, describe_error
+from weave_cli.base.errors import RouterError, describe_error
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
@@ -25,7 +25,7 @@ _CONNECT_TIMEOUT_S: Final = 3.0
 _ANSWER_TIMEOUT_S: Final = 60.0
 
 
-class RouterUnreachable(RouterProblem):
+class RouterUnreachable(RouterError):
     """Nobody answers at the router's address: it is not running, or not yet."""
 
     code = Code.ROUTER_UNREACHABLE
@@ -101,7 +101,7 @@ class RouterClient:
             pass
 
     def send(self, call: Call[T]) -> T:
-        """The result of the call. Raises RouterUnreachable without an answer, RouterProblem if refused."""
+        """The result of the call. Raises RouterUnreachable without an answer, RouterError if refused."""
         connection = None
         try:
             connection = self._connect()
@@ -109,12 +109,12 @@ class RouterClient:
             connection.request(call.method, call.target, body=call.body, headers=call.headers)
             response = connection.getresponse()
             answer = Answer(status=response.status, text=response.read().decode("utf-8", "replace"))
-        except (OSError, http.client.HTTPException) as problem:
-            reason = getattr(problem, "strerror", None) or describe_error(problem)
+        except (OSError, http.client.HTTPException) as error:
+            reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachable(
                 f"the router does not answer at {self._address}: {reason}",
                 hint="Is it running? Start it with 'weave launch'; 'docker logs weave' shows what it says.",
-            ) from problem
+            ) from error
         finally:
             if connection is not None:
                 connection.close()

@@ -202,8 +202,8 @@ def three_hosts() -> Iterator[tuple[Host, Host, Host]]:
         host.plug_in()
     try:
         yield hosts
-    except AssertionError as problem:
-        report(str(problem))
+    except AssertionError as error:
+        report(str(error))
         for host in hosts:
             report(f"--- {host.name}\n{host.ask('status/connections')}{host.log()}")
         sys.exit(1)

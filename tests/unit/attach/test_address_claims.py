@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.docker_client import FakeEngine, answer_quickly
 from tests.fakes.router_http import serving
 from weave_cli.attach.address_claims import claim_from_dead_container
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine import fast_lookup
 from weave_cli.net.addresses import parse_cidr
@@ -34,7 +34,7 @@ def claims(words: str, holder: str) -> list[str]:
         {"PUT /ip/new/10.2.1.1/24": (400, words.format(holder)), f"DELETE /ip/{holder}/10.2.1.1": (204, "")}
     ) as api:
         settings = read_settings({"WEAVE_HTTP_ADDR": api.address})
-        with pytest.raises(RouterProblem, match="Unable to claim"):
+        with pytest.raises(RouterError, match="Unable to claim"):
             claim_from_dead_container(
                 RouterClient(settings.http_address), "new", parse_cidr("10.2.1.1/24"), settings
             )

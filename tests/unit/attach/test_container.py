@@ -15,7 +15,7 @@ from tests.fakes.router_http import FakeRouterApi, serving
 from weave_cli.attach import address_claims, address_use, router_restore
 from weave_cli.attach import container as operation_attach
 from weave_cli.attach.container import AttachOptions, OnFailure
-from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import preflight
@@ -176,7 +176,7 @@ def test_running_router_that_does_not_answer_is_an_error(
     engine: FakeEngine, guests: FakeGuests, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(address_claims, "is_router_down", lambda _: False)
-    with pytest.raises(RouterProblem, match="does not answer"):
+    with pytest.raises(RouterError, match="does not answer"):
         attach(engine, "127.0.0.1:9", "10.2.1.1/24 box")
     assert guests.attached == {}
 
@@ -185,7 +185,7 @@ def test_subnet_needs_address_allocation(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     api.answers.clear()
-    with pytest.raises(UsageProblem, match=r"^IP address allocation must be enabled to use 'net:'$"):
+    with pytest.raises(UsageError, match=r"^IP address allocation must be enabled to use 'net:'$"):
         attach(engine, api.address)
     assert attach(engine, api.address, "10.2.1.1/24 box"), "fixed ones do not"
 
@@ -194,11 +194,11 @@ def test_cancelled_allocation_is_an_error(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     api.answers[f"POST /ip/{box.id}"] = (200, "cancelled")
-    with pytest.raises(RouterProblem, match="gave up"):
+    with pytest.raises(RouterError, match="gave up"):
         attach(engine, api.address)
 
 
-@pytest.mark.parametrize("failure", [HostProblem("no"), KeyboardInterrupt(), ProcessLookupError()])
+@pytest.mark.parametrize("failure", [HostError("no"), KeyboardInterrupt(), ProcessLookupError()])
 def test_failed_attach_is_undone(
     engine: FakeEngine,
     box: FakeContainer,
@@ -210,7 +210,7 @@ def test_failed_attach_is_undone(
         raise failure
 
     guests.on_attach = fail
-    with pytest.raises((HostProblem, KeyboardInterrupt)):
+    with pytest.raises((HostError, KeyboardInterrupt)):
         attach(engine, api.address, "net:default 10.2.1.1/24 box")
     assert guests.attached == {}
     assert {"DELETE /ip/ID/10.32.0.1", "DELETE /ip/ID/10.2.1.1"} <= set(asked(api, box))
@@ -221,7 +221,7 @@ def test_failed_attach_keeps_earlier_addresses(
 ) -> None:
     guests.attached[_PID] = before = (parse_cidr("10.32.0.1/12"),)
     api.answers[f"PUT /ip/{box.id}/10.2.1.1/24"] = (400, "Unable to claim: taken\n")
-    with pytest.raises(RouterProblem, match="Unable to claim: taken"):
+    with pytest.raises(RouterError, match="Unable to claim: taken"):
         attach(engine, api.address, "net:default 10.2.1.1/24 box")
     assert guests.attached[_PID] == before
     assert "DELETE /ip/ID/10.32.0.1" not in asked(api, box)
@@ -235,7 +235,7 @@ def test_container_that_docker_has_put_into_the_subnet_stays_there(
     for words in ("box", "10.32.0.9/12 box", "net:10.32.0.0/12 box"):
         assert list(map(str, attach(engine, api.address, words))) == ["10.32.0.9/12"]
     assert guests.attached == {} and not any("/ip/" in request for request in asked(api, box))
-    with pytest.raises(UsageProblem, match=r"already, with 10\.32\.0\.9/12, and cannot have 10\.32\.7\.7/12"):
+    with pytest.raises(UsageError, match=r"already, with 10\.32\.0\.9/12, and cannot have 10\.32\.7\.7/12"):
         attach(engine, api.address, "10.32.7.7/12 box")
     both = attach(engine, api.address, "10.2.1.1/24 net:default net:10.32.8.0/24 box")
     assert list(map(str, both)) == ["10.2.1.1/24", "10.32.0.9/12", "10.32.8.1/24"]
@@ -259,10 +259,10 @@ def test_kernel_errors_name_the_container(
     box.pid = 1  # surely alive
 
     def fail() -> None:
-        raise HostProblem("cannot do it")
+        raise HostError("cannot do it")
 
     guests.on_attach = fail
-    with pytest.raises(HostProblem) as caught:
+    with pytest.raises(HostError) as caught:
         attach(engine, api.address)
     assert caught.value.message == "Failure during network configuration for container box:\ncannot do it"
 
@@ -273,7 +273,7 @@ def test_kernel_errors_name_the_container(
 def test_or_die_kills_a_container_that_cannot_be_attached(
     engine: FakeEngine, guests: FakeGuests, on_failure: OnFailure, calls: list[str]
 ) -> None:
-    with pytest.raises(RouterProblem):
+    with pytest.raises(RouterError):
         attach(engine, "127.0.0.1:9", options=AttachOptions(on_failure=on_failure))
     assert engine.calls == calls
 
@@ -282,16 +282,16 @@ def test_dead_missing_and_host_network_containers_are_refused(
     engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     guests.dead = {_PID}
-    with pytest.raises(HostProblem, match=r"^Container box died$"):
+    with pytest.raises(HostError, match=r"^Container box died$"):
         attach(engine, api.address)
     engine.add_container("hosted", status="running", pid=8)
     guests.in_our_namespace = {8}
-    with pytest.raises(HostProblem, match="host network namespace"):
+    with pytest.raises(HostError, match="host network namespace"):
         attach(engine, api.address, "hosted")
     engine.add_container("idle")
     with pytest.raises(NotRunning, match="idle container is not running"):
         attach(engine, api.address, "idle")
-    with pytest.raises(DockerProblem, match=r"^Error: No such container: nobody$"):
+    with pytest.raises(DockerError, match=r"^Error: No such container: nobody$"):
         attach(engine, api.address, "nobody")
     assert api.asked == []
 

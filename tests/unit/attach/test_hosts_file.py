@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.attach.hosts_file import ExtraHost, parse_extra_host, read_linked, render_hosts, rewrite_hosts
-from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.net.addresses import parse_cidr
 
 _CIDRS = (parse_cidr("10.2.1.1/24"), parse_cidr("10.2.2.1/24"))
@@ -77,7 +77,7 @@ def test_docker_goes_on_to_update_linked_names(tmp_path: Path) -> None:
 
 
 def test_unwritable_file_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(DockerProblem, match="hosts"):
+    with pytest.raises(DockerError, match="hosts"):
         rewrite_hosts(tmp_path / "gone" / "hosts", "new")
 
 
@@ -91,5 +91,5 @@ def test_extra_hosts_are_parsed(text: str, expected: ExtraHost) -> None:
 
 @pytest.mark.parametrize("text", ["box", "box:", ":10.9.9.9", "", "box:10.9.9.9\n10.1.1.1 evil"])
 def test_invalid_extra_hosts_are_refused(text: str) -> None:
-    with pytest.raises(UsageProblem, match="bad format for add-host"):
+    with pytest.raises(UsageError, match="bad format for add-host"):
         parse_extra_host(text)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from weave_cli.base.errors import RouterProblem, describe_error
+from weave_cli.base.errors import RouterError, describe_error
 
 
 @pytest.mark.parametrize(
@@ -12,7 +12,7 @@ from weave_cli.base.errors import RouterProblem, describe_error
         (TimeoutError("no response within 5 s"), "no response within 5 s"),
         (ConnectionResetError(), "ConnectionResetError"),
         (EOFError("\n"), "EOFError"),
-        (RouterProblem("the router is not running"), "the router is not running"),
+        (RouterError("the router is not running"), "the router is not running"),
     ],
 )
 def test_every_error_has_a_reason(error: BaseException, reason: str) -> None:

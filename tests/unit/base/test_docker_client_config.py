@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.docker_endpoint import find_endpoint
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 
 def _headers(directory: Path, text: str, **variables: str) -> dict[str, str]:
@@ -22,7 +22,7 @@ def test_headers_of_the_configuration_go_with_each_request(tmp_path: Path) -> No
 def test_variable_replaces_the_headers_of_the_configuration(tmp_path: Path) -> None:
     text = '{"HttpHeaders": {"X-User": "me"}}'
     assert _headers(tmp_path, text, DOCKER_CUSTOM_HEADERS='A=1,"B= x,y",A=2') == {"A": "2", "B": " x,y"}
-    with pytest.raises(UsageProblem, match="DOCKER_CUSTOM_HEADERS"):
+    with pytest.raises(UsageError, match="DOCKER_CUSTOM_HEADERS"):
         _headers(tmp_path, text, DOCKER_CUSTOM_HEADERS="A")
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.docker_endpoint import Endpoint, TlsFiles, find_endpoint
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 REMOTE = "tcp://10.0.0.1:2376"
 
@@ -64,7 +64,7 @@ def test_client_arguments_count_before_docker_host(arguments: str) -> None:
     ],
 )
 def test_client_arguments_that_make_no_sense_are_refused(arguments: str, reason: str) -> None:
-    with pytest.raises(UsageProblem, match=reason):
+    with pytest.raises(UsageError, match=reason):
         find_endpoint({"DOCKER_CLIENT_ARGS": arguments})
 
 
@@ -107,7 +107,7 @@ def test_context_may_trust_anybody(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("home", ["", "/nonexistent"])
 def test_context_that_is_not_there_is_named(home: str) -> None:
-    with pytest.raises(UsageProblem, match="no Docker context 'far'") as caught:
+    with pytest.raises(UsageError, match="no Docker context 'far'") as caught:
         find_endpoint({"HOME": home, "DOCKER_CONTEXT": "far"})
     assert "docker context ls" in (caught.value.hint or "")
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.durations import format_duration, looks_like_duration, parse_duration
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 
 @pytest.mark.parametrize(
@@ -17,7 +17,7 @@ def test_words_are_seconds(text: str, seconds: float) -> None:
 @pytest.mark.parametrize("text", ["", "s", "5x", "-1s", "1s2", "host2", "10.0.0.1", "٣s", "1 s"])
 def test_other_words_are_refused_by_name(text: str) -> None:
     assert not looks_like_duration(text)
-    with pytest.raises(UsageProblem, match="no length of time") as caught:
+    with pytest.raises(UsageError, match="no length of time") as caught:
         parse_duration(text)
     assert repr(text) in str(caught.value)
 

@@ -66,8 +66,8 @@ def test_what_is_undone_is_undone_whole_and_said() -> None:
     with pytest.raises(Interrupted) as caught:
         try:
             interrupt()
-        except Interrupted as problem:
-            with undoing(problem):
+        except Interrupted as error:
+            with undoing(error):
                 interrupt()
                 with uninterruptible():
                     done.append("undone")
@@ -79,8 +79,8 @@ def test_an_error_that_is_undone_stays_an_error(clock: Clock) -> None:
     with pytest.raises(ZeroDivisionError):
         try:
             raise ZeroDivisionError
-        except ZeroDivisionError as problem:
-            with undoing(problem):
+        except ZeroDivisionError as error:
+            with undoing(error):
                 interrupt()
             raise
 

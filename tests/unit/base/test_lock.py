@@ -12,7 +12,7 @@ import pytest
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base import lock
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.lock import find_holder, host_lock, owner_lock
 
 _HOLD: Final = """
@@ -104,7 +104,7 @@ def test_lock_is_released_after_an_error(tmp_path: Path) -> None:
 
 def test_unopenable_lock_is_reported(tmp_path: Path) -> None:
     with (
-        pytest.raises(HostProblem, match="no-folder"),
+        pytest.raises(HostError, match="no-folder"),
         host_lock(FakeReporter(), path=tmp_path / "no-folder/x"),
     ):
         pass

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.vectors.load import load
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import format_peer_name, pack_peer_name, parse_peer_name, unpack_peer_name
 
 #: Where we differ on purpose.
@@ -18,7 +18,7 @@ STRICTER = {" 00:00:00:00:00:01": "a blank before a name is a slip that Go's sca
 def test_names_are_read_as_the_go_routers_do(vector: dict[str, Any]) -> None:
     text = vector["input"]
     if "error" in vector or text in STRICTER:
-        with pytest.raises(UsageProblem, match=r"^invalid peer name: ") as problem:
+        with pytest.raises(UsageError, match=r"^invalid peer name: ") as problem:
             parse_peer_name(text)
         assert repr(text) in str(problem.value)
         assert problem.value.hint
@@ -37,7 +37,7 @@ def test_every_name_survives_text_and_bytes(name: int) -> None:
 def test_any_text_is_a_name_or_a_usage_problem(text: str) -> None:
     try:
         name = parse_peer_name(text)
-    except UsageProblem:
+    except UsageError:
         return
     assert 0 <= name < 1 << 48
     assert set(text) <= set("0123456789abcdefABCDEF:")

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import describe_unseen, read_password_file
 
 
@@ -38,7 +38,7 @@ def test_password_is_what_the_file_holds_but_for_one_newline(
 def test_file_that_is_open_to_others_is_refused_with_the_remedy(file: Path, mode: int) -> None:
     file.write_bytes(b"wEaVe")
     file.chmod(mode)
-    with pytest.raises(UsageProblem) as refused:
+    with pytest.raises(UsageError) as refused:
         read_password_file(str(file))
     assert str(refused.value) == f"password file {file} is open to others (mode {mode:04o})"
     assert refused.value.hint == f"Make it its owner's alone: chmod 600 {file}"
@@ -47,17 +47,17 @@ def test_file_that_is_open_to_others_is_refused_with_the_remedy(file: Path, mode
 @pytest.mark.parametrize("data", [b"", b"\n", b"\r\n"])
 def test_empty_file_is_refused(file: Path, data: bytes) -> None:
     file.write_bytes(data)
-    with pytest.raises(UsageProblem, match="is empty"):
+    with pytest.raises(UsageError, match="is empty"):
         read_password_file(str(file))
 
 
 def test_file_that_is_no_password_is_refused(file: Path, tmp_path: Path) -> None:
     file.write_bytes(bytes(100_000))
-    with pytest.raises(UsageProblem, match="longer than"):
+    with pytest.raises(UsageError, match="longer than"):
         read_password_file(str(file))
-    with pytest.raises(UsageProblem, match=r"cannot read password file .*: No such file"):
+    with pytest.raises(UsageError, match=r"cannot read password file .*: No such file"):
         read_password_file(str(tmp_path / "absent"))
-    with pytest.raises(UsageProblem, match=r"cannot read password file .*: Is a directory"):
+    with pytest.raises(UsageError, match=r"cannot read password file .*: Is a directory"):
         read_password_file(str(tmp_path))
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_settings, wants_trace
 
 
@@ -75,7 +75,7 @@ def test_empty_original_docker_host_differs_from_none() -> None:
     ],
 )
 def test_bad_value_is_refused_by_name_and_value(name: str, value: str) -> None:
-    with pytest.raises(UsageProblem) as caught:
+    with pytest.raises(UsageError) as caught:
         read_settings({name: value})
     assert name in caught.value.message
     assert repr(value) in caught.value.message

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file
 from weave_cli.cli.doctor.checks.daemons import check_allocator
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
@@ -73,6 +73,6 @@ def test_path_of_the_password_file_is_one_argument(tmp_path: Path, monkeypatch: 
     monkeypatch.chdir(tmp_path)
     Path("-my password").touch()
     Path("-my password").chmod(0o644)
-    with pytest.raises(UsageProblem) as caught:
+    with pytest.raises(UsageError) as caught:
         read_password_file("-my password")
     assert str(caught.value.hint).endswith("chmod 600 -- '-my password'")

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.deploy.extra_options import add_to_host_config, parse_extra_options, resolve_variables
 
 
@@ -61,7 +61,7 @@ def test_variables_and_labels_are_parsed_and_hidden() -> None:
     ],
 )
 def test_unsupported_options_are_refused(text: str, reason: str) -> None:
-    with pytest.raises(UsageProblem, match=reason) as caught:
+    with pytest.raises(UsageError, match=reason) as caught:
         parse_extra_options("WEAVE_DOCKER_ARGS", text)
     assert caught.value.message.startswith("invalid value in WEAVE_DOCKER_ARGS: ")
     assert "--memory" in (caught.value.hint or "")

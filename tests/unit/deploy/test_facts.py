@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import serving
 from weave_cli.attach.dns import make_dns_arguments
-from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.commands.dns import look_up_name
 from weave_cli.deploy import preflight
@@ -54,14 +54,14 @@ def test_range_overlap_is_an_error_only_for_the_default_range(
 ) -> None:
     _have_routes(_ROUTES.replace("0000D00A", "0000250A"), monkeypatch, tmp_path)  # 10.37.0.0/24
     reporter = FakeReporter()
-    with pytest.raises(HostProblem) as caught:
+    with pytest.raises(HostError) as caught:
         preflight.check_range(None, reporter)
     assert "10.37.0.0/24" in caught.value.message
     assert "--ipalloc-range" in (caught.value.hint or "")
     assert "docker network" not in (caught.value.hint or "")
     table = _ROUTES.replace("0000D00A", "0000250A").replace("eth0", "br-0123456789ab")
     _have_routes(table, monkeypatch, tmp_path)
-    with pytest.raises(HostProblem) as caught:
+    with pytest.raises(HostError) as caught:
         preflight.check_range(None, reporter)
     assert (caught.value.hint or "").endswith("docker network rm 0123456789ab")
     preflight.check_range("10.37.0.0/16", reporter)
@@ -74,7 +74,7 @@ def test_range_overlap_is_an_error_only_for_the_default_range(
     ("given", "subnet"), [("10.2.0.0/16", "10.3.0.0/24"), (None, "10.48.0.0/24"), ("", "10.32.0.0/24")]
 )
 def test_default_subnet_outside_the_range_is_refused(given: str | None, subnet: str) -> None:
-    with pytest.raises(UsageProblem, match=subnet):
+    with pytest.raises(UsageError, match=subnet):
         preflight.check_subnet(given, subnet)
 
 
@@ -85,7 +85,7 @@ def test_default_subnet_inside_the_range_is_accepted() -> None:
 
 
 def test_ipalloc_init_needs_a_range() -> None:
-    with pytest.raises(UsageProblem, match="--ipalloc-init observer needs an allocation range"):
+    with pytest.raises(UsageError, match="--ipalloc-init observer needs an allocation range"):
         preflight.check_first_ring("", "observer")
     preflight.check_first_ring("", None)
     preflight.check_first_ring(None, "observer")
@@ -145,7 +145,7 @@ def test_dns_arguments_have_the_default_domain_without_router() -> None:
 def test_dns_arguments_need_dockers_bridge() -> None:
     with serving({"GET /domain": (200, "weave.local.")}) as api:
         settings = read_settings({"WEAVE_HTTP_ADDR": api.address, "DOCKER_BRIDGE": "no-such-device"})
-        with pytest.raises(HostProblem, match="no-such-device"):
+        with pytest.raises(HostError, match="no-such-device"):
             make_dns_arguments([], settings, FakeReporter())
 
 
@@ -174,7 +174,7 @@ def test_lookup_adds_the_domain_to_names_with_dots_too(monkeypatch: pytest.Monke
 
 
 def test_lookup_fails_if_weavedns_is_disabled() -> None:
-    with serving({}) as api, pytest.raises(RouterProblem, match="disabled"):
+    with serving({}) as api, pytest.raises(RouterError, match="disabled"):
         look_up_name("web", _settings(api.address))
 
 
@@ -185,11 +185,11 @@ def test_lookup_names_the_silent_server(monkeypatch: pytest.MonkeyPatch, failure
 
     monkeypatch.setattr(dns_question, "ask_addresses", fail)
     with serving({"GET /domain": (200, "weave.local.")}) as api:
-        with pytest.raises(RouterProblem, match=r"does not answer at 127\.0\.0\.1"):
+        with pytest.raises(RouterError, match=r"does not answer at 127\.0\.0\.1"):
             look_up_name("web", _settings(api.address))
 
 
 def test_lookup_refuses_invalid_names() -> None:
     with serving({"GET /domain": (200, "weave.local.")}) as api:
-        with pytest.raises(UsageProblem, match="a\\.\\.b"):
+        with pytest.raises(UsageError, match="a\\.\\.b"):
             look_up_name("a..b", _settings(api.address))

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy.helper_container import (
     FrameReader,
@@ -41,7 +41,7 @@ def test_request_round_trip_leaves_following_bytes() -> None:
 
 @pytest.mark.parametrize("data", [b"", pack_request(REQUEST)[:-1], b"\xff" * 8])
 def test_truncated_request_is_refused(data: bytes) -> None:
-    with pytest.raises(UsageProblem):
+    with pytest.raises(UsageError):
         read_request(io.BytesIO(data).read)
 
 

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.launch import launch
 from weave_cli.cli.launch.install_service import _resuming, find_obstacle
@@ -43,15 +43,15 @@ def test_unremovable_state_is_reported(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(services, "SERVICE_STATE", str(state))
     services.uninstall()  # there is none
     state.write_text("not to be removed as a directory")
-    with pytest.raises(HostProblem, match=str(state)) as caught:
+    with pytest.raises(HostError, match=str(state)) as caught:
         services.uninstall()
     assert "password" in (caught.value.hint or "")
 
 
 def test_units_and_password_stay_if_the_proxys_image_cannot_be_built() -> None:
     units, containers = Mock(Services), Mock(Containers)
-    containers.prepare.side_effect = HostProblem("no space left on device")
-    with pytest.raises(HostProblem):
+    containers.prepare.side_effect = HostError("no space left on device")
+    with pytest.raises(HostError):
         launch._start([(units, Mock()), (containers, Mock())], Mock())
     assert units.mock_calls == []
 

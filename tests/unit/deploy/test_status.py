@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.docker_client import FakeEngine, answer_quickly
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands.ps import list_attached_interfaces
 from weave_cli.deploy import router_call
@@ -59,7 +59,7 @@ def test_ps_prints_the_given_names_in_order(engine: FakeEngine) -> None:
 
 def test_ps_of_the_host_needs_no_docker(engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
-        raise DockerProblem("no docker")
+        raise DockerError("no docker")
 
     monkeypatch.setattr(fast_lookup, "call", refuse)
     assert [each.owner for each in list_attached_interfaces(("weave:expose",), read_settings({}))] == [
@@ -102,7 +102,7 @@ def test_starting_router_is_waited_for(
     if status == "running":
         assert call_router(call, read_settings({})) == "answer"
     else:
-        with pytest.raises(RouterProblem, match="weave container is"):
+        with pytest.raises(RouterError, match="weave container is"):
             call_router(call, read_settings({}))
     assert len(asked) == calls
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.engine import async_client, fast_lookup
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import open_docker, read_engine_facts
@@ -54,7 +54,7 @@ def test_every_client_uses_the_engines_api_version(
     assert read_engine_facts(client).version == version
     assert find_running(client, "web") == fast_lookup.find_running(settings, "web") is not None
     assert call(settings, "GET", "/info") == (200, {"ServerVersion": version})
-    with pytest.raises(DockerProblem, match="no such thing"):
+    with pytest.raises(DockerError, match="no such thing"):
         open_stream(settings, "/containers/web/attach")
     assert {path.split("/")[1] for path in api.asked if path.split("/")[1].startswith("v1.")} == {
         f"v{versions[1]}"
@@ -65,9 +65,9 @@ def test_unsupported_api_version_is_reported_with_dockers_message(api: FakeDocke
     _becomes(api, _NEWEST, "29.0.0")
     settings = api.settings(DOCKER_API_VERSION="1.41")
     says = r"client version 1\.41 is too old\. Minimum supported API version is 1\.44"
-    with pytest.raises(DockerProblem, match=says):
+    with pytest.raises(DockerError, match=says):
         open_docker(settings)
-    with pytest.raises(DockerProblem, match=says):
+    with pytest.raises(DockerError, match=says):
         fast_lookup.find_running(settings, "web")
 
 

@@ -10,7 +10,7 @@ import requests
 from docker.errors import DockerException
 
 from tests.fakes.docker_client import FakeEngine, refusal
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.extra_options import ExtraOptions
@@ -96,7 +96,7 @@ def test_log_of_a_missing_container_is_empty() -> None:
 
 @pytest.mark.parametrize("version", ["19.03.15", "1.13.1", "20.9"])
 def test_old_engine_is_refused(version: str) -> None:
-    with pytest.raises(DockerProblem, match=version) as caught:
+    with pytest.raises(DockerError, match=version) as caught:
         check_engine_version(version)
     assert "20.10" in (caught.value.hint or "")
 
@@ -109,7 +109,7 @@ def test_new_and_unknown_engines_are_accepted(version: str) -> None:
 @pytest.mark.parametrize("where", ["tcp://:99999", "tcp://there:port", "tcp://[::1"])
 def test_invalid_docker_host_is_reported(where: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", where)
-    with pytest.raises(DockerProblem) as caught:
+    with pytest.raises(DockerError) as caught:
         open_docker(read_settings())
     assert caught.value.message.startswith(f"cannot reach Docker at {where}: ")
     assert "DOCKER_HOST" in (caught.value.hint or "")
@@ -117,7 +117,7 @@ def test_invalid_docker_host_is_reported(where: str, monkeypatch: pytest.MonkeyP
 
 def test_engine_too_old_for_the_sdk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(docker.APIClient, "_retrieve_server_version", lambda _: "1.23")
-    with pytest.raises(DockerProblem, match="too old") as caught:
+    with pytest.raises(DockerError, match="too old") as caught:
         open_docker(read_settings())
     assert "20.10" in (caught.value.hint or "")
 
@@ -129,8 +129,8 @@ def test_unreachable_docker_is_reported_with_advice(monkeypatch: pytest.MonkeyPa
         warnings.simplefilter("ignore", ResourceWarning)  # the SDK leaves the socket to the collector
         try:
             open_docker(read_settings())
-        except DockerProblem as problem:
-            message, hint = problem.message, problem.hint or ""
+        except DockerError as error:
+            message, hint = error.message, error.hint or ""
         gc.collect()
     assert message == "cannot reach Docker at unix:///nonexistent/docker.sock: No such file or directory"
     assert "running" in hint
@@ -145,6 +145,6 @@ def test_unreachable_docker_is_reported_with_advice(monkeypatch: pytest.MonkeyPa
     ],
 )
 def test_sdk_errors_become_one_line(raised: Exception, message: str) -> None:
-    with pytest.raises(DockerProblem) as caught, docker_errors("act"):
+    with pytest.raises(DockerError) as caught, docker_errors("act"):
         raise raised
     assert caught.value.message == message

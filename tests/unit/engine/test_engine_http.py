@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.router_http import serving
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.engine_http import call
 
@@ -43,7 +43,7 @@ def test_call_over_tls_verifies_the_ca(certificates: Path, tmp_path: Path) -> No
         assert call(read_settings(careless), "POST", "/x")[0] == 200
         strange = {**trusted, "DOCKER_CERT_PATH": str(tmp_path)}
         with pytest.raises(
-            DockerProblem, match=r"cannot connect to Docker with TLS at tcp://.*self.signed"
+            DockerError, match=r"cannot connect to Docker with TLS at tcp://.*self.signed"
         ) as caught:
             call(read_settings(strange), "POST", "/x")
         assert "DOCKER_CERT_PATH" in (caught.value.hint or "")
@@ -51,7 +51,7 @@ def test_call_over_tls_verifies_the_ca(certificates: Path, tmp_path: Path) -> No
 
 def test_plain_http_to_a_tls_engine_is_reported(certificates: Path) -> None:
     with serving(_ANSWERS, tls=server_context(certificates)) as engine:
-        with pytest.raises(DockerProblem, match="cannot reach"):
+        with pytest.raises(DockerError, match="cannot reach"):
             call(read_settings({"DOCKER_HOST": f"tcp://{engine.address}"}), "POST", "/x")
 
 
@@ -65,6 +65,6 @@ def test_plain_http_to_a_tls_engine_is_reported(certificates: Path) -> None:
     ],
 )
 def test_unreachable_engine_is_reported(host: str, reason: str) -> None:
-    with pytest.raises(DockerProblem, match=reason) as caught:
+    with pytest.raises(DockerError, match=reason) as caught:
         call(read_settings({"DOCKER_HOST": host}), "GET", "/x")
     assert caught.value.message.startswith(f"cannot reach Docker at {host}: ")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_api import running_docker
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.engine import fast_lookup
 from weave_cli.engine.facts import NotRunning
@@ -48,19 +48,19 @@ def test_finds_running_containers(settings: Settings) -> None:
 def test_distinguishes_missing_and_stopped_containers(settings: Settings) -> None:
     assert fast_lookup.find_running(settings, "nobody") is None
     assert fast_lookup.find_running(settings, "idle") is None
-    with pytest.raises(DockerProblem, match=r"^Error: No such container: ../../version$"):
+    with pytest.raises(DockerError, match=r"^Error: No such container: ../../version$"):
         fast_lookup.get_running(settings, "../../version")
     with pytest.raises(NotRunning):
         fast_lookup.get_running(settings, "idle")
 
 
 def test_errors_are_reported(settings: Settings, tmp_path: Path) -> None:
-    with pytest.raises(DockerProblem, match="something odd"):
+    with pytest.raises(DockerError, match="something odd"):
         fast_lookup.find_running(settings, "odd")
-    with pytest.raises(DockerProblem, match="cannot reach Docker"):
+    with pytest.raises(DockerError, match="cannot reach Docker"):
         fast_lookup.find_running(settings, "text")
     nowhere = read_settings({"DOCKER_HOST": f"unix://{tmp_path}/nowhere"})
-    with pytest.raises(DockerProblem, match="No such file or directory") as caught:
+    with pytest.raises(DockerError, match="No such file or directory") as caught:
         fast_lookup.find_running(nowhere, "box")
     assert "Is the Docker daemon running?" in (caught.value.hint or "")
 
@@ -68,5 +68,5 @@ def test_errors_are_reported(settings: Settings, tmp_path: Path) -> None:
 def test_finds_images_by_name(settings: Settings) -> None:
     assert fast_lookup.has_image(settings, "here:1.0")
     assert not fast_lookup.has_image(settings, "gone:1.0")
-    with pytest.raises(DockerProblem, match="something odd"):
+    with pytest.raises(DockerError, match="something odd"):
         fast_lookup.has_image(settings, "odd:1.0")

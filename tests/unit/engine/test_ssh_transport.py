@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_api import FakeDockerApi, running_docker
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.engine import engine_http
 from weave_cli.engine.client import open_docker, read_engine_facts
@@ -66,7 +66,7 @@ def test_every_client_reaches_docker_through_ssh(api: FakeDockerApi, there: Sett
     client = open_docker(there)
     assert read_engine_facts(client).version == "28.5.2"
     client.close()
-    with pytest.raises(DockerProblem, match="no such thing"):
+    with pytest.raises(DockerError, match="no such thing"):
         open_stream(there, "/containers/web/attach")
     asked = (tmp_path / "log").read_text().splitlines()
     assert set(asked) == {"-l me -p 2222 -oConnectTimeout=30 -T -- nowhere.invalid docker system dial-stdio"}
@@ -95,7 +95,7 @@ def test_what_ssh_says_is_the_reason(
 ) -> None:
     _install(tmp_path, monkeypatch, f"#!/bin/sh\n{script}\n")
     for ask in (lambda: call(there, "GET", "/info"), lambda: open_docker(there)):
-        with pytest.raises(DockerProblem, match=reason) as caught:
+        with pytest.raises(DockerError, match=reason) as caught:
             ask()
         assert caught.value.message.startswith(f"cannot reach Docker at {_ADDRESS}: ")
         assert "ssh" in (caught.value.hint or "")
@@ -105,7 +105,7 @@ def test_missing_ssh_program_is_reported(
     there: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(DockerProblem, match="cannot run ssh: No such file"):
+    with pytest.raises(DockerError, match="cannot run ssh: No such file"):
         call(there, "GET", "/info")
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import (
     Cidr,
     Fixed,
@@ -37,7 +37,7 @@ def test_every_address_survives_its_text(address: int) -> None:
     ],
 )
 def test_text_that_is_no_address_is_named(text: str) -> None:
-    with pytest.raises(UsageProblem) as problem:
+    with pytest.raises(UsageError) as problem:
         parse_address(text)
     assert str(problem.value) == f"invalid IP Address: {text}"
 
@@ -54,7 +54,7 @@ def test_networks_are_the_library_s(address: int, prefix_len: int) -> None:
 
 @pytest.mark.parametrize("text", ["10.0.0.0", "10.0.0.0/", "10.0.0.0/33", "10.0.0.0/-1", "10.0.0/8", "/8"])
 def test_text_that_is_no_cidr_is_named(text: str) -> None:
-    with pytest.raises(UsageProblem) as problem:
+    with pytest.raises(UsageError) as problem:
         parse_cidr(text)
     assert str(problem.value) == f"invalid CIDR address: {text}"
 
@@ -74,7 +74,7 @@ def test_first_and_last_address_are_not_usable() -> None:
     ],
 )
 def test_subnets_are_checked(text: str, problem: str) -> None:
-    with pytest.raises(UsageProblem) as raised:
+    with pytest.raises(UsageError) as raised:
         parse_subnet(text)
     assert str(raised.value) == problem
 
@@ -112,7 +112,7 @@ def test_trusted_subnets_are_networks_with_commas(text: str, networks: list[str]
 
 @pytest.mark.parametrize("text", ["10.0.0.0", "10.0.0.0/8,", ",", "10.0.0.0/33", "10.0.0.0/8;10.1.0.0/16"])
 def test_what_is_no_list_of_networks_is_refused(text: str) -> None:
-    with pytest.raises(UsageProblem, match="invalid CIDR address"):
+    with pytest.raises(UsageError, match="invalid CIDR address"):
         parse_trusted_subnets(text)
 
 
@@ -138,7 +138,7 @@ def test_no_wish_is_one_for_the_default_subnet(words: tuple[str, ...]) -> None:
 
 @pytest.mark.parametrize("word", ["999.0.0.1/99", "ip:10.2.1.1/33", "net:10.2.1.1/24", "net:10.2.1.0/31"])
 def test_what_looks_like_a_wish_and_is_none_is_named(word: str) -> None:
-    with pytest.raises(UsageProblem, match=word.rpartition(":")[2]):
+    with pytest.raises(UsageError, match=word.rpartition(":")[2]):
         split_address_specs([word, "box"])
 
 
@@ -147,7 +147,7 @@ def test_plain_addresses_end_at_the_first_word_that_is_none() -> None:
         (parse_address("10.2.1.1"), parse_address("10.2.1.2")),
         ("box", "10.9.9.9"),
     )
-    with pytest.raises(UsageProblem, match=r"300\.1\.1\.1"):
+    with pytest.raises(UsageError, match=r"300\.1\.1\.1"):
         split_addresses(["300.1.1.1"])
 
 
@@ -165,7 +165,7 @@ def test_plain_addresses_end_at_the_first_word_that_is_none() -> None:
 )
 def test_addresses_that_nobody_can_have_are_refused(word: str, kind: str) -> None:
     specs, _ = split_address_specs([word])
-    with pytest.raises(UsageProblem, match=kind):
+    with pytest.raises(UsageError, match=kind):
         check_assignable(specs)
 
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import FirewallFacts, wanted_chains, with_router_facts
 from weave_cli.net.addresses import join_host_port, parse_any_cidr, parse_cidr, parse_trusted_subnets
@@ -52,7 +52,7 @@ def test_peers_are_read_as_users_type_them(typed: str, meant: str) -> None:
 
 @pytest.mark.parametrize("typed", ["[2001:db8::12", "2001:db8::12]:1", "2001:::1", "fe80::1", "[host]:1"])
 def test_mistyped_peers_are_refused(typed: str) -> None:
-    with pytest.raises(UsageProblem):
+    with pytest.raises(UsageError):
         split_target(typed)
 
 
@@ -73,7 +73,7 @@ def test_chosen_subnet_is_for_the_default_ipv4_subnet_only() -> None:
 
 @pytest.mark.parametrize("text", ["10.0.0.0/8", "fd00::1/64", "fe80::/64", "ff02::/16", "::/0", "fd00::/81"])
 def test_unusable_subnets_are_refused(text: str) -> None:
-    with pytest.raises(UsageProblem):
+    with pytest.raises(UsageError):
         parse_subnet6(text)
 
 

@@ -16,7 +16,7 @@ from tests.fakes.endpoint_links import FakeLinks
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
@@ -60,7 +60,7 @@ class Host:
     async def release(self, address: str, pool: str = POOL) -> dict[str, Any]:
         """What Docker is answered, when the router has heard of it."""
         reply = await self.call("IpamDriver.ReleaseAddress", PoolID=pool, Address=address)
-        with suppress(UsageProblem):
+        with suppress(UsageError):
             await self.releases.wait_until_released(parse_address(address))
         return reply
 
@@ -173,7 +173,7 @@ def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
 def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
-        with pytest.raises(RouterProblem, match=r"within .* the weave router is not running"):
+        with pytest.raises(RouterError, match=r"within .* the weave router is not running"):
             await host.request()
 
     with_host(tmp_path, scenario, grace_s=20)
@@ -182,7 +182,7 @@ def test_missing_router_at_boot_is_reported_before_the_deadline(tmp_path: Path) 
 def test_stopped_router_is_reported_immediately(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
-        with pytest.raises(RouterProblem, match=r"^the weave router is not running"):
+        with pytest.raises(RouterError, match=r"^the weave router is not running"):
             await host.request()
 
     with_host(tmp_path, scenario, limit_s=10)
@@ -213,7 +213,7 @@ def test_repeated_default_pool_requests_end_with_advice(tmp_path: Path) -> None:
         await ask(49)
         await host.call("IpamDriver.ReleasePool", PoolID=POOL)
         await ask(49)
-        with pytest.raises(UsageProblem, match=r"--subnet 10\.32\.0\.0/12$"):
+        with pytest.raises(UsageError, match=r"--subnet 10\.32\.0\.0/12$"):
             await ask(1)
         await ask(1)
 
@@ -259,7 +259,7 @@ def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path
         pool = "weave-10.40.0.0/24-10.40.0.0/24"
         assert await host.request(PoolID=pool, Address="10.40.0.1", Options=gateway) == "10.40.0.1/24"
         assert host.journal.list_held() == []
-        with pytest.raises(RouterProblem, match="owned by other peer host2"):
+        with pytest.raises(RouterError, match="owned by other peer host2"):
             await host.request(PoolID=pool, Address="10.40.0.1")
 
     with_host(tmp_path, scenario)
@@ -268,7 +268,7 @@ def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path
 @pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])
 def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address: str) -> None:
     async def scenario(host: Host) -> None:
-        with pytest.raises(UsageProblem, match=r"first or last address of subnet 10.32.0.0/12"):
+        with pytest.raises(UsageError, match=r"first or last address of subnet 10.32.0.0/12"):
             await host.request(Address=address)
         assert host.router.owned == {}
 
@@ -278,7 +278,7 @@ def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address:
 def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
-        with pytest.raises(RouterProblem, match="owned by other peer host2"):
+        with pytest.raises(RouterError, match="owned by other peer host2"):
             await host.request(Address="10.32.0.9")
         assert host.journal.list_held() == []
 
@@ -289,7 +289,7 @@ def test_address_of_a_running_container_is_refused(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
         await host.connect("n1", "e1", "s1")
-        with pytest.raises(UsageProblem, match=r"10\.32\.0\.1 is in use by another container"):
+        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
             await host.request(Address="10.32.0.1")
         assert await host.request(Address="10.32.0.11") == "10.32.0.11/12"
         await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
@@ -325,7 +325,7 @@ def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> N
         await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=interface)
         host.links.devices.add(guest_link("e1"))
         host.docker_endpoints.add("e1")
-        with pytest.raises(UsageProblem, match=r"10\.32\.0\.1 is in use by another container"):
+        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
             await host.request(Address="10.32.0.1")
 
     with_host(tmp_path, scenario)
@@ -339,7 +339,7 @@ def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wa
         await asyncio.sleep(0.05)
         assert not second.done()
         await host.connect("n1", "e1", "s1")
-        with pytest.raises(UsageProblem, match=r"10\.32\.0\.1 is in use by another container"):
+        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
             await second
 
     with_host(tmp_path, scenario)
@@ -367,7 +367,7 @@ def test_request_that_came_to_nothing_does_not_lock_its_container_out(tmp_path: 
             await host.request(Address="10.32.0.1") == "10.32.0.1/12"
         )  # Docker was killed, and starts it again
         await host.connect("n1", "e2", "s2")
-        with pytest.raises(UsageProblem, match="in use by another container"):
+        with pytest.raises(UsageError, match="in use by another container"):
             await host.connect("n1", "e1", "s1")  # it was not: the first one was only slow
         await host.release("10.32.0.1")  # by Docker, for the one that failed
         assert list(host.router.owned) == ["10.32.0.1"]
@@ -397,7 +397,7 @@ def test_address_that_the_router_has_lost_is_not_given_to_a_second_container(tmp
 def test_address_from_a_command_of_weave_is_refused(tmp_path: Path, owner: str, reason: str) -> None:
     async def scenario(host: Host) -> None:
         host.router.owned[owner] = [parse_cidr("10.32.0.9/12")]
-        with pytest.raises(UsageProblem, match=f"^{reason}$"):
+        with pytest.raises(UsageError, match=f"^{reason}$"):
             await host.request(Address="10.32.0.9")
 
     with_host(tmp_path, scenario)
@@ -472,14 +472,14 @@ def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.ring.clear()
         host.router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
-        with pytest.raises(RouterProblem, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
+        with pytest.raises(RouterError, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
             await host.request()
 
     with_host(tmp_path, scenario)
 
 
 async def time_out(host: Host, **body: Any) -> None:
-    with pytest.raises(RouterProblem, match="does not answer" if body else "within"):
+    with pytest.raises(RouterError, match="does not answer" if body else "within"):
         await host.request(**body)
 
 
@@ -531,7 +531,7 @@ def test_late_claim_does_not_release_a_reassigned_address(tmp_path: Path) -> Non
 def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
-        with pytest.raises(RouterProblem) as caught:
+        with pytest.raises(RouterError) as caught:
             await host.request()
         assert caught.value.message == ABSENT
 
@@ -677,7 +677,7 @@ def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) ->
 def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.links.problem = "weave bridge not present. Did you launch weave?"
-        with pytest.raises(HostProblem, match="Did you launch weave"):
+        with pytest.raises(HostError, match="Did you launch weave"):
             await host.connect("n1", "e1", "s1")
         host.links.problem, host.links.hangs = None, True
         with pytest.raises(TimeoutError):
@@ -691,7 +691,7 @@ def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
 
 def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
-        with pytest.raises(UsageProblem, match="not supported"):
+        with pytest.raises(UsageError, match="not supported"):
             await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=None)
 
     with_host(tmp_path, scenario)
@@ -701,7 +701,7 @@ def test_claim_behind_an_unanswered_one_names_the_cause(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.ring.clear()
         for _ in range(2):
-            with pytest.raises(RouterProblem, match=r"10\.32\.0\.9: the host that owns it does not answer"):
+            with pytest.raises(RouterError, match=r"10\.32\.0\.9: the host that owns it does not answer"):
                 await host.request(Address="10.32.0.9")
 
     with_host(tmp_path, scenario)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import parse_address
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.network_config import NetworkConfig
@@ -95,7 +95,7 @@ def test_corrupt_file_is_renamed(path: str) -> None:
 
 def test_unwritable_directory_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(StoreProblem, match="cannot open"):
+    with pytest.raises(StoreError, match="cannot open"):
         Journal(str(tmp_path / "file" / "plugin.db"))
 
 

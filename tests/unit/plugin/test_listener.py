@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.plugin import listener as listening
 from weave_cli.plugin.listener import listen, listen_early
 
@@ -29,7 +29,7 @@ def test_replaces_only_dead_sockets(tmp_path: Path) -> None:
     first = listen(str(path))
     assert path.stat().st_ino == first.inode
     assert path.stat().st_mode & 0o777 == 0o600
-    with pytest.raises(HostProblem, match="another process is already listening"):
+    with pytest.raises(HostError, match="another process is already listening"):
         listen(str(path))
     first.socket.close()
     second = listen(str(path))
@@ -46,7 +46,7 @@ def test_socket_link_breaks_when_the_process_ends(tmp_path: Path) -> None:
     assert path.is_symlink() and path.is_socket()
     with socket.socket(socket.AF_UNIX) as caller:
         caller.connect(str(path))
-    with pytest.raises(HostProblem, match="another process is already listening"):
+    with pytest.raises(HostError, match="another process is already listening"):
         listen(str(path), own_directory=str(own), processes="/proc")
     server.kill()
     server.wait()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.plugin.network_config import NetworkConfig, default_config, parse_config, unknown_options
 
 
@@ -55,7 +55,7 @@ def test_mtu_option_is_parsed() -> None:
     ],
 )
 def test_invalid_option_values_are_refused(driver: str, option: str, word: str) -> None:
-    with pytest.raises(UsageProblem):
+    with pytest.raises(UsageError):
         parse_config(driver, "n1", {option: word})
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.plugin import protocol
 from weave_cli.plugin.protocol import BadRequest, Pool
@@ -32,7 +32,7 @@ def test_pool_id_of_weave_1_4_means_the_default_subnet() -> None:
 
 @pytest.mark.parametrize("text", ["", "weave-", "stubpool-10.40.0.0_16", "weave-10.40.0.0/16", "weave-x-y"])
 def test_unknown_pool_ids_are_refused(text: str) -> None:
-    with pytest.raises(UsageProblem):
+    with pytest.raises(UsageError):
         protocol.parse_pool_id(text)
 
 
@@ -49,7 +49,7 @@ def test_unknown_pool_ids_are_refused(text: str) -> None:
     ],
 )
 def test_invalid_pools_are_refused(body: dict[str, Any], words: str) -> None:
-    with pytest.raises(UsageProblem, match=words):
+    with pytest.raises(UsageError, match=words):
         protocol.parse_pool_request(body)
 
 
@@ -131,7 +131,7 @@ def test_interface_names_that_the_kernel_refuses_are_refused(name: str) -> None:
         "Interface": {"Address": "10.32.0.1/12"},
         "Options": {"com.docker.network.endpoint.ifname": name},
     }
-    with pytest.raises(UsageProblem, match="invalid interface name"):
+    with pytest.raises(UsageError, match="invalid interface name"):
         protocol.parse_create_endpoint(body)
 
 

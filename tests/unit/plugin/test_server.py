@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.engine.endpoint_options import MAC_OPTION
 from weave_cli.plugin.protocol import BadRequest
 from weave_cli.plugin.server import DriverServer
@@ -23,11 +23,11 @@ async def _echo(body: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _refuse(_body: Mapping[str, Any]) -> dict[str, Any]:
-    raise RouterProblem("range 10.99.0.0/16 out of bounds: 10.32.0.0/12")
+    raise RouterError("range 10.99.0.0/16 out of bounds: 10.32.0.0/12")
 
 
 async def _advise(_body: Mapping[str, Any]) -> dict[str, Any]:
-    raise UsageProblem("invalid value of option mtu: '10'", hint="Use a larger one.")
+    raise UsageError("invalid value of option mtu: '10'", hint="Use a larger one.")
 
 
 async def _misread(_body: Mapping[str, Any]) -> dict[str, Any]:
@@ -219,7 +219,7 @@ def test_dead_socket_is_replaced_and_removed_on_stop(tmp_path: Path) -> None:
 
 def test_live_socket_is_not_replaced(tmp_path: Path) -> None:
     async def scenario(server: DriverServer) -> None:
-        with pytest.raises(HostProblem, match="another process is already listening"):
+        with pytest.raises(HostError, match="another process is already listening"):
             await DriverServer(server.path, CALLS).start()
         assert len(await exchange(server.path, docker_request("/A.Echo"))) == 1
 
@@ -238,5 +238,5 @@ def test_socket_of_a_successor_is_not_removed(tmp_path: Path) -> None:
 
 def test_uncreatable_directory_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(HostProblem, match="cannot listen on"):
+    with pytest.raises(HostError, match="cannot listen on"):
         asyncio.run(DriverServer(str(tmp_path / "file" / "d.sock"), CALLS).start())

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.until import until
-from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.router.assembly import Router
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.options import parse_options
@@ -99,10 +99,10 @@ async def test_connect_during_a_restart_forgets_no_peer(
 
     async def refuse() -> None:
         await weaver.connect(["10.9.9.2"], replace=False)
-        raise HostProblem("no bridge")
+        raise HostError("no bridge")
 
     monkeypatch.setattr(weaver._dataplane, "prepare", refuse)
-    with pytest.raises(HostProblem):
+    with pytest.raises(HostError):
         await weaver.start(asyncio.Event())
     assert weaver._store.targets() == ["10.9.9.2", "10.9.9.1"]
     await weaver.stop()
@@ -157,10 +157,10 @@ async def test_start_that_fails_late_leaves_no_thread(
     weaver = make_router("--dns-listen-address=127.0.0.1:0")
 
     async def fail(*_: object) -> None:
-        raise HostProblem("port in use")
+        raise HostError("port in use")
 
     monkeypatch.setattr(weaver._transport, "listen", fail)
-    with pytest.raises(HostProblem):
+    with pytest.raises(HostError):
         await weaver.start(asyncio.Event())
     await weaver.stop()
     assert not [thread.name for thread in threading.enumerate() if thread.name.startswith("dns-")]
@@ -207,7 +207,7 @@ def test_first_ring_is_made_as_the_operator_says(tmp_path: Path, option: str, en
 
 @pytest.mark.parametrize("option", ["--ipalloc-init=observer", "--init-peer-count=3"])
 def test_first_ring_without_a_range_is_refused(option: str) -> None:
-    with pytest.raises(UsageProblem, match="--ipalloc-init needs an --ipalloc-range"):
+    with pytest.raises(UsageError, match="--ipalloc-init needs an --ipalloc-range"):
         parse_options(["--ipalloc-range=", option])
 
 
@@ -228,7 +228,7 @@ def test_password_comes_from_its_file_and_goes_into_keys_only(tmp_path: Path) ->
 
 
 def test_router_does_not_start_without_the_password_it_was_promised(tmp_path: Path) -> None:
-    with pytest.raises(UsageProblem, match="cannot read password file"):
+    with pytest.raises(UsageError, match="cannot read password file"):
         Router(parse_options([f"--state-dir={tmp_path}", f"--password-file={tmp_path}/absent"]))
 
 
@@ -250,5 +250,5 @@ def test_with_a_password_nobody_introduces_himself_in_clear_unless_asked() -> No
 
 @pytest.mark.parametrize("version", ["0", "3", "-1"])
 def test_protocol_version_that_is_none_is_refused(version: str) -> None:
-    with pytest.raises(UsageProblem, match="min-protocol-version"):
+    with pytest.raises(UsageError, match="min-protocol-version"):
         parse_options([f"--min-protocol-version={version}"])

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.ring import Ring
@@ -46,7 +46,7 @@ def start(tmp_path: Path) -> Start:
 
 def test_host_that_shares_the_range_cannot_change_it(start: Start) -> None:
     other = "--ipalloc-range=10.41.0.0/16"
-    with pytest.raises(UsageProblem, match=r"10\.40\.0\.0/16 .* 10\.41\.0\.0/16") as caught:
+    with pytest.raises(UsageError, match=r"10\.40\.0\.0/16 .* 10\.41\.0\.0/16") as caught:
         start(other)
     assert "weave reset" in str(caught.value.hint)
     # Nobody relies on these.
@@ -55,7 +55,7 @@ def test_host_that_shares_the_range_cannot_change_it(start: Start) -> None:
 
 
 def test_host_that_shares_the_range_cannot_change_its_name(start: Start) -> None:
-    with pytest.raises(UsageProblem, match=r"peer name 00:00:00:00:00:01, and .* as 00:00:00:00:00:09"):
+    with pytest.raises(UsageError, match=r"peer name 00:00:00:00:00:01, and .* as 00:00:00:00:00:09"):
         start("--name=::9")
     assert start("--name=::9", owners=(_US,)).name == 9
 

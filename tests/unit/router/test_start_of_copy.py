@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.loopback_mesh import LoopbackPeer, loopback_peers
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.router.assembly import Router
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers import name_guard
@@ -28,11 +28,11 @@ async def test_copy_knows_what_it_is_before_anybody_can_ask_it_for_an_address(
 
     async def answer() -> None:
         refusals.append(copy._guard.refusal())
-        raise HostProblem("that is enough")
+        raise HostError("that is enough")
 
     monkeypatch.setattr(copy._apis[0], "start", answer)
     async with loopback_peers(original):
-        with pytest.raises(HostProblem):
+        with pytest.raises(HostError):
             await copy.start(asyncio.Event())
         await copy.stop()
     assert refusals[0] is not None and "run 'weave rejoin' here" in refusals[0]

@@ -8,7 +8,7 @@ import pytest
 
 from tests.fakes.router_api import OTHER_ORIGIN, OWN_NAME, FakeRouterApi, running_router
 from tests.fakes.until import until
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import parse_peer_name
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
@@ -36,7 +36,7 @@ async def test_claims_and_tells_whose_an_address_is() -> None:
         router.foreign[parse_address("10.32.0.9")] = "7a:00:00:00:00:02(host2)"
         await client.claim(parse_cidr("10.32.0.8/12"))
         assert list(router.owned) == ["10.32.0.8"]
-        with pytest.raises(RouterProblem) as caught:
+        with pytest.raises(RouterError) as caught:
             await client.claim(parse_cidr("10.32.0.9/12"))
         assert caught.value.message == (
             "Unable to claim: address 10.32.0.9/12 is owned by other peer 7a:00:00:00:00:02(host2)"
@@ -128,5 +128,5 @@ async def test_nonsense_from_the_port_is_a_router_problem(reply: bytes) -> None:
             client.list_names(),
             client.default_subnet(),
         ):
-            with pytest.raises(RouterProblem):
+            with pytest.raises(RouterError):
                 await call

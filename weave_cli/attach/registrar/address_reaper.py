@@ -11,7 +11,7 @@ import logging
 from typing import Final
 
 from weave_cli.attach.registrar.dns_names import CONTAINER_ID
-from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
 from weave_cli.engine.events import ContainerEvent, Event
@@ -57,10 +57,10 @@ class AddressReaper:
                 else:
                     await self._look(item[0], is_gone=item[1])
                 self._told = ""
-            except (DockerProblem, RouterProblem) as problem:
-                if str(problem) != self._told:
-                    log.info("did not look for dead owners of addresses, trying again: %s", problem)
-                    self._told = str(problem)
+            except (DockerError, RouterError) as error:
+                if str(error) != self._told:
+                    log.info("did not look for dead owners of addresses, trying again: %s", error)
+                    self._told = str(error)
                 self._try_again(item)
 
     def _look_later(self, container_id: str) -> None:

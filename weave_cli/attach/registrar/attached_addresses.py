@@ -9,7 +9,7 @@ import logging
 from collections import Counter
 from contextlib import suppress
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 async def claim_attached(docker: AsyncDockerClient, router: AsyncRouterClient) -> bool:
     """Claim the addresses from `weave attach` and the proxy for their containers.
 
-    Returns False if a claim is still pending. Raises DockerProblem and RouterProblem.
+    Returns False if a claim is still pending. Raises DockerError and RouterError.
     """
     in_use = await in_thread(_list_in_use, "addresses")
     users = Counter(entry.cidr.address for entry in in_use)
@@ -47,14 +47,14 @@ async def claim_attached(docker: AsyncDockerClient, router: AsyncRouterClient) -
             continue
         try:
             if owner not in (None, container, RECOVERED_OWNER):  # an outdated record
-                with suppress(RouterProblem):  # plugin and proxy both do this
+                with suppress(RouterError):  # plugin and proxy both do this
                     await router.send(endpoints.release(owner, address))
             await router.claim(entry.cidr, ident=container, check_alive=True, no_error_on_unknown=True)
         except NoAllocator:
             return True
         except RouterUnreachable:
             raise
-        except RouterProblem as error:
+        except RouterError as error:
             log.error("cannot claim %s, which container %s has: %s", entry.cidr, container[:12], error)
         else:
             claimed.add(address)

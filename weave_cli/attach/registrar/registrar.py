@@ -23,7 +23,7 @@ from weave_cli.attach.registrar.address_reaper import AddressReaper
 from weave_cli.attach.registrar.attached_addresses import claim_attached
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.daemon.program import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -103,8 +103,8 @@ class Registrar(ABC):
                 work = await self._queue.get()
                 try:
                     await work()
-                except DockerProblem as problem:
-                    log.warning("%s", problem)
+                except DockerError as error:
+                    log.warning("%s", error)
                     self._compare_later()  # the comparison finds whatever was missed
         finally:
             await cancel(reaping)
@@ -207,8 +207,8 @@ class Registrar(ABC):
             await self._update(container_id, old_name=old_name)
         try:
             present = await read_registered(self._router)
-        except RouterProblem as problem:
-            log.warning("cannot compare names: %s", problem)
+        except RouterError as error:
+            log.warning("cannot compare names: %s", error)
             self._monitor.report_failure()
             return
         named = {name.container for name in present if self._is_ours(name.container)}
@@ -267,7 +267,7 @@ class Registrar(ABC):
     def _logging_failure(self, doing: str) -> Iterator[None]:
         try:
             yield
-        except RouterProblem as problem:
-            log.warning("cannot %s: %s", doing, problem)
-            if isinstance(problem, RouterUnreachable):
+        except RouterError as error:
+            log.warning("cannot %s: %s", doing, error)
+            if isinstance(error, RouterUnreachable):
                 self._monitor.report_failure()

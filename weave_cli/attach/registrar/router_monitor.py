@@ -8,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import Contact
 
@@ -47,9 +47,9 @@ class RouterMonitor:
         while True:
             try:
                 contact = await self._router.contact()
-            except RouterProblem as problem:
+            except RouterError as error:
                 if not is_lost:
-                    log.warning("router unavailable: %s", problem)
+                    log.warning("router unavailable: %s", error)
                 is_lost, self.contact = True, None
             else:
                 if contact != self.contact:

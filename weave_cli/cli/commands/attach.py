@@ -89,7 +89,7 @@ def explaining_early_exit(name: str) -> Iterator[None]:
 
     try:
         yield
-    except NotRunning as problem:
+    except NotRunning as error:
         raise NotRunning(
             f"{name} container ended as soon as it was started.", hint=f"See 'docker logs {name}'."
-        ) from problem
+        ) from error

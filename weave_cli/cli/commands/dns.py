@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
-from weave_cli.base.errors import HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.names import DEFAULT_DOMAIN, EXTERN_OWNER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
@@ -81,8 +81,8 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
         )
     try:
         make_question(fqdn, 0)
-    except BadName as problem:
-        get_output().tell(f"WARNING: most programs cannot look up {fqdn}: {problem}.")
+    except BadName as error:
+        get_output().tell(f"WARNING: most programs cannot look up {fqdn}: {error}.")
     named = addresses or _list_addresses(found)
     if not named:
         return report_no_effect(f"{container} has no weave address, so the name was not added.")
@@ -90,8 +90,8 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
     for address in named:
         try:
             api.add_name(owner, address, fqdn, check_alive=found is not None, keep=found is not None)
-        except RouterProblem as problem:
-            refusals.append(f"cannot add {fqdn} for {format_address(address)}: {problem.message}")
+        except RouterError as error:
+            refusals.append(f"cannot add {fqdn} for {format_address(address)}: {error.message}")
     if refusals and domain is not None:  # a disabled weaveDNS was reported above
         return report_no_effect("\n".join(refusals))
     return ExitStatus.SUCCESS
@@ -111,7 +111,7 @@ def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
     api, _ = _get_router()
     found = _find_container(container)
     for address in addresses or _list_addresses(found):
-        with suppress(RouterProblem):
+        with suppress(RouterError):
             api.remove_names(found.id if found else EXTERN_OWNER, address, fqdn=fqdn)
 
 
@@ -154,15 +154,15 @@ def look_up_name(name: str, settings: Settings) -> Sequence[str]:
             # The router adds the domain only to names without a dot.
             found = ask(f"{name}.{domain}")
         return found
-    except BadName as problem:
-        raise UsageProblem(f"cannot look up {name!r}: {problem}") from problem
-    except (OSError, BadAnswer) as problem:
-        reason = f": {getattr(problem, 'strerror', None) or problem}"
-        raise RouterProblem(
-            f"weaveDNS does not answer at {server}{'' if isinstance(problem, TimeoutError) else reason}",
+    except BadName as error:
+        raise UsageError(f"cannot look up {name!r}: {error}") from error
+    except (OSError, BadAnswer) as error:
+        reason = f": {getattr(error, 'strerror', None) or error}"
+        raise RouterError(
+            f"weaveDNS does not answer at {server}{'' if isinstance(error, TimeoutError) else reason}",
             hint="See 'weave status', and 'docker logs weave'.",
             code=Code.DNS_UNREACHABLE,
-        ) from problem
+        ) from error
 
 
 def warn_if_not_added(fqdn: str) -> None:
@@ -170,19 +170,19 @@ def warn_if_not_added(fqdn: str) -> None:
     tell = partial(get_output().tell, code=NoticeCode.NOTHING_TO_DO)
     try:
         _, domain = _get_router()
-    except RouterProblem as problem:
-        tell(f"{fqdn} was not added to weaveDNS: {problem.message}")
+    except RouterError as error:
+        tell(f"{fqdn} was not added to weaveDNS: {error.message}")
     else:
         if domain is not None and not _is_in_domain(fqdn, domain):
             tell(f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.")
 
 
 def _get_router() -> tuple[RouterClient, str | None]:
-    """The router and its DNS domain, None if weaveDNS is disabled; raises RouterProblem without answer."""
+    """The router and its DNS domain, None if weaveDNS is disabled; raises RouterError without answer."""
     try:
         api, domain = call_router(lambda api: (api, api.find_domain()), read_settings())
-    except RouterStopped as problem:
-        problem.exit_status = ExitStatus.NOT_RUNNING
+    except RouterStopped as error:
+        error.exit_status = ExitStatus.NOT_RUNNING
         raise
     if domain is None:
         get_output().tell("WARNING: weaveDNS is disabled, so the name has no effect.", NoticeCode.DNS_OFF)
@@ -205,10 +205,10 @@ def _list_addresses(found: RunningContainer | None) -> list[int]:
         return []
     try:
         return [cidr.address for cidr in read_guest_addresses(found.pid)]
-    except ProcessLookupError as problem:
-        raise HostProblem(
+    except ProcessLookupError as error:
+        raise HostError(
             f"Container {found.name} died", hint=f"See 'docker logs {found.name}'.", code=Code.CONTAINER_DIED
-        ) from problem
+        ) from error
 
 
 def _is_in_domain(fqdn: str, domain: str) -> bool:

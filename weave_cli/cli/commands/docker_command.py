@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import Interrupted, undoing, uninterruptible
 from weave_cli.base.names import RUN_LABEL
 from weave_cli.deploy.own_containers import remove_container
@@ -19,7 +19,7 @@ _PROGRAM: Final = "docker"
 _GRACE_S: Final = 1.0
 
 
-class DockerCommandFailed(DockerProblem):
+class DockerCommandFailed(DockerError):
     """docker has printed the reason to stderr."""
 
     def __init__(self, subcommand: str, status: int) -> None:
@@ -36,7 +36,7 @@ def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str]
     """Run `docker OPTIONS run -d ARGUMENTS` and return the container's id. Its messages go to stderr.
 
     An interrupt may leave a container with this label. Raises DockerCommandFailed with the exit status, and
-    DockerProblem if there is no docker command.
+    DockerError if there is no docker command.
     """
     command = [_PROGRAM, *options, "run", f"--label={label}", "--detach", *arguments]
     process: subprocess.Popen[str] | None = None
@@ -46,15 +46,15 @@ def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str]
             # Ctrl-C must not reach it: a session of its own.
             process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True)
         output, _ = process.communicate()
-    except OSError as problem:
-        raise DockerProblem(
-            f"cannot run {_PROGRAM}: {problem.strerror}",
+    except OSError as error:
+        raise DockerError(
+            f"cannot run {_PROGRAM}: {error.strerror}",
             hint="Install Docker's command line.",
             code=Code.DOCKER_COMMAND,
-        ) from problem
-    except BaseException as problem:
+        ) from error
+    except BaseException as error:
         if process is not None:
-            with undoing(problem):
+            with undoing(error):
                 _end(process)
         raise
     if process.returncode != 0:
@@ -67,8 +67,8 @@ def removed_on_interrupt(client: Docker, label: str) -> Iterator[None]:
     """Remove containers with this label if an interrupt occurs."""
     try:
         yield
-    except (Interrupted, KeyboardInterrupt) as problem:
-        with undoing(problem):
+    except (Interrupted, KeyboardInterrupt) as error:
+        with undoing(error):
             for row in list_container_rows(client, all=True, filters={"label": label}):
                 remove_container(client, row["Id"])
         raise

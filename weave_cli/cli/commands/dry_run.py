@@ -8,7 +8,7 @@ from weave_cli.attach.address_claims import find_addresses
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.attach.container import naming_container
 from weave_cli.attach.dns import list_names
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
@@ -29,7 +29,7 @@ from weave_cli.router_api.sync import RouterClient
 def plan_takeover(
     settings: Settings, peers: Sequence[str], tell: Callable[[str], None]
 ) -> Iterator[PlannedAction]:
-    """Raises RouterProblem for a peer that is still in the mesh."""
+    """Raises RouterError for a peer that is still in the mesh."""
     report = read_report(settings)
     for peer in dict.fromkeys(peers):
         size, name = _find_owned(report, peer)
@@ -77,13 +77,13 @@ def _find_owned(report: Report, peer: str) -> tuple[int, str]:
     if found is None:
         return 0, ""
     if found.is_reachable:
-        raise RouterProblem(
+        raise RouterError(
             f"{peer} is in the mesh, and its addresses may be in use",
             hint="Reset or stop it first, and wait until 'weave status peers' no longer shows it.",
         )
     for one in report["Router"].get("UnreachablePeers", ()):
         if one["Name"] == found.name and one["Refusal"]:
-            raise RouterProblem(
+            raise RouterError(
                 f"{peer} runs, and its addresses may be in use, but it cannot connect: {one['Refusal']}",
                 hint="Launch it with the password of this host.",
             )

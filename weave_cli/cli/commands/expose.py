@@ -12,7 +12,7 @@ from functools import partial
 
 import click
 
-from weave_cli.base.errors import HostProblem, RouterProblem
+from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.reporter import Reporter
@@ -84,11 +84,11 @@ def add_addresses(
     def undo(before: Sequence[Cidr]) -> None:
         for cidr in address_claims.find_obtained(api, EXPOSE_OWNER, specs):
             if cidr not in before:
-                with suppress(RouterProblem):
+                with suppress(RouterError):
                     api.hide(cidr)
-                with suppress(HostProblem):
+                with suppress(HostError):
                     _hide_here(settings, cidr)
-                with suppress(RouterProblem):
+                with suppress(RouterError):
                     api.release(EXPOSE_OWNER, cidr.address)
 
     with lock.owner_lock(EXPOSE_OWNER, reporter), undone_by(partial(undo, read_exposed() or ())):
@@ -101,12 +101,12 @@ def add_addresses(
             for spec, cidr in zip(specs, cidrs, strict=True):
                 try:
                     api.expose(cidr, masquerades=masquerades)
-                except RouterUnreachable as problem:
+                except RouterUnreachable as error:
                     if isinstance(spec, FromSubnet) or not is_router_down(settings):
-                        raise explain_unreachable(problem, settings) from problem
+                        raise explain_unreachable(error, settings) from error
                     _expose_here(settings, cidr, reporter, masquerades=masquerades)
                 for one in () if fqdn is None else address_claims.with_ipv6(api, [cidr]):
-                    with suppress(RouterProblem):
+                    with suppress(RouterError):
                         api.add_name(EXPOSE_OWNER, one.address, fqdn or "", check_alive=False)
     return cidrs
 
@@ -128,11 +128,11 @@ def remove_addresses(
             for cidr in cidrs:
                 try:
                     api.hide(cidr)
-                except RouterUnreachable as problem:
+                except RouterUnreachable as error:
                     if not is_router_down(settings):
-                        raise explain_unreachable(problem, settings) from problem
+                        raise explain_unreachable(error, settings) from error
                     _hide_here(settings, cidr)
-                with suppress(RouterProblem):
+                with suppress(RouterError):
                     api.remove_names(EXPOSE_OWNER, cidr.address)
             address_claims.release_all(api, EXPOSE_OWNER, allocated, cidrs)
     address_claims.warn_of_missing_addresses("This host", EXPOSE_OWNER, cidrs, had, reporter)

@@ -8,7 +8,7 @@ from typing import Final
 import click
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
-from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.names import BRIDGE, JOINT_PREFIX, OTHER_JOINT_PREFIX
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import WeaveCommand, command
@@ -41,12 +41,12 @@ def bridge_type() -> int:
 def find_bridge_type(*, devices: Path = _DEVICES) -> str | None:
     """`bridge`, or `fastdp` or `bridged_fastdp` left by Weave Net; None without a bridge.
 
-    Raises HostProblem if they are mixed.
+    Raises HostError if they are mixed.
     """
     is_bridge = (devices / BRIDGE / "bridge").is_dir()
     if (devices / _GO_DATAPATH).exists():
         if not is_bridge or (devices / _GO_DATAPATH / "bridge").is_dir():
-            raise HostProblem(
+            raise HostError(
                 "Inconsistent bridge state detected. Please do 'weave reset' and try again.",
                 hint="Use the weave version that created the device 'datapath'.",
                 code=Code.BRIDGE_FOREIGN,
@@ -92,13 +92,13 @@ def attach_bridge(*, bridge: str | None) -> None:
 
         other = settings.docker_bridge if bridge is None else bridge
         if len(JOINT_PREFIX + other) > _LONGEST_NAME:
-            raise UsageProblem(
+            raise UsageError(
                 f"the bridge's name is too long: {other}",
                 hint=f"No more than {_LONGEST_NAME - len(JOINT_PREFIX)} characters fit.",
             )
         with host_lock(progress):
             if find_bridge_type() is None:
-                raise HostProblem(
+                raise HostError(
                     "Weave bridge not found. Please run 'weave launch' and try again",
                     code=Code.BRIDGE_MISSING,
                 )
@@ -123,7 +123,7 @@ def attach_router() -> None:
 @command("setup-cni", needs=Needs.NOTHING, hidden=True)
 def setup_cni() -> None:
     """Explain that there is no CNI plugin."""
-    raise UsageProblem(
+    raise UsageError(
         "There is no CNI plugin in this weave.",
         hint="Docker's network plugin needs no setup: 'weave launch' starts it.",
         code=Code.RETIRED,

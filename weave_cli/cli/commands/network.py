@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK, PLUGIN_CONTAINER, SHARED_LABEL
 from weave_cli.base.settings import read_settings
@@ -103,7 +103,7 @@ def _inspect(names: tuple[str, ...]) -> None:
     found = [known[name] for name in names if name in known]
     get_output().answer("Networks", {"networks": found}, text=json.dumps(found, indent=4) + "\n")
     if missing := [name for name in names if name not in known]:
-        raise UsageProblem(
+        raise UsageError(
             f"no such shared network: {', '.join(missing)}",
             hint="'weave network ls' lists them. For other networks, use 'docker network inspect'.",
         )
@@ -116,15 +116,15 @@ def _create(name: str, subnet: str | None, options: Sequence[str], *, is_interna
         from weave_cli.engine.client import read_engine_facts
 
         if read_engine_facts(docker).has_cluster_store:
-            raise UsageProblem(
+            raise UsageError(
                 "this Docker engine has a cluster store, and shares networks between hosts by itself",
                 hint="Use 'docker network create --driver weave'.",
             )
         for option in options:
             if "=" not in option:
-                raise UsageProblem(f"missing value of option: {option}", hint="Write it as KEY=VALUE.")
+                raise UsageError(f"missing value of option: {option}", hint="Write it as KEY=VALUE.")
         if any(network.name == name for network in list_driver_networks(docker)):
-            raise UsageProblem(f"Docker on this host has a network {name} already")
+            raise UsageError(f"Docker on this host has a network {name} already")
         progress.progress(f"waiting for network {name}")
         with uninterruptible(FINISHED):  # other hosts may create it at once
             reason = call_router(
@@ -159,9 +159,9 @@ def _remove(name: str) -> None:
                     call_router(lambda api: api.remove_network(name), settings)
                     _wait_for_docker(docker, name, exists=False)
                 return
-            except RouterProblem as problem:
+            except RouterError as error:
                 # A container that was just removed still counts for a moment.
-                if " has containers on " not in problem.message or time.monotonic() > deadline:
+                if " has containers on " not in error.message or time.monotonic() > deadline:
                     raise
             time.sleep(_POLL_S)
 
@@ -176,7 +176,7 @@ def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
     deadline = time.monotonic() + _LIMIT_S
     while exists != any(one.labels.get(SHARED_LABEL) == name for one in list_driver_networks(docker)):
         if time.monotonic() > deadline:
-            raise DockerProblem(
+            raise DockerError(
                 f"network {name} is made on all hosts, but Docker on this one has not made it yet"
                 if exists
                 else f"network {name} is removed everywhere, but Docker on this host has it still",

@@ -12,7 +12,7 @@ from typing import Final
 import click
 
 from weave_cli.base.error_codes import ExitStatus, NoticeCode
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import command
@@ -41,13 +41,13 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     """
 
     if not peers and not replace:
-        raise UsageProblem("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
+        raise UsageError("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
     deadline = time.monotonic() + _COPY_LIMIT_S
     while True:
         try:
             return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
-        except RouterProblem as problem:
-            if time.monotonic() > deadline or not _lacks_only_new_hosts(problem.message):
+        except RouterError as error:
+            if time.monotonic() > deadline or not _lacks_only_new_hosts(error.message):
                 raise
         time.sleep(_POLL_S)
 
@@ -101,10 +101,10 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
     for peer in peers:
         try:
             sentence = call_router(partial(RouterClient.take_over, peer=peer), settings)
-        except RouterProblem as problem:
-            output.fail(problem)
+        except RouterError as error:
+            output.fail(error)
             statuses.append(ExitStatus.FAILURE)
-            takeovers.append({"peer": peer, "message": None, "error": describe_problem(problem)})
+            takeovers.append({"peer": peer, "message": None, "error": describe_problem(error)})
         else:
             output.show(sentence)
             if sentence.startswith("0 "):
@@ -148,7 +148,7 @@ def find_target(peer: str, targets: Sequence[str], port: int) -> str | None:
 
     def split(text: str) -> tuple[str, str]:
         host, given = split_host_port(text.lower())
-        with suppress(UsageProblem):  # a name
+        with suppress(UsageError):  # a name
             host = normalize_ip(host)
         return host, given or str(port)
 

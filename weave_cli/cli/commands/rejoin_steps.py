@@ -10,7 +10,7 @@ from typing import Final
 
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.launch.stop import find_component
@@ -49,7 +49,7 @@ def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
 def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> None:
     found = find_component(client, settings.router_container)
     if found is None:
-        raise RouterProblem("the router is not running", hint="Start it with 'weave launch'.")
+        raise RouterError("the router is not running", hint="Start it with 'weave launch'.")
     reporter.progress("restarting the router")
     if found.is_service:
         systemd.control("restart", found.id)
@@ -59,7 +59,7 @@ def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> N
 
 def _has_joined(api: RouterClient) -> bool:
     """Whether another host is connected, and we know who owns which addresses."""
-    with suppress(RouterProblem):
+    with suppress(RouterError):
         report: Report = json.loads(api.get_report())
         is_connected = any(one["State"] == "established" for one in report["Router"]["Connections"])
         return is_connected and ("IPAM" not in report or bool(report["IPAM"]["Entries"]))
@@ -70,7 +70,7 @@ def _wait(condition: Callable[[], bool], limit_s: float, obstacle: str) -> None:
     deadline = time.monotonic() + limit_s
     while not condition():
         if time.monotonic() > deadline:
-            raise RouterProblem(
+            raise RouterError(
                 f"after {limit_s:.0f} s, {obstacle}",
                 hint="See 'weave status connections'. 'weave connect HOST' names another host.",
             )

@@ -115,10 +115,10 @@ def _docker_run(docker: Docker, settings: Settings, words: Sequence[str]) -> Ite
     with docker_command.removed_on_interrupt(docker, label):
         try:
             started = docker_command.run_detached(arguments, label=label, options=settings.client_arguments)
-        except docker_command.DockerCommandFailed as problem:
+        except docker_command.DockerCommandFailed as error:
             # Docker takes an address behind its options for the image, and says nothing of addresses.
             if late := next(filter(is_address_spec, words), None):
-                problem.hint = f"Addresses for the container come first: weave run {late} ..."
+                error.hint = f"Addresses for the container come first: weave run {late} ..."
             raise
         yield started
 
@@ -156,10 +156,10 @@ def start(*, arguments: tuple[str, ...]) -> None:
                 own_containers.start_container(docker, container_id, name=container)
             with explaining_early_exit(container):
                 attach(docker, settings, container, specs, AttachOptions(), progress)
-        except BaseException as problem:
+        except BaseException as error:
             # Kill it, as the original script did, unless it ran before and the user interrupts us.
-            with undoing(problem):
-                if not (was_running and isinstance(problem, Interrupted)):
+            with undoing(error):
+                if not (was_running and isinstance(error, Interrupted)):
                     own_containers.kill_container(docker, container_id)
             raise
     _answer(container)

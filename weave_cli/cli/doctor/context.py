@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
@@ -35,7 +35,7 @@ class Circumstances:
     report: Report | None
     """None if no router answers."""
     client: Docker | None = None
-    docker_problem: DockerProblem | None = None
+    docker_problem: DockerError | None = None
     router: OurContainer | None = None
     plugin: OurContainer | None = None
     proxy: OurContainer | None = None
@@ -96,7 +96,7 @@ def read_circumstances(settings: Settings) -> Circumstances:
         plugin = plugin or lookup.find_our_container(client, PLUGIN_CONTAINER)
         proxy = lookup.find_our_container(client, PROXY_CONTAINER)
         managed = find_managed(client)
-    except DockerProblem as caught:
+    except DockerError as caught:
         client, problem = None, caught
     report = _read_report(settings)
     return Circumstances(
@@ -113,7 +113,7 @@ def read_circumstances(settings: Settings) -> Circumstances:
 
 
 def _find_service(name: str) -> OurContainer | None:
-    with suppress(HostProblem):  # a helper container cannot ask systemd
+    with suppress(HostError):  # a helper container cannot ask systemd
         return find_service(name)
     return None
 
@@ -123,7 +123,7 @@ def _read_report(settings: Settings) -> Report | None:
         report: Report = json.loads(RouterClient(settings.http_address).get_report())
         # Another program may use the router's port.
         return report if "Router" in report else None
-    except (RouterProblem, ValueError):
+    except (RouterError, ValueError):
         return None
 
 
@@ -132,5 +132,5 @@ def read_underlay(around: Circumstances) -> Iterator[tuple[str, int]]:
     for one in around.connections:
         try:
             yield one["Address"], parse_address(one["Address"].rpartition(":")[0])
-        except UsageProblem:
+        except UsageError:
             continue

@@ -57,10 +57,10 @@ def run_check(name: str, around: Circumstances) -> Iterator[Finding]:
         yield from CATEGORIES[name](around)
     except NeedsDocker:
         yield note(f"{name}.unchecked", "not checked: needs Docker")
-    except (WeaveError, OSError) as problem:
+    except (WeaveError, OSError) as error:
         yield failure(
             f"{name}.seen",
-            f"cannot check: {problem}",
+            f"cannot check: {error}",
             why="problems there would stay hidden",
-            mend=(problem.hint if isinstance(problem, WeaveError) else None) or "WEAVE_DEBUG=1 weave doctor",
+            mend=(error.hint if isinstance(error, WeaveError) else None) or "WEAVE_DEBUG=1 weave doctor",
         )

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from weave_cli.attach.bridge import firewall_facts
-from weave_cli.base.errors import DockerProblem, HostProblem
+from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.cli.doctor.checks.firewall import FirewallState
 from weave_cli.cli.doctor.context import Circumstances
@@ -91,7 +91,7 @@ def _has_ipv6_networks(around: Circumstances) -> bool:
         return False
     from weave_cli.engine.attachments import list_driver_networks
 
-    with suppress(DockerProblem):
+    with suppress(DockerError):
         networks = list_driver_networks(around.client)
         return any(one.subnet6 and one.driver in (MESH_DRIVER, GLOBAL_DRIVER) for one in networks)
     return False
@@ -138,8 +138,8 @@ def _try_ports(around: Circumstances, ports: Sequence[Port], *, ipv6: bool) -> t
             device = trial.device if trial.blocked else second.device
             trial = trial._replace(device=device, blocked=trial.blocked + second.blocked)
         return trial, ""
-    except HostProblem as problem:
-        return None, problem.message
+    except HostError as error:
+        return None, error.message
 
 
 def _try_dns(around: Circumstances) -> PortTrial | None:
@@ -148,7 +148,7 @@ def _try_dns(around: Circumstances) -> PortTrial | None:
     if own is None or around.report is None or "DNS" not in around.report:
         return None
     gateway = find_interface_address(DOCKER_GATEWAY_BRIDGE)
-    with suppress(HostProblem):  # which `untried` tells already
+    with suppress(HostError):  # which `untried` tells already
         path = Path(DOCKER_GATEWAY_BRIDGE, own, format_address(parse_address(gateway or own) + 1))
         trial = try_ports([("udp", DNS_PORT)], path)
         # Docker puts the bridge into its zone of firewalld when it creates it.

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.settings import Settings
 from weave_cli.net.addresses import Cidr, parse_cidr
@@ -34,7 +34,7 @@ def read_peers(settings: Settings) -> Iterator[PeerFacts]:
     """All peers. Go routers do not answer, which takes a few seconds."""
     try:
         answers = RouterClient(settings.http_address).inquire("facts")
-    except RouterProblem:
+    except RouterError:
         return
     for answer in answers:
         content: dict[str, Any] = answer["content"] or {}
@@ -58,5 +58,5 @@ def _parse_overlaps(told: Any) -> Iterator[tuple[Cidr, str]]:
             case {"route": str(route), "device": str(device)} if _DEVICE.fullmatch(device):
                 try:
                     yield parse_cidr(route), device
-                except UsageProblem:
+                except UsageError:
                     continue

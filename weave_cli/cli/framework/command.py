@@ -59,8 +59,8 @@ class WeaveCommand(click.Command):
             if not ctx.ignore_unknown_options:
                 args = normalize_words(self, args)
             return super().parse_args(ctx, args)
-        except click.UsageError as problem:
-            problem.ctx = problem.ctx or ctx  # click leaves it out if an option lacks its value
+        except click.UsageError as error:
+            error.ctx = error.ctx or ctx  # click leaves it out if an option lacks its value
             raise
 
     needs: Needs = Needs.HOST

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.engine.client import Docker, is_reachable, open_docker
@@ -25,14 +25,14 @@ _AWAY: Final = "Docker does not answer. Waiting for it to come back."
 
 
 def wait_for_docker(settings: Settings, reporter: Reporter) -> Docker:
-    """Open a client as soon as Docker answers; raises DockerProblem after the limit."""
+    """Open a client as soon as Docker answers; raises DockerError after the limit."""
     ends_at = time.monotonic() + _LIMIT_S
     is_told = False
     while True:
         try:
             return open_docker(settings)
-        except DockerProblem as problem:
-            if problem.code != Code.DOCKER_UNREACHABLE or time.monotonic() > ends_at:
+        except DockerError as error:
+            if error.code != Code.DOCKER_UNREACHABLE or time.monotonic() > ends_at:
                 raise
         if not is_told:
             reporter.notice(_AWAY, NoticeCode.DOCKER_AWAY)
@@ -49,13 +49,13 @@ class DockerRetry:
         self._left_s = limit_s
 
     def run(self, step: Callable[[], T]) -> T:
-        """Run a step, and repeat it while Docker restarts; raises DockerProblem if it keeps failing."""
+        """Run a step, and repeat it while Docker restarts; raises DockerError if it keeps failing."""
         refusals = 0
         while True:
             try:
                 return step()
-            except DockerProblem as problem:
-                if problem.code not in (Code.DOCKER, Code.DOCKER_UNREACHABLE):
+            except DockerError as error:
+                if error.code not in (Code.DOCKER, Code.DOCKER_UNREACHABLE):
                     raise  # one of our own errors
                 if is_reachable(self._client):
                     refusals += 1

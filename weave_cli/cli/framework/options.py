@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import click
 
 from weave_cli.base.durations import looks_like_duration, parse_duration
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.cli.framework.arguments import OptionalValue
 from weave_cli.cli.framework.suggestions import (
     addresses_then_container,
@@ -26,9 +26,9 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[click.Context, click.
     def callback(_: click.Context, option: click.Parameter, text: str | None) -> object:
         try:
             return None if text is None else parse(text)
-        except UsageProblem as problem:
-            message = f"{option.opts[0]}: {problem.message}"
-            raise UsageProblem(message, hint=problem.hint, code=problem.code) from problem
+        except UsageError as error:
+            message = f"{option.opts[0]}: {error.message}"
+            raise UsageError(message, hint=error.hint, code=error.code) from error
 
     return callback
 
@@ -77,11 +77,11 @@ def split_container(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ...], 
     if len(rest) > 1:
         first, *others = rest
         if advice := explain_invalid_address(first):
-            raise UsageProblem(f"invalid address: {first}", hint=advice)
+            raise UsageError(f"invalid address: {first}", hint=advice)
         behind = [word for word in others if is_address_spec(word)]
         if behind == others:
             line = f"weave {click.get_current_context().info_name} {' '.join(behind)} {first}"
-            raise UsageProblem(f"address after the container: {others[0]}", hint=f"Type: {line}")
+            raise UsageError(f"address after the container: {others[0]}", hint=f"Type: {line}")
         raise click.UsageError(f"more than one container: {' '.join(rest)}", click.get_current_context())
     return specs, rest[0]
 
@@ -90,7 +90,7 @@ def split_addresses_only(arguments: Sequence[str]) -> tuple[AddressSpec, ...]:
     """Parse addresses where no other argument is allowed."""
     specs, rest = split_address_specs(arguments)
     if rest and (advice := explain_invalid_address(rest[0])):
-        raise UsageProblem(f"invalid address: {rest[0]}", hint=advice)
+        raise UsageError(f"invalid address: {rest[0]}", hint=advice)
     if rest:
         raise click.UsageError(f"invalid address: {rest[0]}", click.get_current_context())
     return specs

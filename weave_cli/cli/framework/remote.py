@@ -12,7 +12,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
-from weave_cli.base.errors import DockerProblem, HostProblem, WeaveError
+from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.names import CONTENT_LABEL, PLUGIN_CONTAINER, image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, forwarded_environment
@@ -32,7 +32,7 @@ _ARCHITECTURES: Final = {
 }  # fmt: skip
 
 
-class RemoteCommandFailed(DockerProblem):
+class RemoteCommandFailed(DockerError):
     """The command has already reported the reason on stderr."""
 
     def __init__(self, name: str, status: int) -> None:
@@ -144,7 +144,7 @@ def _find_content() -> str | None:
     """The content ID of the image for this installation; None if this machine cannot build one."""
     try:
         return content_id()
-    except HostProblem:
+    except HostError:
         return None
 
 
@@ -164,7 +164,7 @@ def _find_image(settings: Settings, content: str | None) -> str | None:
     )
     status, found = call(settings, "GET", f"/images/json?filters={quote(json.dumps(filters))}")
     if status != 200:
-        raise DockerProblem(f"Docker cannot list images: {(found or {}).get('message', status)}")
+        raise DockerError(f"Docker cannot list images: {(found or {}).get('message', status)}")
     return str(found[0]["Id"]) if found else None
 
 
@@ -175,7 +175,7 @@ def _make_image(settings: Settings, content: str | None, reporter: Reporter) -> 
     from weave_cli.engine.client import open_docker
 
     if content is None:
-        raise HostProblem(
+        raise HostError(
             f"Docker at {settings.docker_place} lacks image {image_name()}, which this machine cannot build",
             hint="Run 'weave setup' on that host, with the same version of weave.",
             code=Code.IMAGE,
@@ -190,10 +190,10 @@ def _make_image(settings: Settings, content: str | None, reporter: Reporter) -> 
 
 
 def check_architecture(engine: str, machine: str) -> None:
-    """Raise HostProblem if the Docker host cannot run programs of this machine."""
+    """Raise HostError if the Docker host cannot run programs of this machine."""
     ours = _ARCHITECTURES.get(machine, machine)
     if engine and engine != ours:
-        raise HostProblem(
+        raise HostError(
             f"this machine can only build an image for {ours}, but Docker runs on {engine}",
             hint="Run 'weave setup' on that host, with the same version of weave.",
             code=Code.IMAGE,

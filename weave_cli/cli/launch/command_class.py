@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 import click
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.cli.framework.arguments import OptionalValue, list_options
 from weave_cli.cli.framework.command import ARGUMENTS, WeaveCommand, replace_file
 from weave_cli.cli.framework.location import RemoteCommand
@@ -123,7 +123,7 @@ def _replace_old_options(
 ) -> list[str]:
     """The same command line with today's options only; tells of each that was replaced or left out.
 
-    Raises UsageProblem for an option that a variable replaces.
+    Raises UsageError for an option that a variable replaces.
     """
     # An optional value never looks like an option, so the next argument needs no protection there.
     valued = {
@@ -144,7 +144,7 @@ def _replace_old_options(
                 del rest[:1]
             continue
         if (variable := _VARIABLES.get(name)) is not None:
-            raise UsageProblem(f"{name} is not an option here", hint=f"Set the variable {variable} instead.")
+            raise UsageError(f"{name} is not an option here", hint=f"Set the variable {variable} instead.")
         if (current := _RENAMED.get(name)) is not None:
             tell(f"WARNING: {name} is deprecated; use {current} instead.", NoticeCode.DEPRECATED)
             name, word = current, f"{current}{equals}{value}"

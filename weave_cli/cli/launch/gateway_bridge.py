@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER
 from weave_cli.base.plan import PlannedAction, removal
@@ -88,7 +88,7 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
     if not obstacles:
         try:
             _add_ipv6(client)
-        except DockerProblem as error:
+        except DockerError as error:
             obstacles = [Obstacle(error.message, "correct that")]
         else:
             reporter.notice(
@@ -112,14 +112,14 @@ def _add_ipv6(client: Docker) -> None:
             networks.remove_network(client, old["Id"], name=DOCKER_GATEWAY_BRIDGE)
         try:
             create_gateway_network(client, old, labels, _SUBNET6)
-        except DockerProblem:
+        except DockerError:
             if old is not None and _inspect(client) is None:
                 create_gateway_network(client, old, {})
             raise
 
 
 def restore_gateway_bridge(client: Docker, reporter: Reporter) -> None:
-    """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerProblem."""
+    """Undo `ensure_gateway_ipv6`, unless the bridge is in use. Raises DockerError."""
     bridge = _inspect(client)
     if bridge is None or LABEL not in (bridge.get("Labels") or {}) or bridge.get("Containers"):
         return

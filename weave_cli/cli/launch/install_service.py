@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem
+from weave_cli.base.errors import DockerError, HostError, RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.interrupts import undone_by, uninterruptible
 from weave_cli.base.names import PASSWORD_FILE, PLUGIN_CONTAINER, PLUGIN_STATE
@@ -53,7 +53,7 @@ _STAY: Final = "Use 'weave launch' instead, whose containers Docker starts at bo
 
 
 def find_units(client: Docker, settings: Settings, reporter: Reporter) -> dict[str, str]:
-    """Unit files that `install` would write, by path; raises HostProblem if nothing was launched before."""
+    """Unit files that `install` would write, by path; raises HostError if nothing was launched before."""
     if services.are_installed():
         daemons = _read_units(_COMPONENTS)
     else:
@@ -142,15 +142,15 @@ def uninstall(client: Docker, settings: Settings, reporter: Reporter) -> None:
     for daemon, container_id in started:
         try:
             containers.wait(daemon, container_id)
-        except DockerProblem as problem:
+        except DockerError as error:
             # Unlike a launch, keep the container: only it has the options now.
             name = container_name(daemon.component, settings)
-            raise DockerProblem(
-                problem.message,
+            raise DockerError(
+                error.message,
                 hint=f"The services were removed, and Docker keeps restarting container {name}.\n"
                 f"See 'docker logs {name}', then fix the cause or run 'weave stop'.",
-                code=problem.code,
-            ) from problem
+                code=error.code,
+            ) from error
 
 
 def _resuming(daemon: Daemon) -> Daemon:
@@ -174,7 +174,7 @@ def _list_services(settings: Settings) -> list[Component]:
 
 
 def _check_docker_unit(client: Docker) -> None:
-    """Raise HostProblem if docker.service does not run Docker: our units could not start before it."""
+    """Raise HostError if docker.service does not run Docker: our units could not start before it."""
     with docker_errors("ask Docker about itself"):
         info: dict[str, Any] = client.api.info()
     state = systemd.read_properties(_DOCKER_UNIT, "ActiveState").get("ActiveState", "")
@@ -182,10 +182,10 @@ def _check_docker_unit(client: Docker) -> None:
         raise problem
 
 
-def find_obstacle(info: dict[str, Any], state: str) -> HostProblem | None:
+def find_obstacle(info: dict[str, Any], state: str) -> HostError | None:
     """Decide from Docker's `info` and the unit's ActiveState."""
     if any("rootless" in word for word in info.get("SecurityOptions") or ()):
-        return HostProblem(
+        return HostError(
             "Docker runs rootless here, in its own network namespace",
             hint="Run Docker as root (docker.service): other hosts cannot reach that namespace.",
         )
@@ -193,11 +193,11 @@ def find_obstacle(info: dict[str, Any], state: str) -> HostProblem | None:
         return None
     root = str(info.get("DockerRootDir") or "")
     if root.startswith("/var/snap/"):
-        return HostProblem(
+        return HostError(
             "Docker is a snap here, with another service name and its own view of the host's files",
             hint=f"{_STAY}; or install Docker as a package of your distribution.",
         )
-    return HostProblem(
+    return HostError(
         f"{_DOCKER_UNIT} does not run this host's Docker ({_DOCKER_UNIT} is {state or 'unknown'})",
         hint=f"{_STAY}; or run the commands from 'weave install-service --dry-run' before Docker starts.",
     )
@@ -222,14 +222,14 @@ def _read_containers(client: Docker, settings: Settings) -> dict[OurContainer, D
     """The router, then the plugin if there is one."""
     router = find_component(client, settings.router_container)
     if router is None:
-        raise HostProblem(
+        raise HostError(
             "weave was never launched on this host, so the services would have no options",
             hint="Run 'weave launch' with the options you want, then 'weave install-service' again.",
             code=Code.ROUTER_ABSENT,
         )
     address = find_option(router.command, "--http-addr")
     if not address:
-        raise RouterProblem(
+        raise RouterError(
             f"container {router.name} was made by another version of weave ({router.version})",
             hint="Launch it again with this one: weave setup && weave stop && weave launch --resume",
         )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import MESH_DRIVER
 from weave_cli.base.reporter import Reporter
@@ -35,9 +35,9 @@ def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) ->
         for container in list(list_disconnected(client, name)):
             try:
                 reconnect(client, container, name)
-            except DockerProblem as problem:
+            except DockerError as error:
                 reporter.notice(
-                    f"WARNING: {problem.message}\nTo do it by hand: {container.describe_connecting(name)}",
+                    f"WARNING: {error.message}\nTo do it by hand: {container.describe_connecting(name)}",
                     NoticeCode.NOTE,
                 )
     reporter.notice(f"Network {name} was created anew, with the IPv6 subnet {subnet6}.", NoticeCode.NOTE)

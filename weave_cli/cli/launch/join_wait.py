@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.durations import format_duration
 from weave_cli.base.error_codes import Code, ExitStatus
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.net.addresses import split_host_port
@@ -25,7 +25,7 @@ _POLL_S: Final = 0.2
 _RING: Final = "the address range"
 
 
-class NotJoined(RouterProblem):
+class NotJoined(RouterError):
     """The router runs, but --wait timed out."""
 
     exit_status = ExitStatus.NOT_JOINED
@@ -48,7 +48,7 @@ def wait_until_joined(
     is_primed = False
     while True:
         missing: Mapping[str, str] = {"the router": "it does not answer"}
-        with suppress(RouterProblem):
+        with suppress(RouterError):
             report: Report = json.loads(api.get_report())
             missing = find_missing(report, [resolve(peer, port) for peer in peers])
             if _RING in missing and not is_primed:
@@ -110,7 +110,7 @@ def _describe_election(ipam: Ipam) -> str:
 
 
 def _request_ring(api: RouterClient) -> None:
-    with suppress(RouterProblem):
+    with suppress(RouterError):
         api.wait_for_ring()
 
 

@@ -14,7 +14,7 @@ from typing import Final
 from weave_cli.attach.bridge import accept_bridges, warn_of_firewall, warn_of_ipv6_filter
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerProblem, RouterProblem, UsageProblem
+from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.host_files import real_host_path
 from weave_cli.base.interrupts import undone_by, uninterruptible
 from weave_cli.base.names import (
@@ -127,7 +127,7 @@ def launch(
 def _follow_ipv6(client: Docker, network: str, settings: Settings, reporter: Reporter) -> None:
     try:
         subnet6 = RouterClient(settings.http_address).find_subnet6()
-    except RouterProblem:  # the plugin may run without a router
+    except RouterError:  # the plugin may run without a router
         return
     if subnet6 is not None:
         ensure_ipv6(client, network, subnet6, reporter)
@@ -168,7 +168,7 @@ def _plan_router(
     bridge_address = find_dns_address(settings.docker_bridge)
     dns_address = None if options.no_dns else options.dns_listen_address or bridge_address
     if dns_address is None and not options.no_dns:
-        raise UsageProblem(
+        raise UsageError(
             f"the bridge {settings.docker_bridge} has no address for weaveDNS to listen on",
             hint="Name Docker's bridge in DOCKER_BRIDGE, or launch with --no-dns.",
             code=Code.BRIDGE_MISSING,
@@ -244,7 +244,7 @@ def launch_managed_plugin(
 ) -> str:
     """Install or update the plugin for swarms and enable it; returns its ID."""
     if not read_engine_facts(client).is_in_swarm:
-        raise DockerProblem(
+        raise DockerError(
             "cannot launch the managed plugin: this host is not part of a swarm",
             hint="First 'docker swarm init', or 'docker swarm join ...' as a manager prints it.\n"
             "Without a swarm: 'weave launch', then 'weave network create'.",
@@ -277,14 +277,14 @@ def launch_managed_plugin(
         try:
             create_managed(client, config, image=image_name())
             enable_managed(client)
-        except DockerProblem as problem:
+        except DockerError as error:
             remove_managed(client)
-            raise DockerProblem(
-                problem.message,
-                hint=problem.hint or "Fix that, then repeat 'weave launch-plugin --managed'.",
+            raise DockerError(
+                error.message,
+                hint=error.hint or "Fix that, then repeat 'weave launch-plugin --managed'.",
                 code=Code.START_FAILED,
-            ) from problem
+            ) from error
     made = find_managed(client)
     if made is None:
-        raise DockerProblem(f"plugin {SWARM_DRIVER} was removed while it was launched", hint="Try again.")
+        raise DockerError(f"plugin {SWARM_DRIVER} was removed while it was launched", hint="Try again.")
     return made.id

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import LOG_LEVELS, format_peer_name, parse_peer_name
 from weave_cli.cli.framework.arguments import OptionalValue
 from weave_cli.cli.framework.options import Function, duration_option, parsed_by
@@ -35,7 +35,7 @@ _parse_host = parsed_by(lambda text: normalize_ip(text) if text else None)
 def _parse_domain(text: str) -> str:
     """An empty domain, perhaps of a variable that is not set, would make weaveDNS answer for all names."""
     if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?", text, re.ASCII):
-        raise UsageProblem(f"invalid domain: {text!r}", hint="It looks like weave.local.")
+        raise UsageError(f"invalid domain: {text!r}", hint="It looks like weave.local.")
     return text
 
 
@@ -46,7 +46,7 @@ def _parse_listener(text: str) -> str | None:
         return None
     host, colon, port = text.rpartition(":")
     if not (colon and port.isascii() and port.isdigit() and 0 < int(port) < 65536):
-        raise UsageProblem(f"invalid address: {text!r}", hint="It looks like 10.0.0.1:53.")
+        raise UsageError(f"invalid address: {text!r}", hint="It looks like 10.0.0.1:53.")
     return f"{format_address(parse_address(host or '0.0.0.0'))}:{port}"
 
 

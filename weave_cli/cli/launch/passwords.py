@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import (
     describe_unseen,
     join_passwords,
@@ -32,7 +32,7 @@ def read_passwords_elsewhere(paths: Sequence[str]) -> bytes:
 
 
 def choose_password(options: LaunchOptions, settings: Settings, reporter: Reporter) -> bytes | None:
-    """Return the content of the router's password file, or None for a network without; raises UsageProblem.
+    """Return the content of the router's password file, or None for a network without; raises UsageError.
 
     Options take precedence over WEAVE_PASSWORD; an empty --password means none. Invisible bytes stay part of
     the password, because running networks may use them on all hosts, but cause a notice.
@@ -54,7 +54,7 @@ def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, 
     """The passwords, the new one first, each with the path of its file if it has one."""
     if options.password_file:
         if options.password is not None:
-            raise UsageProblem(
+            raise UsageError(
                 "--password and --password-file contradict each other",
                 hint="Give one of them.",
                 code=Code.BAD_PASSWORD,
@@ -67,7 +67,7 @@ def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, 
 
 def _read_files(paths: Sequence[str]) -> list[tuple[str | None, bytes]]:
     if len(paths) > 2:
-        raise UsageProblem(
+        raise UsageError(
             f"--password-file is given {len(paths)} times, but a host has two passwords at most",
             hint="While you change the password, give the new one first, then the old one.",
             code=Code.BAD_PASSWORD,

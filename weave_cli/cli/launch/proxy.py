@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import PROXY_PORT, PROXY_SOCKET
 from weave_cli.base.reporter import Reporter
@@ -25,7 +25,7 @@ _LOOPBACK: Final = "127.0.0.1"
 
 
 def plan_proxy(client: Docker, options: LaunchOptions, settings: Settings, reporter: Reporter) -> Daemon:
-    """Raises UsageProblem or HostProblem if the proxy cannot listen as it should."""
+    """Raises UsageError or HostError if the proxy cannot listen as it should."""
     places = _choose_places(client, options, settings, reporter)
     ports = [place for place in places if place.path is None]
     for place in ports:
@@ -105,7 +105,7 @@ def choose_tls(
 ) -> dict[str, str]:
     """The given certificates, else those of Docker's own ports; empty for no TLS.
 
-    If Docker requires client certificates, so does the proxy. Raises UsageProblem for missing files, and the
+    If Docker requires client certificates, so does the proxy. Raises UsageError for missing files, and the
     errors of read_daemon.
     """
     given = {"tlscert": options.tlscert, "tlskey": options.tlskey, "tlscacert": options.tlscacert}
@@ -128,12 +128,12 @@ def choose_tls(
 
 
 def _checked(option: str, path: str | None) -> str:
-    """Return the absolute path; raises UsageProblem if there is no file."""
+    """Return the absolute path; raises UsageError if there is no file."""
     if path is None:
-        raise UsageProblem(f"TLS needs a file for --{option}", hint=f"Give --{option}.")
+        raise UsageError(f"TLS needs a file for --{option}", hint=f"Give --{option}.")
     whole = path if host_root() is not None else os.path.abspath(path)
     if not whole.startswith("/") or not on_host(whole).is_file():
-        raise UsageProblem(
+        raise UsageError(
             f"there is no file {whole}, which TLS needs as --{option}",
             hint=f"Give it with --{option}, as a path of the host that Docker is on.",
         )

@@ -7,7 +7,7 @@ from typing import Any, Final
 import click
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import RouterProblem, UsageProblem, WeaveError
+from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
@@ -46,10 +46,10 @@ def env(*, restore: bool) -> None:
         return
     try:
         address = _find_address(settings)
-    except WeaveError as problem:
-        if problem.code is not Code.PROXY_ABSENT:
+    except WeaveError as error:
+        if error.code is not Code.PROXY_ABSENT:
             raise
-        output.tell("\n".join(filter(None, (problem.message, problem.hint))), NoticeCode.PROXY_ABSENT)
+        output.tell("\n".join(filter(None, (error.message, error.hint))), NoticeCode.PROXY_ABSENT)
         output.answer("Environment", {"variables": {}})
         return
     variables = {"DOCKER_HOST": address}
@@ -62,7 +62,7 @@ def env(*, restore: bool) -> None:
 def _restore(settings: Settings) -> None:
     original = settings.original_docker_host
     if original is None:
-        raise UsageProblem(
+        raise UsageError(
             "cannot restore: ORIG_DOCKER_HOST is not set",
             hint="The environment was not changed by 'weave env'.",
             code=Code.BAD_SETTING,
@@ -83,7 +83,7 @@ def config() -> None:
 
 
 def _find_address(settings: Settings) -> str:
-    """The first address of the proxy; raises RouterProblem if there is no proxy."""
+    """The first address of the proxy; raises RouterError if there is no proxy."""
     from weave_cli.net.proxy_listeners import advertise, parse_place
 
     if runs_remotely(Needs.ROUTER, settings):
@@ -93,7 +93,7 @@ def _find_address(settings: Settings) -> str:
         # Of the host of Docker, whose answer goes into a shell here.
         address = str(parse_place(str(told["options"][0]).removeprefix("-H=")))
         if address.startswith("unix://") and not settings.endpoint.is_socket:
-            raise RouterProblem(
+            raise RouterError(
                 f"The proxy listens at {address} only, which no other host reaches.",
                 hint="Give it a port: 'weave stop-proxy', then 'weave launch-proxy -H tcp://IP:12375'.",
                 code=Code.PROXY_ABSENT,
@@ -103,7 +103,7 @@ def _find_address(settings: Settings) -> str:
 
     addresses = find_proxy() or find_older_proxy(settings)
     if not addresses:
-        raise RouterProblem(_NO_PROXY, code=Code.PROXY_ABSENT)
+        raise RouterError(_NO_PROXY, code=Code.PROXY_ABSENT)
     return advertise(addresses[0], settings.proxy_name)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.settings import Settings
 from weave_cli.host.system.socket_server import Server, find_server
@@ -43,12 +43,12 @@ class DaemonApi(NamedTuple):
 
 
 def read_daemon(settings: Settings) -> DaemonApi:
-    """Ask about the daemon behind our Docker socket; raises HostProblem in doubt."""
+    """Ask about the daemon behind our Docker socket; raises HostError in doubt."""
     server = find_server(settings.docker_socket)
     program = server.arguments[0].rpartition("/")[2] if server else ""
     if server is None or program != "dockerd":
         who = f"{program!r} (pid {server.pid})" if server else "a process that cannot be seen"
-        raise HostProblem(
+        raise HostError(
             f"cannot tell how Docker protects its TCP ports: {who} answers at {settings.docker_socket},"
             " not dockerd",
             hint=_HINT,
@@ -57,7 +57,7 @@ def read_daemon(settings: Settings) -> DaemonApi:
 
 
 def interpret(server: Server) -> DaemonApi:
-    """Interpret options as dockerd does; raises HostProblem in doubt."""
+    """Interpret options as dockerd does; raises HostError in doubt."""
     words = read_words(server.arguments[1:])
     configured = _read_configuration(words.get("config-file") or _CONFIGURATION, server)
     has_tls, verifies = read_tls(words, configured, server.environment)
@@ -123,13 +123,13 @@ def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
         changed_at = file.stat().st_ctime
     except FileNotFoundError:
         return {}
-    except (OSError, ValueError) as problem:
-        reason = (problem.strerror if isinstance(problem, OSError) else None) or f"it is no JSON: {problem}"
-        raise HostProblem(
+    except (OSError, ValueError) as error:
+        reason = (error.strerror if isinstance(error, OSError) else None) or f"it is no JSON: {error}"
+        raise HostError(
             f"cannot read {path}, which says how Docker protects its TCP ports: {reason}", hint=_HINT
-        ) from problem
+        ) from error
     if time.time() - changed_at < server.age_s - _CLOCK_SLACK_S:
-        raise HostProblem(
+        raise HostError(
             f"{path} was changed after Docker had started, so its TCP ports may be protected in another way",
             hint=f"Restart Docker, or say it yourself: {_OPTIONS}",
         )

@@ -9,7 +9,7 @@ from typing import Final
 
 from weave_cli.attach.bridge import list_bridge_removals, tear_down
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.base.plan import PlannedAction, Step, removal, removals
 from weave_cli.base.reporter import Reporter
@@ -63,8 +63,8 @@ def _plan_reset(
         try:
             RouterClient(settings.http_address).leave()
             gossip_ends_at = time.monotonic() + _LAST_GOSSIP_S
-        except RouterProblem as problem:
-            warning = f"WARNING: addresses were not handed over to other hosts: {problem.message}"
+        except RouterError as error:
+            warning = f"WARNING: addresses were not handed over to other hosts: {error.message}"
             reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
 
     if not force:
@@ -84,8 +84,8 @@ def _plan_reset(
         """Warn of what cannot be removed, and go on."""
         try:
             retry.run(partial(act, client, reporter))
-        except DockerProblem as problem:
-            reporter.notice(f"WARNING: {problem.message}", NoticeCode.NETWORK_STAYS)
+        except DockerError as error:
+            reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_STAYS)
 
     if plugin is not None:
         yield plan_end(client, plugin, reporter)
@@ -123,12 +123,12 @@ def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
 
 
 def _check_unused(client: Docker) -> None:
-    """Raise DockerProblem with the containers that a reset would disconnect."""
+    """Raise DockerError with the containers that a reset would disconnect."""
     found = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
     members = [(network.name, network.describe_members()) for network in found]
     lines = [f"  network {name}: {words}" for name, words in members if words]
     if lines:
-        raise DockerProblem(
+        raise DockerError(
             "\n".join(["attached containers would lose their network for good:", *lines]),
             hint="Remove them first, or disconnect them: weave reset --force"
             " (it does not hand this host's addresses over to other hosts)",
@@ -138,7 +138,7 @@ def _check_unused(client: Docker) -> None:
 
 def _check_running(router: OurContainer) -> None:
     if not router.is_running:
-        raise RouterProblem(
+        raise RouterError(
             "cannot leave the cluster: the router is not running",
             hint="Launch it again and repeat, or go without handing over addresses: weave reset --force",
             code=Code.ROUTER_STOPPED,
@@ -148,9 +148,9 @@ def _check_running(router: OurContainer) -> None:
 def _list_handover(settings: Settings, reporter: Reporter) -> Iterator[PlannedAction]:
     try:
         report = read_report(settings)
-    except RouterProblem as problem:
+    except RouterError as error:
         reporter.notice(
-            f"WARNING: addresses would not be handed over to other hosts: {problem.message}",
+            f"WARNING: addresses would not be handed over to other hosts: {error.message}",
             NoticeCode.NOT_HANDED_OVER,
         )
         return

@@ -43,9 +43,9 @@ def main() -> int:
     try:
         with Progress() as progress:
             resume(open_docker(settings), settings, progress)
-    except WeaveError as problem:
-        tell_problem(problem)
-        return problem.exit_status
+    except WeaveError as error:
+        tell_problem(error)
+        return error.exit_status
     return 0
 
 

@@ -11,7 +11,7 @@ from contextlib import nullcontext
 from functools import partial
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerProblem, WeaveError
+from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, TAP_DEVICE, WAIT_LIMIT_S, image_name
 from weave_cli.base.plan import PlannedAction, Step, carry_out, removal, removals
 from weave_cli.base.reporter import Reporter
@@ -153,9 +153,9 @@ def _remove_default_network(
     with answer_for_plugin() if needs_fallback else nullcontext():
         try:
             networks.remove_network(client, network.id, name=network.name)
-        except DockerProblem as problem:
+        except DockerError as error:
             reporter.notice(
-                f"WARNING: {problem.message}\nDocker may be slow with it until weave is launched again.",
+                f"WARNING: {error.message}\nDocker may be slow with it until weave is launched again.",
                 NoticeCode.NETWORK_STAYS,
             )
 

@@ -17,7 +17,7 @@ from typing import Final
 from weave_cli.attach.bridge import tear_down
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerProblem, HostProblem, WeaveError
+from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.interrupts import uninterruptible
@@ -211,7 +211,7 @@ class Containers(Supervisor):
         found = lookup.find_our_container(self._client, daemon_id)
         if found is None:
             hint = "Another program removed it; try again."
-            raise DockerProblem(f"{name} was removed while starting", hint=hint, code=Code.START_FAILED)
+            raise DockerError(f"{name} was removed while starting", hint=hint, code=Code.START_FAILED)
         if not found.is_running or found.restart_count > 0:
             late, hint = None, "It was removed, so that Docker does not restart it forever."
         elif waited_s > self.limit_s:
@@ -219,7 +219,7 @@ class Containers(Supervisor):
         else:
             return
         lines = lookup.read_last_log_lines(self._client, daemon_id, count=_LOG_LINES)
-        raise _explain_failure(DockerProblem, name, late, lines, hint)
+        raise _explain_failure(DockerError, name, late, lines, hint)
 
 
 class Services(Supervisor):
@@ -271,10 +271,10 @@ class Services(Supervisor):
         if is_dead or waited_s > self.limit_s:
             try:
                 lines = systemd.read_journal(name, count=_LOG_LINES)
-            except HostProblem:
+            except HostError:
                 lines = []
             hint = f"It was stopped again. See 'journalctl --unit={name}'."
-            raise _explain_failure(HostProblem, name, None if is_dead else "in time", lines, hint)
+            raise _explain_failure(HostError, name, None if is_dead else "in time", lines, hint)
 
 
 def ensure_image(client: Docker, reporter: Reporter) -> None:

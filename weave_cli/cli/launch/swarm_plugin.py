@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER, SWARM_SOCKET
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
@@ -63,8 +63,8 @@ def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
             for attached in network.attached:
                 try:
                     networks.disconnect(client, network, attached)
-                except DockerProblem as problem:
-                    reporter.notice(f"WARNING: {problem.message}", NoticeCode.NETWORK_STAYS)
+                except DockerError as error:
+                    reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_STAYS)
     reporter.progress(f"removing plugin {SWARM_DRIVER}")
     disable_managed(client)
     remove_managed(client)

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.base.errors import HostProblem, WeaveError
+from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.escaping import escape_terminal, redact_passwords
 from weave_cli.base.settings import wants_colour
 
@@ -28,10 +28,10 @@ def write_file(path: str, content: bytes) -> None:
     try:
         with open(path, "wb") as file:
             file.write(content)
-    except OSError as problem:
-        raise HostProblem(
-            f"cannot write {path}: {problem.strerror}", hint="Name another file, or - for stdout."
-        ) from problem
+    except OSError as error:
+        raise HostError(
+            f"cannot write {path}: {error.strerror}", hint="Name another file, or - for stdout."
+        ) from error
 
 
 def tell(text: str) -> None:

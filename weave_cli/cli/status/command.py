@@ -14,7 +14,7 @@ from typing import Final
 import click
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
-from weave_cli.base.errors import RouterProblem, UsageProblem, WeaveError
+from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, has_desktop, read_settings, wants_ascii
 from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, command, replace_file
@@ -80,7 +80,7 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     if watch is not None and (is_drawn or output.is_json):
         raise click.UsageError("--watch shows text only")
     if page and page not in _PAGES:
-        raise UsageProblem(
+        raise UsageError(
             f"unknown status page: {page}", hint=f"Pages: {', '.join(_PAGES)}.", code=Code.UNKNOWN_PAGE
         )
     if web:
@@ -116,11 +116,11 @@ def _read_overview(settings: Settings) -> tuple[bool, str, str]:
     """Whether the router is ready, the states of all hosts if a person is reading, and its page or error."""
     try:
         reply = call_router(lambda api: api.get_status(), settings)
-    except WeaveError as problem:
-        return False, "", _describe(problem)
+    except WeaveError as error:
+        return False, "", _describe(error)
     verdict = ""
     if reply.is_success and sys.stdout.isatty():
-        with suppress(RouterProblem):  # it has ended just now
+        with suppress(RouterError):  # it has ended just now
             verdict = _draw("", settings)
     return reply.is_success, verdict, reply.text.rstrip("\n")
 
@@ -148,7 +148,7 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     if reply.status == 500 and page in ("dns", "ipam"):  # the router runs without that part
         raise NoDns if page == "dns" else NoAllocator
     if reply.status not in (200, 503):
-        raise RouterProblem(
+        raise RouterError(
             f"the router has no status page {page}: {reply.text.strip() or reply.status}",
             hint="It may be disabled. See 'weave status'.",
             code=Code.UNKNOWN_PAGE,
@@ -163,8 +163,8 @@ def _read_watched(page: str, settings: Settings) -> str:
         return "\n".join(filter(None, [verdict, text, *_list_services(settings)]))
     try:
         return _read_page(page, settings)[1]
-    except RouterProblem as problem:
-        return _describe(problem)
+    except RouterError as error:
+        return _describe(error)
 
 
 def _describe(problem: WeaveError) -> str:
@@ -214,7 +214,7 @@ def _open_web_page(settings: Settings) -> None:
         tell_wrapped(f"The router is on Docker's host. Open a tunnel to it first: {tunnel}")
         return
     if "SilentPeers" not in read_report(settings)["Router"]:  # came with the page
-        raise RouterProblem(
+        raise RouterError(
             "the running router is of an earlier version, which has no web page",
             hint="Run 'weave stop', then 'weave launch' with the same options as before.",
         )

@@ -23,7 +23,7 @@ from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Rep
 #: So many healthy hosts have a line each.
 _FEW: Final = 4
 #: A host that is cut off misses hundreds of others.
-_MOST_PROBLEMS: Final = 15
+_MAX_PROBLEMS: Final = 15
 _GAP: Final = "  "
 #: With less room than this, a remark goes below its line.
 _NARROWEST_REMARK: Final = 24
@@ -47,12 +47,12 @@ def draw_hosts(report: Report, *, width: int, paint: Colorize) -> Iterator[str]:
         yield from textwrap.wrap(problem, width)
     healthy = [host for host in hosts if host.state is HostState.OK]
     troubled = [host for host in hosts if host.state is not HostState.OK]
-    listed = troubled[:_MOST_PROBLEMS] + (healthy if len(healthy) <= _FEW else [])
+    listed = troubled[:_MAX_PROBLEMS] + (healthy if len(healthy) <= _FEW else [])
     if listed:
         yield from _table(
             [("HOST", "STATE", "PATH", "RTT", "SINCE", ""), *map(_host_row, listed)], width, paint
         )
-    if rest := troubled[_MOST_PROBLEMS:]:
+    if rest := troubled[_MAX_PROBLEMS:]:
         yield f"{len(rest)} more: {', '.join(dict.fromkeys(host.state for host in rest))}"
     if len(healthy) > _FEW:
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"

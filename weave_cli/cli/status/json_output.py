@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.result import Data, Output
@@ -29,7 +29,7 @@ def answer_status(page: str, settings: Settings, output: Output) -> bool:
     """Answer with a page, or the overview; returns whether the router is ready."""
     try:
         report = read_report(settings)
-    except RouterProblem:
+    except RouterError:
         if not page:  # plugin and proxy may run all the same
             output.answer("Status", overview(None, read_services(settings)))
         raise
@@ -40,7 +40,7 @@ def answer_status(page: str, settings: Settings, output: Output) -> bool:
         output.answer("Status", overview(report, read_services(settings)))
     if not report["Ready"]:
         output.fail(
-            RouterProblem("the router is not ready yet", hint="Try again soon.", code=Code.ROUTER_NOT_READY)
+            RouterError("the router is not ready yet", hint="Try again soon.", code=Code.ROUTER_NOT_READY)
         )
     return report["Ready"]
 

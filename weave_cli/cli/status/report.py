@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
@@ -23,9 +23,9 @@ def report(*, template: str | None) -> None:
     output = get_output()
     try:
         text = call_router(lambda api: api.get_report(template), read_settings())
-    except RouterProblem as problem:
-        if "during template execution" in problem.message:
-            problem.hint = "Names are spelt as in 'weave report', such as {{.Router.NickName}}."
+    except RouterError as error:
+        if "during template execution" in error.message:
+            error.hint = "Names are spelt as in 'weave report', such as {{.Router.NickName}}."
         raise
     if template is not None:
         output.answer("RenderedReport", {"text": text}, text=text)

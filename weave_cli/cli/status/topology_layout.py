@@ -16,7 +16,7 @@ Point = tuple[float, float]
 _DENSE: Final = 0.5
 #: Steps times pairs of nodes: about a second of computing.
 _WORK: Final = 1_000_000
-_MOST_STEPS: Final = 400
+_MAX_STEPS: Final = 400
 _GRAVITY: Final = 0.04
 
 
@@ -60,7 +60,7 @@ def _begin(count: int, pairs: Sequence[tuple[int, int]]) -> list[Point]:
 def _relaxed(points: list[Point], pairs: Sequence[tuple[int, int]]) -> list[Point]:
     count = len(points)
     ideal = math.sqrt(1 / count)
-    steps = min(_MOST_STEPS, max(30, _WORK // (count * count)))
+    steps = min(_MAX_STEPS, max(30, _WORK // (count * count)))
     at = [list(point) for point in points]
     for step in range(steps):
         push = [[_GRAVITY * (0.5 - x) / ideal, _GRAVITY * (0.5 - y) / ideal] for x, y in at]

@@ -19,9 +19,9 @@ from weave_cli.cli.status.topology_text import describe_link, describe_round_tri
 from weave_cli.router_api.report.host_states import HostState
 
 #: With more own links than this their labels would overlap.
-_MOST_LABELS: Final = 14
+_MAX_LABELS: Final = 14
 #: More hosts than this are drawn as dots with their names beside them.
-_MOST_BOXES: Final = 24
+_MAX_BOXES: Final = 24
 
 #: From the middle of a line of text to its baseline; not every viewer can center text vertically.
 _HALF_LINE: Final = 4.5
@@ -49,7 +49,7 @@ _STYLE: Final = """
 def draw_svg(topology: Topology) -> str:
     topology = _with_absent_hosts(topology)
     count = len(topology.nodes)
-    side = max(360.0, min(1400.0, 90.0 * math.sqrt(count) + 25.0 * min(count, _MOST_BOXES)))
+    side = max(360.0, min(1400.0, 90.0 * math.sqrt(count) + 25.0 * min(count, _MAX_BOXES)))
     margin, head = 110.0, 60.0
     width = side + 2 * margin
     foot = list(_foot(topology, int((width - 60) / _CHARACTER)))
@@ -131,7 +131,7 @@ def _draw_links(topology: Topology, points: Mapping[str, Point]) -> Iterator[str
         for pair in pairs:
             (x1, y1), (x2, y2) = (points[end] for end in pair)
             yield f'<line class="{kind}" x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}"/>'
-    if len(topology.own_links()) <= _MOST_LABELS:
+    if len(topology.own_links()) <= _MAX_LABELS:
         yield from _draw_labels(topology, points)
 
 
@@ -155,7 +155,7 @@ def _draw_nodes(topology: Topology, points: Mapping[str, Point], centre: Point) 
         x, y = points[node.name]
         look = "own" if node is topology.own else "lost" if node.hops is None else "host"
         title = f"<title>{escape(labels[node.name])} {escape(node.name)}</title>"
-        if len(topology.nodes) > _MOST_BOXES:
+        if len(topology.nodes) > _MAX_BOXES:
             radius = 7 if node is topology.own else 4
             yield f'<circle class="{look}" cx="{x:.1f}" cy="{y:.1f}" r="{radius}">{title}</circle>'
             yield _label_beside(x, y, labels[node.name], centre)

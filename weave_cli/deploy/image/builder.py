@@ -11,7 +11,7 @@ from typing import Literal
 from docker.errors import APIError, ImageNotFound
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, image_name
 from weave_cli.deploy.image.collect import FileTree, collect_tree
 from weave_cli.deploy.image.recipe import (
@@ -33,7 +33,7 @@ ImageState = Literal["missing", "stale", "aged", "current"]
 def find_image(client: Docker) -> ImageState:
     """Whether Docker has our image, and whether it is of this very installation.
 
-    Raises DockerProblem, and HostProblem where no image can be made.
+    Raises DockerError, and HostError where no image can be made.
     """
     with docker_errors("look for the image"):
         try:
@@ -66,11 +66,11 @@ def _has_old_libraries(labels: Mapping[str, str]) -> bool:
 def build_image(client: Docker, on_progress: Callable[[str], None]) -> str:
     """Make the image from the running installation; its id. The one of that name before goes, unless used.
 
-    Raises HostProblem or DockerProblem.
+    Raises HostError or DockerError.
     """
     name, content = image_name(), content_id()
     if read_own_content() is not None:
-        raise DockerProblem(
+        raise DockerError(
             f"the image {name} was removed while a helper container of it was at work", hint="Try again."
         )
     on_progress(f"Making the image {name}: looking for files")
@@ -93,15 +93,15 @@ def build_image(client: Docker, on_progress: Callable[[str], None]) -> str:
 
 
 def parse_import_answer(answer: str) -> str:
-    """The image's id, in the last line of Docker's progress. Raises DockerProblem with what went wrong."""
+    """The image's id, in the last line of Docker's progress. Raises DockerError with what went wrong."""
     lines = [json.loads(line) for line in answer.splitlines() if line.strip()]
     for line in lines:
         # Newer engines give the detail alone; older ones say the same twice.
         problem = line.get("error") or (line.get("errorDetail") or {}).get("message")
         if problem or "errorDetail" in line:
-            raise DockerProblem(f"cannot import the image: {problem or line}", code=Code.IMAGE)
+            raise DockerError(f"cannot import the image: {problem or line}", code=Code.IMAGE)
     if not lines:
-        raise DockerProblem("cannot import the image: Docker answered nothing", code=Code.IMAGE)
+        raise DockerError("cannot import the image: Docker answered nothing", code=Code.IMAGE)
     return str(lines[-1]["status"])
 
 

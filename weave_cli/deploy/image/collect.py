@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import installation
 from weave_cli.deploy.image.libraries import find_libraries, system_directories
 
@@ -64,7 +64,7 @@ class FileTree:
 
 
 def collect_tree() -> FileTree:
-    """Everything; raises HostProblem when this host or Python cannot be made an image of."""
+    """Everything; raises HostError when this host or Python cannot be made an image of."""
     tree = FileTree()
     interpreter = tree.add(installation.find_interpreter())
     tree.links[PROGRAMS / "python"] = str(interpreter)
@@ -102,7 +102,7 @@ def _add_libraries(tree: FileTree, interpreter: Path, programs: list[Path], exte
     found = find_libraries([*programs, *extensions], interpreter)
     for name, needed_by in found.missing.items():
         if needed_by == interpreter or needed_by in programs:
-            raise HostProblem(
+            raise HostError(
                 f"cannot make the image: {needed_by} needs the shared library {name}, which is not found",
                 hint="If it is in a directory of its own, name that in /etc/ld.so.conf and run ldconfig.",
                 code=Code.IMAGE,

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 
 Distribution = metadata.Distribution
 
@@ -55,16 +55,16 @@ _PROGRAM_PATH: Final = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin"
 
 
 def find_interpreter() -> Path:
-    """The real program behind virtual environments; raises HostProblem when it is none that we can pack."""
+    """The real program behind virtual environments; raises HostError when it is none that we can pack."""
     if sys.platform != "linux" or sys.implementation.name != "cpython":
-        raise HostProblem(
+        raise HostError(
             f"cannot make the image from {sys.implementation.name} on {sys.platform}",
             hint="Run weave with CPython on Linux.",
             code=Code.IMAGE,
         )
     path = Path(getattr(sys, "_base_executable", None) or sys.executable)
     if not path.is_file():
-        raise HostProblem(
+        raise HostError(
             f"cannot make the image: the Python interpreter {path} is gone",
             hint="Install weave again: pipx reinstall weave-cli, or pip in a new virtual environment.",
             code=Code.IMAGE,
@@ -93,7 +93,7 @@ def find_distributions() -> list[Distribution]:
     """What our metadata requires, directly or not, as far as it is installed; ourselves not included.
 
     A requirement that is not installed was not meant for this Python or platform, else pip had installed it.
-    Raises HostProblem when we have no metadata.
+    Raises HostError when we have no metadata.
     """
     found: dict[str, Distribution] = {}
     waiting = _requirements_of_ourselves()
@@ -151,9 +151,9 @@ def find_files(distribution: Distribution) -> Iterator[Path]:
 
 
 def find_sources() -> list[Path]:
-    """Our own files, wherever we are installed, in editable form too. Raises HostProblem when in a zip."""
+    """Our own files, wherever we are installed, in editable form too. Raises HostError when in a zip."""
     if not _PACKAGE.is_dir():
-        raise HostProblem(
+        raise HostError(
             f"cannot make the image: {_PACKAGE} is no directory",
             hint="Install weave with pip or pipx rather than as an archive.",
             code=Code.IMAGE,
@@ -183,11 +183,11 @@ def python_path(distributions: list[Distribution]) -> list[Path]:
 
 
 def find_host_programs() -> list[Path]:
-    """The host's iptables in all its forms, and nft if it is there; raises HostProblem without iptables."""
+    """The host's iptables in all its forms, and nft if it is there; raises HostError without iptables."""
     names = (*_IPTABLES, _NFT)
     found = [Path(path) for name in names if (path := shutil.which(name, path=_PROGRAM_PATH))]
     if not found or found[0].name == _NFT:
-        raise HostProblem(
+        raise HostError(
             "cannot make the image: iptables is not installed",
             hint="The router needs it for its firewall rules: apt-get install iptables",
             code=Code.IMAGE,
@@ -210,7 +210,7 @@ def _requirements_of_ourselves() -> list[str]:
     try:
         return parse_requirements(metadata.requires(_OURSELVES) or [])
     except metadata.PackageNotFoundError:
-        raise HostProblem(
+        raise HostError(
             f"cannot make the image: {_OURSELVES} is not installed as a package",
             hint="Install it with pip or pipx: pip install .",
             code=Code.IMAGE,

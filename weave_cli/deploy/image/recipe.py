@@ -29,7 +29,7 @@ def content_id() -> str:
     """A digest that changes with all that the image is made from, but for libraries of the system.
 
     Takes some tens of milliseconds; to find those libraries takes a second, so the image lists them itself.
-    Raises HostProblem when no image can be made here.
+    Raises HostError when no image can be made here.
     """
     packed = read_own_content()
     if packed is not None:

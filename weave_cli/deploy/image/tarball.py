@@ -13,7 +13,7 @@ from typing import Final
 
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import IPTABLES_LOCK, STATE_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.deploy.image.collect import FileTree
 from weave_cli.deploy.image.elf import trim_elf
@@ -39,7 +39,7 @@ _PIECE_SIZE: Final = 1 << 20
 def tar_pieces(tree: FileTree, on_progress: Callable[[int, int], None]) -> Iterator[bytes]:
     """The tar in pieces of about a mebibyte; on_progress(files done, files in all).
 
-    Raises HostProblem when a file cannot be read.
+    Raises HostError when a file cannot be read.
     """
     written = io.BytesIO()
     with tarfile.open(fileobj=written, mode="w|", format=tarfile.PAX_FORMAT) as tar:
@@ -68,12 +68,12 @@ def _add_file(tar: tarfile.TarFile, path: Path) -> None:
     try:
         data = path.read_bytes()
         status = path.stat()
-    except OSError as problem:
-        raise HostProblem(
-            f"cannot make the image: {path}: {problem.strerror}",
+    except OSError as error:
+        raise HostError(
+            f"cannot make the image: {path}: {error.strerror}",
             hint="Was the installation changed just now? Run 'weave setup' again.",
             code=Code.IMAGE,
-        ) from problem
+        ) from error
     _add(tar, str(path), tarfile.REGTYPE, 0o755 if status.st_mode & 0o111 else 0o644, trim_elf(data))
     if path.suffix == ".py":
         code = find_cached_code(path, status) or _compile(path, data)

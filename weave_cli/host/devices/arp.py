@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.devices.fdb import NDA_DST, NDA_LLADDR, TapEntries
 from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
 from weave_cli.host.netlink.messages import explained, pack_mac
@@ -76,11 +76,11 @@ def announce_endpoint(mac: str, addresses: Sequence[int], *, bridge: str, uplink
 
     uplinks: bridge ports that lead to other hosts, where the container may have been before. The bridge
     learns nothing from frames that the host itself sends, so its forwarding entries are corrected here.
-    Raises HostProblem or OSError.
+    Raises HostError or OSError.
     """
     for name in uplinks:
         # There is no TAP device without a router, and while that starts it is not in the bridge yet.
-        with suppress(OSError, HostProblem), closing(TapEntries(socket.if_nametoindex(name))) as entries:
+        with suppress(OSError, HostError), closing(TapEntries(socket.if_nametoindex(name))) as entries:
             entries.drop([pack_mac(mac)])
     for address in addresses:
         _forget_neighbour(bridge, address, mac)

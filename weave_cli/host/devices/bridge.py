@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.firewall.iptables import find_backend, list_rules
@@ -40,12 +40,12 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
     """Create the bridge if necessary, with this MAC address and MTU, and bring it up.
 
     The alias of an isolated network's bridge holds its key, so that a restarted router recognizes it. Raises
-    HostProblem if another device or network has its name, or if devices of Weave Net exist.
+    HostError if another device or network has its name, or if devices of Weave Net exist.
     """
     name, key = network.bridge, network.key
     present = find_link(name)
     if key and present is not None and present.alias not in ("", key):
-        raise HostProblem(
+        raise HostError(
             f"network {key} would have the same number {network.vni:06x} as network {present.alias}",
             hint="Remove one of them and make it again: it gets another id, and so another number.",
         )
@@ -65,8 +65,8 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
     return get_link(name)
 
 
-def _in_the_way(what: str) -> HostProblem:
-    return HostProblem(f"network device {what}", hint=_RESET_HINT, code=Code.BRIDGE_FOREIGN)
+def _in_the_way(what: str) -> HostError:
+    return HostError(f"network device {what}", hint=_RESET_HINT, code=Code.BRIDGE_FOREIGN)
 
 
 def remove_other_ipv6(exposed: Collection[Cidr]) -> None:
@@ -74,7 +74,7 @@ def remove_other_ipv6(exposed: Collection[Cidr]) -> None:
     for one in list_ipv6_addresses():
         is_ours = one.is_link_local or find_ipv4(one.cidr.address) is not None
         if one.device == BRIDGE and is_ours and one.cidr not in exposed:
-            with suppress(HostProblem):  # somebody else removed it
+            with suppress(HostError):  # somebody else removed it
                 remove_address(get_link(BRIDGE), one.cidr)
 
 
@@ -86,7 +86,7 @@ def get_bridge(name: str) -> Link:
     return bridge
 
 
-class BridgeAbsent(HostProblem):
+class BridgeAbsent(HostError):
     code = Code.BRIDGE_MISSING
 
 

@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, suppress
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag
@@ -40,7 +40,7 @@ _ETHERNET_MTU: Final = 1500
 
 
 def isolate_port(device: Link, **options: int) -> None:
-    """`bridge link set dev DEVICE isolated on`, with other options, and guard it. Raises HostProblem.
+    """`bridge link set dev DEVICE isolated on`, with other options, and guard it. Raises HostError.
 
     Frames that come in at one isolated port never leave through another. Both overlays are ports of each
     bridge: otherwise, what one brings from a peer, the other would send on to all others, in circles.
@@ -57,7 +57,7 @@ def isolate_port(device: Link, **options: int) -> None:
     guard_port(port)
     # An older kernel ignores what it does not know.
     if not has_flag(port, ISOLATED):
-        raise HostProblem(
+        raise HostError(
             f"cannot connect {device.name} with other hosts: {NO_ISOLATED_PORTS}",
             hint=ISOLATED_PORTS_ADVICE,
             code=Code.KERNEL_FEATURE,
@@ -70,7 +70,7 @@ def largest_packet(guest: Link) -> int:
 
 
 def find_port_mtu(bridge: str, mtu: int) -> int:
-    """The MTU for ports to other hosts: the bridge's, or more if a guest sends more. Raises HostProblem."""
+    """The MTU for ports to other hosts: the bridge's, or more if a guest sends more. Raises HostError."""
     index = get_bridge(bridge).index
     return max((mtu, *(largest_packet(one) for one in list_links() if one.is_guest and one.master == index)))
 

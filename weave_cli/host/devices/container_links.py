@@ -10,7 +10,7 @@ import socket
 from contextlib import suppress
 from dataclasses import dataclass
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.messages import dump_addresses, dump_links, find_link
 from weave_cli.net.addresses import Cidr
 
@@ -42,7 +42,7 @@ def read_container_addresses(namespace: int) -> dict[int, list[Cidr]]:
 
 def read_addresses_behind(device: str) -> list[Cidr]:
     """Those of the other end of a veth pair; none if the kernel does not tell."""
-    with suppress(HostProblem, OSError):
+    with suppress(HostError, OSError):
         if (link := find_link(device)) and link.namespace is not None:
             return read_container_addresses(link.namespace).get(link.peer, [])
     return []

@@ -54,7 +54,7 @@ _RTNLGRP_NEIGH: Final = 3
 
 #: How many learned entries go when the device has as many as it may have, and how often that is tried.
 _ROOM: Final = 1024
-_MOST_TRIES: Final = 3
+_MAX_TRIES: Final = 3
 #: Messages per send; even if all fail, the errors fit into the socket's buffer.
 _BATCH: Final = 100
 
@@ -88,7 +88,7 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
 
     Leftovers of an earlier run go, and so does whatever was learned about hosts to which the device does not
     carry (any more); the bridge then forgets what it learned through the device, lest it sends frames there
-    that have to go another way now. Raises HostProblem.
+    that have to go another way now. Raises HostError.
     """
     index = get_link(device).index
     changes = plan_changes(_read_entries(index), wanted)
@@ -103,7 +103,7 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
 
 
 def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:
-    """Add entries without reading those that are there. Raises HostProblem."""
+    """Add entries without reading those that are there. Raises HostError."""
     index = get_link(device).index
     for change in plan_changes((), Forwarding(entries)):
         _add(index, change)
@@ -136,7 +136,7 @@ def read_fdb(device: str = VXLAN_DEVICE) -> list[PresentEntry]:
 def forget_hosts(addresses: Collection[str], device: str) -> None:
     """Remove what the device and its bridge learned about MAC addresses behind these hosts.
 
-    Raises HostProblem or OSError.
+    Raises HostError or OSError.
     """
     learned = (one.entry for one in read_fdb(device) if not one.is_ours)
     macs = [pack_mac(entry.mac) for entry in learned if entry.address in addresses]
@@ -146,7 +146,7 @@ def forget_hosts(addresses: Collection[str], device: str) -> None:
 def forget_learned(macs: Collection[bytes], addresses: Collection[str], device: str) -> None:
     """Remove these MAC addresses if the device reaches them at one of these IP addresses.
 
-    Nothing is listed, as each host of a large mesh hears of all containers that end. Raises HostProblem; a
+    Nothing is listed, as each host of a large mesh hears of all containers that end. Raises HostError; a
     device that is gone is no error.
     """
     if link := find_link(device):
@@ -188,7 +188,7 @@ def _add(index: int, change: FdbChange) -> None:
     mac, address = change.entry
     with explained(f"add forwarding entry {mac} at {address}"):
         body = _encode(index, _NUD_NOARP | _NUD_PERMANENT, _NTF_SELF, pack_mac(mac), address)
-        for tries_left in reversed(range(_MOST_TRIES)):
+        for tries_left in reversed(range(_MAX_TRIES)):
             try:
                 request(NEWNEIGH, body, CREATE | (APPEND if change.verb == "append" else REPLACE))
                 return
@@ -224,11 +224,11 @@ class TapEntries:
         self._socket.setblocking(False)
 
     def put(self, macs: Iterable[bytes]) -> None:
-        """Add entries for MAC addresses, also if another port has them; raises HostProblem."""
+        """Add entries for MAC addresses, also if another port has them; raises HostError."""
         self._change(macs, NEWNEIGH, CREATE | REPLACE, harmless=0)
 
     def drop(self, macs: Iterable[bytes]) -> None:
-        """Remove entries, except those that another port has taken over; raises HostProblem."""
+        """Remove entries, except those that another port has taken over; raises HostError."""
         self._change(macs, DELNEIGH, 0, harmless=errno.ENOENT)
 
     def close(self) -> None:

@@ -65,7 +65,7 @@ def attach_guest(
 ) -> None:
     """Add addresses of both families to the container, and create its interface if necessary.
 
-    mac: of a new interface; None for a random one. Raises HostProblem, or ProcessLookupError if the container
+    mac: of a new interface; None for a random one. Raises HostError, or ProcessLookupError if the container
     has died; `restore_guest` then undoes the rest.
     """
     if read_guest(pid) is None:

@@ -39,7 +39,7 @@ class LargerMtu(NamedTuple):
 
 
 def find_larger_mtus() -> list[LargerMtu]:
-    """Those of all containers, not only of our own. Raises HostProblem without root, and OSError."""
+    """Those of all containers, not only of our own. Raises HostError without root, and OSError."""
     larger = list_larger_guests()
     processes = _map_namespaces() if larger else {}
     found = []

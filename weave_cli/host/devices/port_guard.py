@@ -40,7 +40,7 @@ _FORWARD_ALL: Final = struct.pack("=H", 0xFFFD)
 
 
 def guard_port(port: Link) -> None:
-    """Guard a port of one of our bridges, unless it is guarded. Raises HostProblem."""
+    """Guard a port of one of our bridges, unless it is guarded. Raises HostError."""
     if is_guarded(port):
         return
     # Virtual machines and physical interfaces keep their traffic control, and their routers.
@@ -54,13 +54,13 @@ def guard_port(port: Link) -> None:
 
 
 def guard_foreign_port(port: Link) -> None:
-    """For a port of another bridge: only keep link-local frames out of its IP stack. Raises HostProblem."""
+    """For a port of another bridge: only keep link-local frames out of its IP stack. Raises HostError."""
     if not is_guarded(port):
         _set_options(port, {_GROUP_FWD_MASK: _FORWARD_ALL})
 
 
 def release_docker_ports() -> None:
-    """Undo our changes to the ports of Docker's bridges. Raises HostProblem."""
+    """Undo our changes to the ports of Docker's bridges. Raises HostError."""
     links = list_links()
     bridges = {link.index for link in links if link.name in DOCKER_BRIDGES}
     for port in links:
@@ -78,7 +78,7 @@ def has_flag(port: Link, flag: int) -> bool:
 
 
 def set_flag(port: Link, flag: int, value: bool) -> None:
-    """flag: HAIRPIN or ISOLATED. Raises HostProblem."""
+    """flag: HAIRPIN or ISOLATED. Raises HostError."""
     _set_options(port, {flag: bytes((value,))})
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
@@ -38,19 +38,19 @@ def open_tap(*, name: str = TAP_DEVICE, control: str = TUN_CONTROL) -> int:
     """Create the device; returns a non-blocking descriptor that reads and writes one frame at a time.
 
     Each frame begins with a virtio header, so that several TCP segments can be written as one frame. Frames
-    that are read have complete checksums, unless the reader enables offloads. Raises HostProblem.
+    that are read have complete checksums, unless the reader enables offloads. Raises HostError.
     """
     try:
         descriptor = os.open(control, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError as error:
-        raise HostProblem(
+        raise HostError(
             f"cannot open {control}: {error.strerror}", hint=_hint(control, error), code=Code.KERNEL_FEATURE
         ) from error
     try:
         _claim(descriptor, _REQUEST.pack(name.encode(), _IFF_TAP | _IFF_NO_PI | _IFF_VNET_HDR))
     except OSError as error:
         os.close(descriptor)
-        raise HostProblem(
+        raise HostError(
             f"cannot make the TAP device {name}: {error.strerror}",
             hint=_claim_hint(name, error),
             code=Code.KERNEL_FEATURE,
@@ -73,7 +73,7 @@ def ensure_tap_port(
         if leads_to_peers:
             isolate_port(device, learning=0, unicast_flood=1)
         set_link(device, f"set up the TAP device {name}", state="up")
-    except HostProblem:
+    except HostError:
         # The sleeve process closes the device of a network a moment after that was removed.
         if find_link(name) is not None:
             raise

@@ -11,7 +11,7 @@ import socket
 from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, GUEST_LINK
 from weave_cli.host.devices.bridge import absence
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
@@ -46,7 +46,7 @@ from weave_cli.host.netlink.netlink_socket import (
 
 _VETH_INFO_PEER: Final = 1  # from linux/veth.h
 #: The router may be making the bridge, or changing its MTU, while a pair is created.
-_MOST_ATTEMPTS: Final = 5
+_MAX_ATTEMPTS: Final = 5
 
 
 class VethInfo(NamedTuple):
@@ -67,10 +67,10 @@ def create_endpoint_veth(
     """Create a pair: the host end is a guarded port of the bridge, the guest end is down in this namespace.
 
     Replaces existing pairs of these names. mac: of the guest end, None for a random one. most_mtu: limits the
-    MTU if the bridge's is larger. Raises HostProblem, and then leaves nothing behind.
+    MTU if the bridge's is larger. Raises HostError, and then leaves nothing behind.
     """
     data = _random_mac() if mac is None else pack_mac(mac)
-    for _ in range(_MOST_ATTEMPTS):
+    for _ in range(_MAX_ATTEMPTS):
         found = master, bridge_mtu = _read_bridge(bridge)
         mtu = min(bridge_mtu, most_mtu or bridge_mtu)
         pair = encode_pair(host_name, guest_name, master=master, mtu=mtu, mac=data)
@@ -85,7 +85,7 @@ def create_endpoint_veth(
             guard_port(get_link(host_name))
             if _read_bridge(bridge) == found:
                 break
-        except HostProblem:
+        except HostError:
             remove_link(host_name)
             raise
     return VethInfo(mac=data.hex(":"), mtu=mtu)
@@ -102,13 +102,13 @@ def encode_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: 
 
 
 def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
-    """Connect another bridge to ours; returns False if they are already connected. Raises HostProblem.
+    """Connect another bridge to ours; returns False if they are already connected. Raises HostError.
 
     The pair takes what its containers send: see bridge_ports.py.
     """
     there = find_link(other)
     if there is None or there.kind != "bridge":
-        raise HostProblem(
+        raise HostError(
             f"there is no bridge {other}",
             hint="'ip link show type bridge' lists them.",
             code=Code.BRIDGE_MISSING,
@@ -155,11 +155,11 @@ def is_link_present(name: str) -> bool:
 
 
 def _read_bridge(name: str) -> tuple[int, int]:
-    """Index and MTU of the bridge; raises HostProblem if it does not exist."""
+    """Index and MTU of the bridge; raises HostError if it does not exist."""
     try:
         return socket.if_nametoindex(name), read_mtu(name)
-    except OSError as problem:
-        raise absence(name) from problem
+    except OSError as error:
+        raise absence(name) from error
 
 
 def _random_mac() -> bytes:

@@ -34,7 +34,7 @@ from weave_cli.net.overlays import WIREGUARD_OVERHEAD
 
 #: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
 #: peers, like those for unknown addresses.
-_MOST_ENTRIES: Final = 65_536
+_MAX_ENTRIES: Final = 65_536
 #: Source ports that only root can bind. They tell the kernel's packets from forged ones (firewall/rules.py),
 #: which their owner does not: after `weave expose`, that is the user who sent the packet inside.
 _PRIVILEGED_PORTS: Final = (768, 1024)
@@ -66,7 +66,7 @@ def ensure_vxlan(
 
     tunnel: the WireGuard device for hosts with our password, if there is one. source: the address to send
     from, if it is of this family. Replaces a device with another UDP port, number or address.
-    Raises HostProblem if the kernel lacks VXLAN, or if the UDP port is in use.
+    Raises HostError if the kernel lacks VXLAN, or if the UDP port is in use.
     """
     name = network.vxlan6 if ipv6 else network.vxlan
     local = source if source is not None and is_ipv6(source) == ipv6 else None
@@ -93,7 +93,7 @@ def ensure_vxlan(
 
 
 def remove_vxlan_devices(*, except_port: int) -> None:
-    """Remove ours that use another UDP port. Raises HostProblem."""
+    """Remove ours that use another UDP port. Raises HostError."""
     for link in list_links():
         is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))
         if is_ours and _read_config(link).udp_port != except_port:
@@ -133,6 +133,6 @@ def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> No
             vxlan_port=config.udp_port,
             vxlan_port_range={"low": config.source_ports[0], "high": config.source_ports[1]},
             vxlan_learning=1,
-            vxlan_limit=_MOST_ENTRIES,
+            vxlan_limit=_MAX_ENTRIES,
             **local,
         )

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import TUNNEL_DEVICE
 from weave_cli.host.netlink.messages import (
     Link,
@@ -81,14 +81,14 @@ class Tunnel:
 def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
     """The device as wanted, up, with a key. Changes nothing where all is well.
 
-    Raises HostProblem if the kernel has no WireGuard, or another program uses the port.
+    Raises HostError if the kernel has no WireGuard, or another program uses the port.
     """
     if find_link(TUNNEL_DEVICE) is None:
         _create()
     with open_netlink() as netlink:
         link = get_link(TUNNEL_DEVICE)
         if link.kind != "wireguard":
-            raise HostProblem(
+            raise HostError(
                 f"network device {TUNNEL_DEVICE} is there, but it is not of WireGuard",
                 hint=f"Remove it: ip link del {TUNNEL_DEVICE}",
                 code=Code.KERNEL,
@@ -103,7 +103,7 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
 
 
 def read_tunnel_port() -> int | None:
-    """The UDP port of the device. Raises HostProblem."""
+    """The UDP port of the device. Raises HostError."""
     with _open_wireguard() as wireguard:
         port = _read_device(wireguard)["LISTEN_PORT"]
         return None if port is None else int(port)
@@ -121,7 +121,7 @@ def remove_tunnel() -> bool:
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
-    """Admit exactly these hosts, by their address in the tunnel; None keeps one as it is. Raises HostProblem.
+    """Admit exactly these hosts, by their address in the tunnel; None keeps one as it is. Raises HostError.
 
     An endpoint is set only for a host that has none at that IP address: WireGuard follows a host whose port
     or address changes, behind NAT for example.
@@ -138,7 +138,7 @@ def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
 
 
 def read_endpoints() -> dict[str, str]:
-    """Where the admitted hosts are: IP addresses by addresses in the tunnel. Raises HostProblem."""
+    """Where the admitted hosts are: IP addresses by addresses in the tunnel. Raises HostError."""
     with _open_wireguard() as wireguard:
         return {peer.address: peer.endpoint for peer in _read_peers(wireguard).values()}
 
@@ -173,7 +173,7 @@ def _admit(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _Prese
 
 def _create() -> None:
     hint = "Load its module with `modprobe wireguard`, or use Linux 5.6 or later."
-    missing = HostProblem("this kernel has no WireGuard", hint=hint, code=Code.KERNEL)
+    missing = HostError("this kernel has no WireGuard", hint=hint, code=Code.KERNEL)
     with changing(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}) as netlink:
         netlink.link("add", ifname=TUNNEL_DEVICE, kind="wireguard")
 

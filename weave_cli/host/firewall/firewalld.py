@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.system.sysctls import read_sysctl
@@ -44,7 +44,7 @@ def is_installed() -> bool:
 def accept_bridges() -> None:
     """Put our bridges into a zone that accepts, now and for good. What is in a zone already stays there.
 
-    Does nothing on a host without firewalld. Raises HostProblem that says how to do it by hand.
+    Does nothing on a host without firewalld. Raises HostError that says how to do it by hand.
     """
     if not is_installed():
         return
@@ -60,14 +60,12 @@ def accept_bridges() -> None:
                 for name in INTERFACES:
                     if not firewalld.call(_ZONE_API, "getZoneOfInterface", name):
                         firewalld.call(_ZONE_API, "addInterface", zones.get(name, zone), name)
-    except (OSError, SyntaxError, BusError) as problem:  # a ParseError is a SyntaxError
-        raise _failure(
-            f"put the weave bridges into firewalld's zone {zone}", "add", zone, problem
-        ) from problem
+    except (OSError, SyntaxError, BusError) as error:  # a ParseError is a SyntaxError
+        raise _failure(f"put the weave bridges into firewalld's zone {zone}", "add", zone, error) from error
 
 
 def release_bridges() -> None:
-    """Take our bridges out of the zone that `accept_bridges` has chosen. Raises HostProblem likewise."""
+    """Take our bridges out of the zone that `accept_bridges` has chosen. Raises HostError likewise."""
     bindings = list_bindings()
     if not bindings:
         return
@@ -81,9 +79,9 @@ def release_bridges() -> None:
                 for zone, name in bindings:
                     if firewalld.call(_ZONE_API, "getZoneOfInterface", name) == zone:
                         firewalld.call(_ZONE_API, "removeInterface", zone, name)
-    except (OSError, SyntaxError, BusError) as problem:
+    except (OSError, SyntaxError, BusError) as error:
         doing = f"take the weave bridges out of firewalld's zone {zone}"
-        raise _failure(doing, "remove", zone, problem) from problem
+        raise _failure(doing, "remove", zone, error) from error
 
 
 def list_bindings() -> Sequence[tuple[str, str]]:
@@ -115,9 +113,9 @@ def drops_bridged_ipv6() -> bool:
     return True  # the default
 
 
-def _failure(doing: str, act: str, zone: str, problem: Exception) -> HostProblem:
+def _failure(doing: str, act: str, zone: str, problem: Exception) -> HostError:
     words = " ".join(f"--{act}-interface={name}" for name in INTERFACES)
-    return HostProblem(
+    return HostError(
         f"cannot {doing}: {problem}",
         hint=f"Do it by hand: firewall-cmd --permanent --zone={zone} {words}; firewall-cmd --reload",
         code=Code.FIREWALL,

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import BRIDGE, JOINT_PREFIX, find_network_id
 from weave_cli.host.firewall.nftables import has_docker_table, list_docker_bridges
@@ -62,7 +62,7 @@ _OF_DOCKER: Final = re.compile(r"-A DOCKER-(?!USER )\S+ .*?-[io] (?P<bridge>\S+)
 def find_backend() -> str:
     """The program to use: of the backend that has Docker's chains, else the host's default.
 
-    Raises HostProblem when no iptables is installed.
+    Raises HostError when no iptables is installed.
     """
     for backend in (NFT, LEGACY):
         if _has_docker(backend):
@@ -115,7 +115,7 @@ def docker_manages_ipv6() -> bool:
 
 
 def make_rules(backend: str, facts: FirewallFacts) -> bool:
-    """What `ensure_rules` does, with that program, whatever Docker uses. Raises HostProblem."""
+    """What `ensure_rules` does, with that program, whatever Docker uses. Raises HostError."""
     chains = wanted_chains(facts, ipv6=_is_for_ipv6(backend))
     wanted = {(chain.table, chain.name) for chain in chains}
     stale = [chain for chain in removable_chains() if (chain.table, chain.name) not in wanted]
@@ -129,8 +129,8 @@ def make_rules(backend: str, facts: FirewallFacts) -> bool:
     for table in (one for one in _TABLES if one not in needed):
         try:
             has_changed |= _restore(backend, plan(list_rules(backend, table), table))
-        except HostProblem as problem:  # a kernel without that table or target
-            log.debug("connections between containers are tracked: %s", problem)
+        except HostError as error:  # a kernel without that table or target
+            log.debug("connections between containers are tracked: %s", error)
     return has_changed
 
 
@@ -156,7 +156,7 @@ def list_rules(backend: str, table: str = FILTER) -> list[str]:
         return []
     try:
         return _list(backend, table)
-    except HostProblem:
+    except HostError:
         return []
 
 
@@ -286,5 +286,5 @@ def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
     if done.status != 0:
         why = done.stderr.strip()
         hint = NEEDS_ROOT if "ermission denied" in why or "not permitted" in why else None
-        raise HostProblem(f"cannot {verb} the firewall rules: {why}", hint=hint, code=Code.FIREWALL)
+        raise HostError(f"cannot {verb} the firewall rules: {why}", hint=hint, code=Code.FIREWALL)
     return done.stdout

@@ -132,8 +132,8 @@ def tracing(source: str, destination: str) -> Iterator[socket.socket]:
             nft.rule("add", table=_TABLE, chain="trace", expressions=(matches, [one, trace]))
             nft.commit()
             yield events
-        except NetlinkError as problem:
-            raise OSError(problem.code, str(problem)) from problem
+        except NetlinkError as error:
+            raise OSError(error.code, str(error)) from error
         finally:
             with suppress(NetlinkError):
                 nft.table("del", name=_TABLE)

@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.firewall.iptables import (
     LEGACY,
@@ -60,7 +60,7 @@ class _Endpoint(NamedTuple):
 def try_bridge(subnet: Cidr) -> BridgeTrial:
     """Exchange a packet between the last two addresses of the subnet.
 
-    Raises HostProblem when there is no bridge, or it takes no endpoints.
+    Raises HostError when there is no bridge, or it takes no endpoints.
     """
     last = subnet.network.end - 2
     with _endpoint("ab", last) as one, _endpoint("cd", last - 1) as other:
@@ -147,7 +147,7 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
     if own is not None and is_ipv6(own) != ipv6:
         return None
     elsewhere = "3fff:fff::1" if ipv6 else "192.0.2.1"
-    with open_netlink() as netlink, suppress(HostProblem), explained("find the way to other hosts"):
+    with open_netlink() as netlink, suppress(HostError), explained("find the way to other hosts"):
         (route,) = netlink.route("get", dst=other or elsewhere)
         source = route.get_attr("RTA_PREFSRC")
         if source is not None and not source.startswith("fe80:"):
@@ -160,7 +160,7 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
 
 
 def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
-    """Which ports packets do not reach. Raises HostProblem when the firewall cannot be copied."""
+    """Which ports packets do not reach. Raises HostError when the firewall cannot be copied."""
     ipv6 = is_ipv6(path.own)
     iptables, nftables = _read_rules(ipv6=ipv6)
     inputs = [*iptables, (["nft", "-f", "-"], nftables)] if nftables else iptables
@@ -172,7 +172,7 @@ def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
             _join(path, there, devices)
             for command, text in inputs:
                 if (done := run_program(command, stdin=text + "\n")).status != 0:
-                    raise HostProblem(f"the firewall's rules cannot be copied: {done.stderr.strip()}")
+                    raise HostError(f"the firewall's rules cannot be copied: {done.stderr.strip()}")
             blocked = tuple(filter(None, (_try(port, path, there) for port in ports)))
             return PortTrial(path.device, blocked, ipv6)
 
@@ -229,7 +229,7 @@ def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
                 del tables[family, table]
     listed = [run_program(["nft", "list", "table", *table]) for table in tables]
     if failed := next((one.stderr.strip() for one in listed if one.status != 0), None):
-        raise HostProblem(f"nft cannot list a table: {failed}")
+        raise HostError(f"nft cannot list a table: {failed}")
     return iptables, "\n".join(_without_owner(one.stdout) for one in listed)
 
 

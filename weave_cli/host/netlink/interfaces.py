@@ -36,7 +36,7 @@ class Interface(NamedTuple):
 
 
 def dump_interfaces() -> list[Interface]:
-    """All devices of the calling thread's namespace, by index; raises HostProblem."""
+    """All devices of the calling thread's namespace, by index; raises HostError."""
     with explained("list network devices"):
         links, addresses = dump_links(), dump_addresses(with_ipv6=True)
 

@@ -1,6 +1,6 @@
 """Network devices and their addresses, as `ip link` and `ip address` read and change them.
 
-Errors are HostProblems that name the failed action. Changes go through pyroute2, which is imported at first
+Errors are HostErrors that name the failed action. Changes go through pyroute2, which is imported at first
 use. Its calls do not work in a thread with a running event loop, so daemons use another thread.
 """
 
@@ -15,14 +15,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.netlink_socket import (
     ADDRESS,
     DELLINK,
     GETADDR,
     GETLINK,
     LINK,
-    MOST_DUMPS,
+    MAX_DUMPS,
     encode_attributes,
     list_objects,
     read_attributes,
@@ -94,8 +94,8 @@ def open_netlink() -> Iterator[IPRoute]:
 
 
 @contextmanager
-def explained(doing: str, special: Mapping[int, HostProblem | None] | None = None) -> Iterator[None]:
-    """Turn errors of the kernel into HostProblem.
+def explained(doing: str, special: Mapping[int, HostError | None] | None = None) -> Iterator[None]:
+    """Turn errors of the kernel into HostError.
 
     doing: the failed action. special: what to raise instead for some error numbers, None for nothing.
     """
@@ -115,22 +115,22 @@ def explained(doing: str, special: Mapping[int, HostProblem | None] | None = Non
 
 
 @contextmanager
-def changing(doing: str, special: Mapping[int, HostProblem | None] | None = None) -> Iterator[IPRoute]:
+def changing(doing: str, special: Mapping[int, HostError | None] | None = None) -> Iterator[IPRoute]:
     """`open_netlink` and `explained` in one."""
     with open_netlink() as netlink, explained(doing, special):
         yield netlink
 
 
-def refusal(doing: str, code: int) -> HostProblem:
-    """The HostProblem for an errno."""
-    return HostProblem(f"cannot {doing}: {os.strerror(code)}", hint=_HINTS.get(code), code=Code.KERNEL)
+def refusal(doing: str, code: int) -> HostError:
+    """The HostError for an errno."""
+    return HostError(f"cannot {doing}: {os.strerror(code)}", hint=_HINTS.get(code), code=Code.KERNEL)
 
 
 def dump(request: Callable[[], Iterable[Any]]) -> list[Any]:
     """Collect all messages, and repeat the request if devices changed meanwhile, which is common at boot."""
     from pyroute2.netlink.exceptions import NetlinkDumpInterrupted
 
-    for _ in range(MOST_DUMPS - 1):
+    for _ in range(MAX_DUMPS - 1):
         try:
             return list(request())
         except NetlinkDumpInterrupted:
@@ -146,10 +146,10 @@ def find_link(name: str) -> Link | None:
 
 
 def get_link(name: str) -> Link:
-    """The device of that name; raises HostProblem if there is none."""
+    """The device of that name; raises HostError if there is none."""
     link = find_link(name)
     if link is None:
-        raise HostProblem(f"network device {name} not present", code=Code.BRIDGE_MISSING)
+        raise HostError(f"network device {name} not present", code=Code.BRIDGE_MISSING)
     return link
 
 
@@ -178,7 +178,7 @@ def set_link(link: Link, doing: str, **wanted: int | str) -> None:
 
 def bring_up_on_port(link: Link, what: str, udp_port: int) -> None:
     """For VXLAN and WireGuard devices, which open their UDP port then. what: the device, for messages."""
-    taken = HostProblem(
+    taken = HostError(
         f"UDP port {udp_port} is taken: {what} cannot use it",
         hint=f"See who has it with `ss -lunp sport = {udp_port}`; stop that, or choose another port.",
         code=Code.KERNEL,

@@ -40,7 +40,7 @@ _SOL_NETLINK, _ADD_MEMBERSHIP, _GET_STRICT_CHK = 270, 1, 12
 
 LARGEST_DATAGRAM: Final = 1 << 16
 #: Rather an old list than none, on a host where devices come and go all the time.
-MOST_DUMPS: Final = 20
+MAX_DUMPS: Final = 20
 _TIMEOUT_S: Final = 10.0
 
 
@@ -88,7 +88,7 @@ def dump_objects(
     kernel: socket.socket, kind: int, body: bytes, *, must_be_whole: bool = False
 ) -> list[bytes]:
     """Asks again if objects changed while the kernel listed them, as some may be missing then."""
-    for _ in range(MOST_DUMPS):
+    for _ in range(MAX_DUMPS):
         kernel.send(encode_request(kind, body, _DUMP))
         messages: list[tuple[int, int, bytes]] = []
         while not messages or messages[-1][0] != _DONE:

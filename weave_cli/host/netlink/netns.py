@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.interfaces import Interface, dump_interfaces
 from weave_cli.net.addresses import Cidr
 
@@ -25,7 +25,7 @@ _CLONE_NEWNET: Final = 0x40000000
 def read_interfaces(pid: int | None = None) -> Sequence[Interface]:
     """Devices in the namespace of a process, or in ours, by index.
 
-    Raises ProcessLookupError if the process has ended, and HostProblem without root.
+    Raises ProcessLookupError if the process has ended, and HostError without root.
     """
     return dump_interfaces() if pid is None else call_in_namespace(pid, dump_interfaces)
 
@@ -49,7 +49,7 @@ def call_in_namespace(pid: int, function: Callable[[], T]) -> T:
     """Run a function in the namespace of a process, and return or raise what it does.
 
     Interrupts wait until it is done, so that the caller knows what to undo. Raises ProcessLookupError if the
-    process has ended, and HostProblem without root.
+    process has ended, and HostError without root.
     """
     _check_reachable(_path_of(pid))
     return _call_in_thread(lambda: _enter(_path_of(pid)), function, name=f"namespace of {pid}")
@@ -83,8 +83,8 @@ def _call_in_thread(move: Callable[[], None], function: Callable[[], T], *, name
         try:
             move()
             answers.append(function())
-        except BaseException as problem:
-            problems.append(problem)
+        except BaseException as error:
+            problems.append(error)
 
     thread = threading.Thread(target=run, name=name)
     thread.start()
@@ -101,12 +101,12 @@ def _call_in_thread(move: Callable[[], None], function: Callable[[], T], *, name
 def _enter(namespace: str) -> None:
     try:
         opened = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
-    except FileNotFoundError as problem:
-        raise ProcessLookupError(f"{namespace}: the process has ended") from problem
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"{namespace}: the process has ended") from error
     try:
         if ctypes.CDLL(None, use_errno=True).setns(opened, _CLONE_NEWNET) != 0:
             reason = os.strerror(ctypes.get_errno())
-            raise HostProblem(
+            raise HostError(
                 f"cannot enter {namespace}: {reason}", hint="weave must be run as root.", code=Code.NOT_ROOT
             )
     finally:
@@ -116,7 +116,7 @@ def _enter(namespace: str) -> None:
 def _leave_for_new() -> None:
     if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNET) != 0:
         reason = os.strerror(ctypes.get_errno())
-        raise HostProblem(
+        raise HostError(
             f"cannot make a network namespace: {reason}",
             hint="weave must be run as root.",
             code=Code.NOT_ROOT,
@@ -130,11 +130,11 @@ def _path_of(pid: int) -> str:
 def _check_reachable(namespace: str) -> None:
     try:
         os.stat(namespace)
-    except FileNotFoundError as problem:
-        raise ProcessLookupError(f"{namespace}: the process has ended") from problem
-    except PermissionError as problem:
-        raise HostProblem(
-            f"cannot look into {namespace}: {problem.strerror}",
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"{namespace}: the process has ended") from error
+    except PermissionError as error:
+        raise HostError(
+            f"cannot look into {namespace}: {error.strerror}",
             hint="weave must be run as root.",
             code=Code.NOT_ROOT,
-        ) from problem
+        ) from error

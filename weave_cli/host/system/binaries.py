@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 
 _TIMEOUT_S: Final = 30
 
@@ -23,7 +23,7 @@ class Completed:
 
 
 def run_program(arguments: Sequence[str], *, stdin: str = "") -> Completed:
-    """Run a program to its end; raises HostProblem if it is missing or takes longer than 30 s."""
+    """Run a program to its end; raises HostError if it is missing or takes longer than 30 s."""
     try:
         done = subprocess.run(
             arguments,
@@ -37,17 +37,15 @@ def run_program(arguments: Sequence[str], *, stdin: str = "") -> Completed:
     except FileNotFoundError as error:
         # The package name is the program's name up to the first dash.
         package = arguments[0].partition("-")[0]
-        raise HostProblem(
+        raise HostError(
             f"program {arguments[0]} not found",
             hint=f"Install the package {package} on this host.",
             code=Code.PROGRAM_MISSING,
         ) from error
     except OSError as error:
-        raise HostProblem(
-            f"cannot run {arguments[0]}: {error.strerror}", code=Code.PROGRAM_MISSING
-        ) from error
+        raise HostError(f"cannot run {arguments[0]}: {error.strerror}", code=Code.PROGRAM_MISSING) from error
     except subprocess.TimeoutExpired as error:
-        raise HostProblem(
+        raise HostError(
             f"{' '.join(arguments)} did not end within {_TIMEOUT_S} s", code=Code.PROGRAM_MISSING
         ) from error
     return Completed(done.returncode, done.stdout, done.stderr)

@@ -98,8 +98,8 @@ async def keep_copies() -> None:
         try:
             leave_copies(is_first=is_first)
             is_first = False
-        except OSError as problem:
-            log.warning("cannot tell the router of the host's resolvers: %s", problem)
+        except OSError as error:
+            log.warning("cannot tell the router of the host's resolvers: %s", error)
         await asyncio.sleep(_LOOK_EVERY_S)
 
 

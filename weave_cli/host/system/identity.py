@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName, unpack_peer_name
 
 #: Relative to the host's root directory, which containers see at `root`.
@@ -35,7 +35,7 @@ def derive_peer_name(content: bytes) -> PeerName:
 def choose_peer_name(rng: random.Random, *, root: Path = Path("/")) -> PeerName:
     """Choose a name from machine ID and system UUID, or a random one if the host has neither.
 
-    root: where the host's files are mounted. Raises HostProblem for empty files: a random name would change
+    root: where the host's files are mounted. Raises HostError for empty files: a random name would change
     at the next reboot.
     """
     machine_id = _read_first(root, MACHINE_ID_PATHS)
@@ -44,7 +44,7 @@ def choose_peer_name(rng: random.Random, *, root: Path = Path("/")) -> PeerName:
         return derive_peer_name(rng.randbytes(32))
     content = (machine_id or b"") + (system_uuid or b"")
     if not content.strip():
-        raise HostProblem(
+        raise HostError(
             f"{root / MACHINE_ID_PATHS[0]} is empty and there is no system UUID: cannot choose a peer name",
             hint="Create one with `systemd-machine-id-setup`, or give a name with --name.",
         )

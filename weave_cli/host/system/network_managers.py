@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 
 _HEAD: Final = "# Written by 'weave launch', removed by 'weave reset'.\n"
@@ -68,7 +68,7 @@ _MANAGERS: Final = (
 def configure() -> None:
     """Tell those that this host has, now and for good. A file that is there stays as it is.
 
-    Raises HostProblem that says how to do it by hand.
+    Raises HostError that says how to do it by hand.
     """
     for manager in _MANAGERS:
         path = on_host(manager.file)
@@ -77,12 +77,12 @@ def configure() -> None:
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(_make_text(manager))
-        except OSError as problem:
-            raise HostProblem(
-                f"cannot keep {manager.service} away from weave's interfaces: {problem}",
+        except OSError as error:
+            raise HostError(
+                f"cannot keep {manager.service} away from weave's interfaces: {error}",
                 hint=f"Write {manager.file} by hand, then: {manager.reload}\n{manager.text}",
                 code=Code.HOST,
-            ) from problem
+            ) from error
         _reload(manager)
 
 
@@ -100,23 +100,23 @@ def list_files() -> Sequence[str]:
 
 
 def remove_files() -> None:
-    """Undo `configure`. Raises HostProblem likewise."""
+    """Undo `configure`. Raises HostError likewise."""
     for manager in _MANAGERS:
         try:
             on_host(manager.file).unlink()
         except FileNotFoundError:
             continue
-        except OSError as problem:
-            raise HostProblem(
-                f"cannot remove {manager.file}: {problem}",
+        except OSError as error:
+            raise HostError(
+                f"cannot remove {manager.file}: {error}",
                 hint=f"Do it by hand, then: {manager.reload}",
                 code=Code.HOST,
-            ) from problem
+            ) from error
         _reload(manager)
 
 
 def _reload(manager: _Manager) -> None:
-    """Raises HostProblem when it runs, but cannot be told."""
+    """Raises HostError when it runs, but cannot be told."""
     from weave_cli.host.system.system_bus import BusError, open_object
 
     path, interface, method, arguments = manager.call
@@ -124,9 +124,9 @@ def _reload(manager: _Manager) -> None:
         with open_object(manager.service, path) as found:
             if found is not None:
                 found.call(interface, method, *arguments)
-    except BusError as problem:
-        raise HostProblem(
-            f"cannot tell {manager.service} of {manager.file}: {problem}",
+    except BusError as error:
+        raise HostError(
+            f"cannot tell {manager.service} of {manager.file}: {error}",
             hint=f"Do it by hand: {manager.reload}",
             code=Code.HOST,
-        ) from problem
+        ) from error

@@ -7,7 +7,7 @@ import socket
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.interfaces import dump_interfaces
 from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
 from weave_cli.host.netlink.messages import dump_addresses
@@ -65,7 +65,7 @@ def list_outer_addresses() -> list[str]:
 def list_outer_ipv4() -> list[str]:
     try:
         devices = dump_interfaces()
-    except HostProblem:
+    except HostError:
         return []
     return [
         format_address(one.address)
@@ -117,6 +117,6 @@ def is_own_address(address: str) -> bool:
         return any(one.cidr.address == int(parsed) and device in ("", one.device) for one in ours)
     try:
         by_device = dump_addresses()
-    except (HostProblem, OSError):
+    except (HostError, OSError):
         return False
     return any(one.address == int(parsed) for addresses in by_device.values() for one in addresses)

@@ -39,10 +39,10 @@ class BusObject:
         message = new_method_call(address, method, signature or None, arguments)
         try:
             returned = unwrap_msg(self._connection.send_and_get_reply(message, timeout=_TIMEOUT_S))
-        except DBusErrorResponse as problem:
-            raise BusError(f"{method}: {problem.data[0] if problem.data else problem.name}") from problem
-        except OSError as problem:  # TimeoutError is one
-            raise BusError(f"{method}: {describe_error(problem)}") from problem
+        except DBusErrorResponse as error:
+            raise BusError(f"{method}: {error.data[0] if error.data else error.name}") from error
+        except OSError as error:  # TimeoutError is one
+            raise BusError(f"{method}: {describe_error(error)}") from error
         return returned[0] if returned else None
 
 
@@ -58,8 +58,8 @@ def open_object(service: str, path: str) -> Iterator[BusObject | None]:
 
     try:
         connection = open_dbus_connection(f"unix:path={socket}")
-    except OSError as problem:
-        raise BusError(f"cannot connect to D-Bus at {socket}: {describe_error(problem)}") from problem
+    except OSError as error:
+        raise BusError(f"cannot connect to D-Bus at {socket}: {describe_error(error)}") from error
     with connection:
         bus = BusObject(connection, _BUS, "/org/freedesktop/DBus")
         yield BusObject(connection, service, path) if bus.call(_BUS, "NameHasOwner", service) else None

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 
 UNITS: Final = Path("/etc/systemd/system")
@@ -18,11 +18,11 @@ _PROGRAM: Final = "systemctl"
 
 
 def check_systemd() -> None:
-    """Raise HostProblem unless systemd is the init system."""
+    """Raise HostError unless systemd is the init system."""
     import shutil
 
     if not _BOOTED.is_dir() or shutil.which(_PROGRAM) is None:
-        raise HostProblem(
+        raise HostError(
             "systemd does not run this host",
             hint="Stay with 'weave launch', whose containers Docker starts at a boot; or start the commands"
             " that 'weave install-service --dry-run' prints by the host's own means, before Docker.",
@@ -63,12 +63,12 @@ def remove_units(*names: str, directory: Path = UNITS) -> None:
 
 
 def control(*words: str) -> str:
-    """Run `systemctl` and return its output; raises HostProblem with its error message."""
+    """Run `systemctl` and return its output; raises HostError with its error message."""
     from weave_cli.host.system.binaries import run_program
 
     done = run_program([_PROGRAM, *words])
     if done.status != 0:
-        raise HostProblem(
+        raise HostError(
             f"systemctl {' '.join(words)} failed: {done.stderr.strip() or done.status}",
             hint=f"See 'systemctl status {words[-1]}'." if words[-1].startswith("weave-") else None,
         )
@@ -88,7 +88,7 @@ def read_start_time(unit: str) -> float:
 
 
 def read_journal(unit: str, *, count: int) -> list[str]:
-    """The last log lines of a unit; raises HostProblem if the journal cannot be read."""
+    """The last log lines of a unit; raises HostError if the journal cannot be read."""
     from weave_cli.host.system.binaries import run_program
 
     done = run_program(["journalctl", f"--unit={unit}", f"--lines={count}", "--output=cat", "--no-pager"])

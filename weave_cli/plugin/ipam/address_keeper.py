@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from itertools import chain
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, RouterProblem, StoreProblem
+from weave_cli.base.errors import DockerError, RouterError, StoreError
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.daemon.timeouts import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 #: Of each subnet, at most this part is kept without being configured, and no more than so many addresses.
 _KEPT_PART: Final = 16
-_MOST_KEPT: Final = 256
+_MAX_KEPT: Final = 256
 _CLAIM_LIMIT_S: Final = 5.0
 _SETTLE_LIMIT_S: Final = 1.0
 _RETRY_S: Final = 5.0
@@ -84,7 +84,7 @@ class AddressKeeper:
 
     async def _look_when_connected(self, container_id: str) -> None:
         """Docker reports a connection before its list of containers has it. `inspect` waits for that."""
-        with suppress(DockerProblem):
+        with suppress(DockerError):
             await self._docker.call(inspect_container, container_id)
         self._changed.add(container_id)
         self._wake.set()
@@ -114,7 +114,7 @@ class AddressKeeper:
         self._releases.hold_in_background(Cidr(address, owners[0].prefix_len), is_configured=is_configured)
         if is_configured:
             return True
-        most = min(_MOST_KEPT, (1 << (32 - owners[0].prefix_len)) // _KEPT_PART)
+        most = min(_MAX_KEPT, (1 << (32 - owners[0].prefix_len)) // _KEPT_PART)
         spare = [one for one in self._list_spare() if one.prefix_len == owners[0].prefix_len]
         for one in spare[: max(0, len(spare) - most)]:
             self._releases.release_in_background(one.address)
@@ -167,8 +167,8 @@ class AddressKeeper:
     def _trying_again(self) -> Iterator[None]:
         try:
             yield
-        except (DockerProblem, RouterProblem, StoreProblem) as problem:
-            log.info("cannot compare the addresses of containers yet: %s", problem)
+        except (DockerError, RouterError, StoreError) as error:
+            log.info("cannot compare the addresses of containers yet: %s", error)
             asyncio.get_running_loop().call_later(_RETRY_S, self.resync)
 
     async def _record(self, containers: Collection[str]) -> None:

@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from weave_cli.base.errors import RouterProblem, StoreProblem, describe_error
+from weave_cli.base.errors import RouterError, StoreError, describe_error
 from weave_cli.daemon.timeouts import wait_for_event
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.plugin.journal import Journal
@@ -80,7 +80,7 @@ class PendingAllocations:
             cidr = task.result()
             log.info("%s came too late: releasing it", cidr)
             self._release(cidr.address)
-        elif not isinstance(problem, RouterProblem):
+        elif not isinstance(problem, RouterError):
             log.error("allocation failed: %r", problem)
 
 
@@ -155,7 +155,7 @@ class ReleaseQueue:
         try:
             async with asyncio.timeout(_RELEASE_LIMIT_S):
                 await self._router.release(address)
-        except (RouterProblem, TimeoutError) as found:
+        except (RouterError, TimeoutError) as found:
             problem = found
         if self._find_serial(address) != before:
             return  # allocated again in the meantime
@@ -167,15 +167,15 @@ class ReleaseQueue:
             return
         try:
             self._journal.remove_address(address)
-        except StoreProblem as problem:
-            log.error("%s", problem)
+        except StoreError as error:
+            log.error("%s", error)
 
     def enqueue(self, address: int) -> None:
         """Let `run` release it."""
         try:
             self._journal.mark_address_releasing(address)
-        except StoreProblem as problem:
-            log.error("could not release address %s: %s", format_address(address), problem)
+        except StoreError as error:
+            log.error("could not release address %s: %s", format_address(address), error)
         self._wake.set()
 
     def wake(self) -> None:
@@ -209,9 +209,9 @@ class ReleaseQueue:
             await self._router.claim(
                 cidr, ident=format_address(cidr.address), check_alive=True, local_only=not is_configured
             )
-        except RouterProblem as problem:
-            log.info("cannot keep %s for a stopped container: %s", cidr, problem)
-            return None if isinstance(problem, RouterUnreachable) else False
+        except RouterError as error:
+            log.info("cannot keep %s for a stopped container: %s", cidr, error)
+            return None if isinstance(error, RouterUnreachable) else False
         return True
 
     def _forget(self, address: int, task: asyncio.Task[Any]) -> None:
@@ -221,8 +221,8 @@ class ReleaseQueue:
     def _find_serial(self, address: int) -> int | None:
         try:
             return self._journal.find_serial(address)
-        except StoreProblem as problem:
-            log.error("%s", problem)
+        except StoreError as error:
+            log.error("%s", error)
             return None
 
     async def _retry(self, address: int) -> bool:
@@ -234,7 +234,7 @@ class ReleaseQueue:
             try:
                 async with asyncio.timeout(_RELEASE_LIMIT_S):
                     was_held = await self._router.release(address)
-            except (RouterProblem, TimeoutError):
+            except (RouterError, TimeoutError):
                 return False
             self._journal.remove_address(address)
             log.info("released %s%s", format_address(address), "" if was_held else " (already free)")

@@ -17,7 +17,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, UsageProblem, describe_error
+from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.daemon.timeouts import wait_for_event
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import format_address
@@ -44,7 +44,7 @@ class ConflictDetector:
         is_unrecorded_in_use: Callable[[int], bool] = lambda address: False,
         grant_s: float = _GRANT_S,
     ) -> None:
-        """has_endpoint: asks Docker whether a network has an endpoint; raises DockerProblem.
+        """has_endpoint: asks Docker whether a network has an endpoint; raises DockerError.
 
         is_link_present: does this host have a network interface of that name?
         is_unrecorded_in_use: does an endpoint that is missing from the journal have the address?
@@ -74,7 +74,7 @@ class ConflictDetector:
             await self._endpoint_added.wait()
 
     async def grant(self, address: int, *, besides: str = "") -> None:
-        """Reserve the address for the container that asks now. Raises UsageProblem if another one has it."""
+        """Reserve the address for the container that asks now. Raises UsageError if another one has it."""
         while (earlier := self._grants.get(address)) is not None:
             await wait_for_event(earlier, self._grant_s)
             if self._grants.get(address) is earlier:
@@ -117,11 +117,9 @@ class ConflictDetector:
         )
 
     async def check(self, address: int, *, besides: str = "") -> None:
-        """Raises UsageProblem if an endpoint has the address, other than `besides`."""
+        """Raises UsageError if an endpoint has the address, other than `besides`."""
         if await self.has_user(address, besides=besides):
-            raise UsageProblem(
-                f"address {format_address(address)} is in use by another container of this host"
-            )
+            raise UsageError(f"address {format_address(address)} is in use by another container of this host")
 
     async def has_user(self, address: int, *, besides: str = "") -> bool:
         """Does an endpoint have the address? If none has, the caller may rely on that until it awaits."""
@@ -147,6 +145,6 @@ class ConflictDetector:
         try:
             async with asyncio.timeout(_DOCKER_LIMIT_S):
                 return await self._has_endpoint(endpoint.network, endpoint_id)
-        except (DockerProblem, TimeoutError) as problem:
-            log.info("cannot ask Docker about endpoint %s: %s", endpoint_id, describe_error(problem))
+        except (DockerError, TimeoutError) as error:
+            log.info("cannot ask Docker about endpoint %s: %s", endpoint_id, describe_error(error))
             return not endpoint.sandbox

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import RouterProblem, StoreProblem, UsageProblem, WeaveError, describe_error
+from weave_cli.base.errors import RouterError, StoreError, UsageError, WeaveError, describe_error
 from weave_cli.base.names import ANONYMOUS_OWNER, EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr, Range, format_address, is_ipv6, parse_address
 from weave_cli.plugin import protocol
@@ -121,11 +121,11 @@ class IpamDriver:
                 async with asyncio.timeout(self._limit_s + _PATIENCE_S):
                     cidr = await self._acquire(request)
             except TimeoutError:  # it waited for an earlier claim of the address first
-                raise RouterProblem(await self._explain_wait(request)) from None
-            except RouterProblem as problem:
+                raise RouterError(await self._explain_wait(request)) from None
+            except RouterError as error:
                 if not (request.is_gateway and request.pool and request.address):
                     raise
-                if _OF_ANOTHER_HOST not in problem.message:
+                if _OF_ANOTHER_HOST not in error.message:
                     raise
                 # The same network exists there. No container uses the gateway, so hosts can share it.
                 return protocol.address_reply(request.address, request.pool.subnet.prefix_len)
@@ -144,8 +144,8 @@ class IpamDriver:
         try:
             address = parse_address(text)
             pool = protocol.parse_pool_id(pool_id)
-        except UsageProblem as problem:
-            log.warning("ignored a release: %s", problem)
+        except UsageError as error:
+            log.warning("ignored a release: %s", error)
             return {}
         if pool is not None and address == pool.subnet.address:
             return {}  # the placeholder gateway was never allocated
@@ -157,7 +157,7 @@ class IpamDriver:
         return {}
 
     def _check_pool_accepted(self, subnet: Cidr) -> None:
-        """Raises UsageProblem if Docker rejects the default pool again and again, which would never end.
+        """Raises UsageError if Docker rejects the default pool again and again, which would never end.
 
         Docker rejects it if a route of the host overlaps, and expects a different pool next time (moby's
         requestPoolHelper).
@@ -170,7 +170,7 @@ class IpamDriver:
         self._default_pools.append(now)
         if len(self._default_pools) == _POOL_REPEATS and now - self._default_pools[0] < _POOL_REPEATS_S:
             self._default_pools.clear()
-            raise UsageProblem(
+            raise UsageError(
                 f"Docker rejects the default subnet {subnet} because a route of this host overlaps it"
                 f" ('weave expose' adds one): specify it with --subnet {subnet}"
             )
@@ -187,7 +187,7 @@ class IpamDriver:
             await self._conflicts.check(address)
             return await self._claim(request, address)
         if address not in request.pool.subnet.usable:
-            raise UsageProblem(
+            raise UsageError(
                 f"{format_address(address)} is the first or last address of subnet"
                 f" {request.pool.subnet}, which no container can have"
             )
@@ -211,7 +211,7 @@ class IpamDriver:
             if cidr.address not in touched or request.pool is None:
                 self._save(cidr)
                 return cidr
-            with suppress(RouterProblem):  # another host has it by now
+            with suppress(RouterError):  # another host has it by now
                 return await self._claim(
                     request._replace(address=cidr.address, is_optional=True), cidr.address
                 )
@@ -227,7 +227,7 @@ class IpamDriver:
             return None
         try:
             return await self._acquire(request._replace(address=last.address, is_optional=True))
-        except (RouterProblem, UsageProblem) as error:
+        except (RouterError, UsageError) as error:
             log.info("a container does not get its last address %s again: %s", last, describe_error(error))
             return None
 
@@ -241,7 +241,7 @@ class IpamDriver:
                 return cidr
 
     async def _wait_for_router(self, request: AddressRequest) -> Cidr:
-        """Raises RouterProblem with the reason if it takes too long."""
+        """Raises RouterError with the reason if it takes too long."""
         making_room = None
         if request.address is None and request.pool is not None:
             making_room = asyncio.create_task(self._make_room(request.pool.part.network))
@@ -249,7 +249,7 @@ class IpamDriver:
         try:
             return await self._pending.allocate(key, partial(self._retry_at_boot, request), self._limit_s)
         except TimeoutError:
-            raise RouterProblem(await self._explain_wait(request)) from None
+            raise RouterError(await self._explain_wait(request)) from None
         finally:
             if making_room is not None:
                 making_room.cancel()
@@ -261,8 +261,8 @@ class IpamDriver:
             try:
                 if await self._router.allocator_status() == _NONE_FREE:
                     self._keeper.release_spare(part)
-            except (RouterProblem, StoreProblem) as problem:
-                log.debug("cannot find out whether addresses are free: %s", problem)
+            except (RouterError, StoreError) as error:
+                log.debug("cannot find out whether addresses are free: %s", error)
 
     async def _retry_at_boot(self, request: AddressRequest) -> Cidr:
         return await self._startup.retry(partial(self._ask_router, request), RouterUnreachable)
@@ -273,11 +273,11 @@ class IpamDriver:
         if request.address is None:
             try:
                 got = await self._router.allocate(request.pool.part)
-            except RouterProblem as problem:
-                if _OUT_OF_RANGE not in problem.message:
+            except RouterError as error:
+                if _OUT_OF_RANGE not in error.message:
                     raise
-                raise UsageProblem(
-                    f"{problem.message}: set the container's address with --ip, or create the network with a"
+                raise UsageError(
+                    f"{error.message}: set the container's address with --ip, or create the network with a"
                     " --subnet within that range"
                 ) from None
             return Cidr(got.address, request.pool.subnet.prefix_len)
@@ -286,16 +286,16 @@ class IpamDriver:
         owner = ANONYMOUS_OWNER if request.is_gateway else format_address(wanted.address)
         try:
             await self._router.claim(wanted, ident=owner, local_only=request.is_optional)
-        except RouterProblem as problem:
-            raise _explain_owner(problem, wanted) from None
+        except RouterError as error:
+            raise _explain_owner(error, wanted) from None
         return wanted
 
     def _release_late(self, address: int) -> None:
         """Release an address that came too late, unless it has been given to another container since."""
         try:
             is_held = self._journal.find_serial(address) is not None
-        except StoreProblem as problem:
-            log.error("could not release address %s: %s", format_address(address), problem)
+        except StoreError as error:
+            log.error("could not release address %s: %s", format_address(address), error)
             return
         if not is_held:
             self._releases.enqueue(address)
@@ -305,8 +305,8 @@ class IpamDriver:
         waited = f"no address{where} within {self._limit_s:.0f} s"
         try:
             status = await self._router.allocator_status()
-        except RouterProblem as problem:
-            return f"{waited}: {problem}"
+        except RouterError as error:
+            return f"{waited}: {error}"
         if status == "ready" and request.address is not None:
             return (
                 f"cannot get address {format_address(request.address)}: the host that owns it"
@@ -328,12 +328,12 @@ class IpamDriver:
             raise
 
 
-def _explain_owner(problem: RouterProblem, wanted: Cidr) -> WeaveError:
+def _explain_owner(problem: RouterError, wanted: Cidr) -> WeaveError:
     """Say which command gave the address to its owner, if it is one of this host."""
     found = _OF_ANOTHER_OWNER.search(problem.message)
     if found is None:
         return problem
     address, owner = format_address(wanted.address), found[1]
     if owner == EXPOSE_OWNER:
-        return UsageProblem(f"this host has address {address} itself, from 'weave expose'")
-    return UsageProblem(f"address {address} is in use by container {owner[:12]}, from 'weave attach'")
+        return UsageError(f"this host has address {address} itself, from 'weave expose'")
+    return UsageError(f"address {address} is in use by container {owner[:12]}, from 'weave attach'")

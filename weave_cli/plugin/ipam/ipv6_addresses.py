@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import secrets
 
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.net.ipv6 import choose_address6, derive_address6, derive_subnet6, find_ipv4
 from weave_cli.plugin.protocol import AddressRequest, Pool
@@ -27,7 +27,7 @@ async def choose_ipv6(
 ) -> int:
     """ipv4: the address of the same endpoint, if it is known.
 
-    Raises UsageProblem for an address from `--ip6` that cannot be had.
+    Raises UsageError for an address from `--ip6` that cannot be had.
     """
     address = request.address
     if request.is_gateway:  # no container uses it
@@ -37,16 +37,16 @@ async def choose_ipv6(
     if address is None:
         return choose_address6(pool.part, secrets.randbits)
     if address == pool.subnet.address or find_ipv4(address) is not None:
-        raise UsageProblem(f"address {format_address(address)} is reserved: choose another one")
+        raise UsageError(f"address {format_address(address)} is reserved: choose another one")
     try:
         # The network driver looks at the containers of this host.
         names, us = await router.list_names(), await router.own_name()
-    except RouterProblem as problem:
-        log.info("cannot ask whether another host has %s: %s", format_address(address), problem)
+    except RouterError as error:
+        log.info("cannot ask whether another host has %s: %s", format_address(address), error)
         return address
     for name in names:
         if name.address == address and name.origin != us and not name.container.startswith("weave:"):
-            raise UsageProblem(
+            raise UsageError(
                 f"address {format_address(address)} is in use by {name.fqdn.rstrip('.')} on another host"
             )
     return address

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.engine.engine_http import open_connection, unreachable
 
@@ -25,7 +25,7 @@ _SLACK: Final = 1 / 8
 def find_locked(settings: Settings, containers: Collection[str], limit_s: float) -> frozenset[str]:
     """Containers that Docker does not answer for within `limit_s`, or within much more time than for others.
 
-    Raises DockerProblem if a request fails, or if Docker answers none at all: that says nothing about locks.
+    Raises DockerError if a request fails, or if Docker answers none at all: that says nothing about locks.
     """
     if not containers:
         return frozenset()
@@ -53,5 +53,5 @@ def find_locked(settings: Settings, containers: Collection[str], limit_s: float)
                 took_s = time.monotonic() - began
                 deadline = began + min(limit_s, _FACTOR * took_s + _SLACK * limit_s)
     if not has_answered:
-        raise DockerProblem(f"Docker did not respond within {limit_s:g} s")
+        raise DockerError(f"Docker did not respond within {limit_s:g} s")
     return frozenset(waiting)

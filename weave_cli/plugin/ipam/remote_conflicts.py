@@ -10,7 +10,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
-from weave_cli.base.errors import RouterProblem, UsageProblem, describe_error
+from weave_cli.base.errors import RouterError, UsageError, describe_error
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -35,7 +35,7 @@ class RemoteConflicts:
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT)
 
     async def check(self, bridge: str, addresses: Sequence[int]) -> None:
-        """Raise UsageProblem if another host reports one of the addresses.
+        """Raise UsageError if another host reports one of the addresses.
 
         Containers must also start while the router or other hosts are down, so no response is no conflict.
         """
@@ -43,7 +43,7 @@ class RemoteConflicts:
         try:
             async with asyncio.timeout(_TIMEOUT_S), self._slots:
                 responses = await self._router.send(endpoints.inquire(IN_USE, texts))
-        except (RouterProblem, TimeoutError) as error:
+        except (RouterError, TimeoutError) as error:
             log.warning(
                 "cannot check whether other hosts use %s: %s",
                 " or ".join(texts.values()),
@@ -51,7 +51,7 @@ class RemoteConflicts:
             )
             return
         for key, host in read_users(responses, texts):
-            raise UsageProblem(
+            raise UsageError(
                 f"address {texts[key]} is already in use on {host}, and Docker assigns the addresses of this"
                 f" network on each host separately: {UNIQUE_ADDRESSES_HINT}"
             )

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterator, Set
 from contextlib import contextmanager
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, UsageProblem, describe_error
+from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -84,7 +84,7 @@ class StartDetector:
             self._expected = ""
 
     async def verify(self, container_id: str) -> None:
-        """Call this when a container that we started runs. Raises DockerProblem."""
+        """Call this when a container that we started runs. Raises DockerError."""
         if assumed := self._assumed.pop(container_id, None):
             found = await self._docker.call(list_assigned, self._drivers, [container_id])
             actual = {one.address for one in found.get(container_id, ()) if one.address}
@@ -95,7 +95,7 @@ class StartDetector:
     async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
         """The last address in the pool of the container that is being started; None if that is uncertain.
 
-        name: of the container, if Docker has sent it. Raises UsageProblem for a container that we had better
+        name: of the container, if Docker has sent it. Raises UsageError for a container that we had better
         start ourselves.
         """
         if name:
@@ -113,7 +113,7 @@ class StartDetector:
             try:
                 async with asyncio.timeout(_LIMIT_S):
                     return await self._docker.call(find_container_id, name)
-            except (DockerProblem, TimeoutError) as error:
+            except (DockerError, TimeoutError) as error:
                 log.info("cannot look up container %s: %s", name, describe_error(error))
         return self._journal.read_container_ids().get(name)
 
@@ -124,14 +124,14 @@ class StartDetector:
         defers = self._defers and len(candidates) >= _MAX_CANDIDATES
         if not expected and await self._is_docker_starting(_ANSWER_AT_BOOT_S if defers else _ANSWER_S):
             if defers:
-                raise UsageProblem(STARTS_LATER)
+                raise UsageError(STARTS_LATER)
             return None
         may_assume = len(expected) == 1 and self._may_assume
         if not may_assume or self._waiting <= _BULK_START_THRESHOLD:
             try:
                 async with asyncio.timeout(_LIMIT_S):
                     return await self._find_starting(pool, {entry.container for entry in candidates})
-            except (DockerProblem, TimeoutError) as error:
+            except (DockerError, TimeoutError) as error:
                 log.info("cannot find out which container starts: %s", describe_error(error))
         if not may_assume:
             return None

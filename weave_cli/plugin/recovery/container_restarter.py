@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping,
 from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.daemon.timeouts import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 #: Seconds before each check. Docker waits 15 s for a driver that does not answer, for some containers twice.
 _PAUSES_S: Final = (0.0, 0.5, 1.0, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)
 #: Docker serializes most of a container's start, so more would not be faster.
-_MOST_PARALLEL: Final = 4
+_MAX_PARALLEL: Final = 4
 
 
 class ContainerRestarter:
@@ -67,13 +67,13 @@ class ContainerRestarter:
                     break  # they would fail again; the router's return wakes us
                 try:
                     await self._restart_failed()
-                except DockerProblem as problem:
-                    log.info("could not look for containers that failed to start: %s", problem)
+                except DockerError as error:
+                    log.info("could not look for containers that failed to start: %s", error)
 
     async def _restart_failed(self) -> None:
         found = await self._docker.call(_list_failed, self._drivers)
         sharing = await self._docker.call(list_sharing) if found else {}
-        limit = asyncio.Semaphore(_MOST_PARALLEL)
+        limit = asyncio.Semaphore(_MAX_PARALLEL)
         await asyncio.gather(
             *(self._start(one, len(found) - place, sharing, limit) for place, one in enumerate(found, 1))
         )
@@ -100,8 +100,8 @@ class ContainerRestarter:
                     for other in (*sharing.get(failed.id, ()), *sharing.get(failed.name, ())):
                         if await self._docker.call(restart_failed, other):
                             _log_started(other)
-            except DockerProblem as problem:
-                log.warning("could not start container %s: %s", failed.name, problem)
+            except DockerError as error:
+                log.warning("could not start container %s: %s", failed.name, error)
 
 
 def _log_started(failed: FailedContainer) -> None:

@@ -16,14 +16,7 @@ from dataclasses import replace
 from typing import Final
 
 from weave_cli.attach.registrar.dns_names import CONTAINER_ID, read_registered
-from weave_cli.base.errors import (
-    DockerProblem,
-    HostProblem,
-    RouterProblem,
-    StoreProblem,
-    UsageProblem,
-    describe_error,
-)
+from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, UsageError, describe_error
 from weave_cli.daemon.timeouts import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import (
@@ -89,8 +82,8 @@ class Reconciler:
         try:
             async with asyncio.timeout(_REFRESH_LIMIT_S):
                 self._record_options(await self._docker.call(list_driver_networks))
-        except (DockerProblem, TimeoutError) as problem:
-            log.info("cannot read network options yet: %s", describe_error(problem))
+        except (DockerError, TimeoutError) as error:
+            log.info("cannot read network options yet: %s", describe_error(error))
         self.wake()
 
     async def run(self) -> None:
@@ -104,8 +97,8 @@ class Reconciler:
                 found = await self._find_orphans()
                 self._leaks.set_suspected(found.by_kind())
                 await self._remove(self._tracker.update(found, began=began, ended=clock()))
-            except (DockerProblem, RouterProblem, StoreProblem, HostProblem) as problem:
-                log.info("skipped the comparison with Docker: %s", problem)
+            except (DockerError, RouterError, StoreError, HostError) as error:
+                log.info("skipped the comparison with Docker: %s", error)
                 self._tracker.reset()
             next_look = min(began + self._interval_s, self._tracker.next_due() or math.inf)
             if await wait_for_event(self._wake, max(next_look - clock(), 0.0)):
@@ -151,8 +144,8 @@ class Reconciler:
         """Containers whose DNS names were registered on this host."""
         try:
             return frozenset(name.container for name in await read_registered(self._router))
-        except RouterProblem as problem:
-            log.debug("skipped comparing DNS names: %s", problem)  # weaveDNS may be off
+        except RouterError as error:
+            log.debug("skipped comparing DNS names: %s", error)  # weaveDNS may be off
             return frozenset()
 
     async def _find_unrecorded(
@@ -182,8 +175,8 @@ class Reconciler:
                 continue
             try:
                 facts = parse_config(network.driver, network.id, network.options)
-            except UsageProblem as problem:
-                log.warning("network %s: %s", network.name, problem)
+            except UsageError as error:
+                log.warning("network %s: %s", network.name, error)
                 facts = default_config(network.driver, network.id)._replace(is_guess=False)
             if (
                 known is not None
@@ -204,11 +197,11 @@ class Reconciler:
             async with asyncio.timeout(_CLAIM_LIMIT_S):
                 await self._router.claim(cidr, no_error_on_unknown=True)
             log.warning("claimed %s again: the router had lost it", cidr)
-        except (RouterProblem, TimeoutError) as problem:
+        except (RouterError, TimeoutError) as error:
             log.error(
                 "could not claim %s, which a container uses and the router has lost: %s",
                 cidr,
-                describe_error(problem),
+                describe_error(error),
             )
 
     async def _remove(self, orphans: Orphans) -> None:

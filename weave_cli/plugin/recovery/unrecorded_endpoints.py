@@ -12,7 +12,7 @@ class UnrecordedEndpoints:
     """Read from the kernel once, before the plugin answers Docker or releases any address."""
 
     def __init__(self, journal: Journal) -> None:
-        """Raises StoreProblem."""
+        """Raises StoreError."""
         recorded = {host_link(endpoint_id) for endpoint_id in journal.list_endpoints(is_gone=False)}
         self._entries = {
             entry.cidr.address: entry

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.exchange import (
     Exchange,
@@ -73,7 +73,7 @@ class ClientConnection:
         *,
         timeouts: ClientTimeouts | None = None,
     ) -> None:
-        """dial: opens a connection to Docker, or raises DockerProblem."""
+        """dial: opens a connection to Docker, or raises DockerError."""
         self._client = BufferedReader(client)
         self._dial = dial
         self._docker: BufferedReader | None = None
@@ -102,15 +102,15 @@ class ClientConnection:
             if data == _HTTP2 and self._docker is None:
                 return await self._relay_http2(data)
             request, target = _parse(data)
-        except Malformed as problem:
-            await self._fail(HTTPStatus.BAD_REQUEST, problem.message, None)
+        except Malformed as error:
+            await self._fail(HTTPStatus.BAD_REQUEST, error.message, None)
             await self._linger()
-            raise Hangup(f"sends what is no request: {problem.message}") from problem
+            raise Hangup(f"sends what is no request: {error.message}") from error
         try:
             if self._docker is None:
                 self._docker = BufferedReader(await self._dial())
-        except DockerProblem as problem:
-            await self._fail(HTTPStatus.BAD_GATEWAY, describe(problem), request)
+        except DockerError as error:
+            await self._fail(HTTPStatus.BAD_GATEWAY, describe(error), request)
             return False
         exchange = self._rewriter.wants(request.method, target)
         if exchange is None:
@@ -125,8 +125,8 @@ class ClientConnection:
         """Pass everything unchanged. Docker accepts HTTP/2 since version 29; before, it returns an error."""
         try:
             self._docker = BufferedReader(await self._dial())
-        except DockerProblem as problem:
-            raise Hangup(f"speaks HTTP/2, and {describe(problem)}") from problem
+        except DockerError as error:
+            raise Hangup(f"speaks HTTP/2, and {describe(error)}") from error
         await self._docker.stream.send(data)
         await asyncio.gather(copy_to_end(self._client, self._docker), copy_to_end(self._docker, self._client))
         return False
@@ -165,16 +165,16 @@ class ClientConnection:
         """Let the exchange change the request, and perhaps the answer."""
         try:
             asked = await self._read_request(request, target)
-        except TooLarge as problem:
-            await self._fail(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, problem.message, request)
+        except TooLarge as error:
+            await self._fail(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, error.message, request)
             return False
         try:
             wanted = await exchange.prepare(asked)
-        except Refusal as problem:
-            return await self._refuse(problem, request)
-        except Exception as problem:
+        except Refusal as error:
+            return await self._refuse(error, request)
+        except Exception as error:
             log.exception("%s %s: unexpected error", request.method, request.target)
-            return await self._refuse(Refusal(f"weave proxy: {problem!r}"), request)
+            return await self._refuse(Refusal(f"weave proxy: {error!r}"), request)
         assert self._docker is not None
         await self._docker.stream.send(write_request(wanted, request))
         holder = exchange if exchange.holds_answer else None
@@ -194,8 +194,8 @@ class ClientConnection:
             raise Hangup(f"has not ended its body after {self._timeouts.head_s:.0f} s") from None
         except TooLarge:
             raise
-        except Malformed as problem:
-            raise Hangup(f"sends what is no body: {problem.message}") from problem
+        except Malformed as error:
+            raise Hangup(f"sends what is no body: {error.message}") from error
         return Request(
             method=request.method,
             target=target,
@@ -229,8 +229,8 @@ def _parse(data: bytes) -> tuple[RequestHead, Target]:
     request = parse_request(data)
     try:
         return request, parse_target(request.target)
-    except ValueError as problem:
-        raise Malformed(f"not a target: {problem}") from None
+    except ValueError as error:
+        raise Malformed(f"not a target: {error}") from None
 
 
 async def _ended(stream: Stream) -> bool:

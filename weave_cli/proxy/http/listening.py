@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.names import PROXY_BEACON, PROXY_DIRECTORY
 from weave_cli.daemon.socket_keeper import keep_socket
@@ -38,7 +38,7 @@ class Listener:
     """A listening socket. If somebody removes its file, it listens again."""
 
     def __init__(self, place: Place, bind: Callable[[], socket.socket], file: Path | None = None) -> None:
-        """bind: raises HostProblem; file: of a unix socket, as it is found from here."""
+        """bind: raises HostError; file: of a unix socket, as it is found from here."""
         self.place = place
         self._bind = bind
         self._file = file
@@ -70,8 +70,8 @@ class Listener:
         while True:
             try:
                 client, _ = await asyncio.get_running_loop().sock_accept(self._socket)
-            except OSError as problem:
-                log.error("cannot accept a client at %s: %s", self.place, problem.strerror)
+            except OSError as error:
+                log.error("cannot accept a client at %s: %s", self.place, error.strerror)
                 await asyncio.sleep(_ACCEPT_PAUSE_S)
             else:
                 on_client(client)
@@ -86,7 +86,7 @@ class Listener:
 
 
 def open_listener(place: Place, *, like: str) -> Listener:
-    """Listen; a unix socket gets the owner and mode of the socket `like`. Raises HostProblem."""
+    """Listen; a unix socket gets the owner and mode of the socket `like`. Raises HostError."""
     if place.path is None:
         return Listener(place, partial(_bind_port, place))
     file = on_host(real_host_path(place.path))
@@ -94,14 +94,14 @@ def open_listener(place: Place, *, like: str) -> Listener:
 
 
 def open_beacon() -> Listener:
-    """The socket at which commands ask where the proxy listens. Raises HostProblem if another proxy runs."""
+    """The socket at which commands ask where the proxy listens. Raises HostError if another proxy runs."""
 
     def bind() -> socket.socket:
         try:
             return bind_unix_socket(on_host(PROXY_BEACON), mode=0o666)
-        except OSError as problem:
-            raise HostProblem(
-                f"cannot listen on {PROXY_BEACON}: {problem.strerror}",
+        except OSError as error:
+            raise HostError(
+                f"cannot listen on {PROXY_BEACON}: {error.strerror}",
                 hint="Does another proxy run on this host? See 'docker ps' and 'ss -lxp'.",
             ) from None
 
@@ -119,17 +119,17 @@ def _bind_port(place: Place) -> socket.socket:
         family, _, _, _, address = socket.getaddrinfo(
             place.address or ANYWHERE, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
-    except socket.gaierror as problem:
-        raise _refusal(place, problem.strerror, "Give an address of this host with -H.") from None
+    except socket.gaierror as error:
+        raise _refusal(place, error.strerror, "Give an address of this host with -H.") from None
     opened = socket.socket(family, socket.SOCK_STREAM)
     try:
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         opened.bind(address)
-    except OSError as problem:
+    except OSError as error:
         opened.close()
         owner = find_listener("tcp", place.port, str(address[0]) if family == socket.AF_INET else None)
         if owner is None:
-            raise _refusal(place, problem.strerror, "Give an address of this host with -H.") from None
+            raise _refusal(place, error.strerror, "Give an address of this host with -H.") from None
         hint = "Stop that program, or choose another port with -H."
         raise _refusal(place, f"in use by {owner}", hint, Code.PORT_IN_USE) from None
     return opened
@@ -155,11 +155,11 @@ def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
     except (FileExistsError, BlockingIOError, TimeoutError):  # the last two: its backlog is full
         hint = "Stop that program, or choose another path with -H."
         raise _refusal(place, "another program listens there", hint, Code.PORT_IN_USE) from None
-    except OSError as problem:
+    except OSError as error:
         hint = f"Is there a directory {Path(place.path or '').parent} on this host?"
-        raise _refusal(place, problem.strerror, hint) from None
+        raise _refusal(place, error.strerror, hint) from None
     return opened
 
 
-def _refusal(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostProblem:
-    return HostProblem(f"cannot listen on {place}: {reason}", hint=hint, code=code)
+def _refusal(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostError:
+    return HostError(f"cannot listen on {place}: {reason}", hint=hint, code=code)

@@ -88,8 +88,8 @@ class Relay:
                     if not self._client.buffer:
                         await self._docker.stream.end()
                     return
-        except Malformed as problem:
-            raise Hangup(f"sends what is no body: {problem.message}") from problem
+        except Malformed as error:
+            raise Hangup(f"sends what is no body: {error.message}") from error
         except OSError:
             # Either side may be gone. Docker may have answered already, so only end the request.
             await self._docker.stream.end()
@@ -100,8 +100,8 @@ class Relay:
             data, head = await self._read_answer()
             holder = self._holder
             body = await self._read_answer_body(head) if holder and head and self._may_be_held(head) else None
-        except (Malformed, OSError) as problem:
-            return await self._fail(f"Docker's answer cannot be understood: {problem}")
+        except (Malformed, OSError) as error:
+            return await self._fail(f"Docker's answer cannot be understood: {error}")
         if head is None:
             return await self._fail("Docker closed the connection without an answer")
         if holder is not None and body is not None:
@@ -138,8 +138,8 @@ class Relay:
                 await self._client.stream.send(data + view[:taken])
             del self._docker.buffer[:taken]
             return await copy(self._docker, self._client.stream, body)
-        except Malformed as problem:
-            raise Hangup(f"gets an answer from Docker that is none: {problem.message}") from problem
+        except Malformed as error:
+            raise Hangup(f"gets an answer from Docker that is none: {error.message}") from error
 
     def _may_be_held(self, head: AnswerHead) -> bool:
         """Whether it is no stream. In HTTP/1.0, every answer may last until the connection closes."""
@@ -166,11 +166,11 @@ class Relay:
         told = Answer(status=head.status, reason=head.reason, headers=head.headers, body=body)
         try:
             told = await holder.conclude(told)
-        except Refusal as problem:
-            told = error_answer(problem.status, str(problem))
-        except Exception as problem:
+        except Refusal as error:
+            told = error_answer(error.status, str(error))
+        except Exception as error:
             log.exception("%s %s: unexpected error", self._request.method, self._request.target)
-            told = error_answer(HTTPStatus.INTERNAL_SERVER_ERROR, f"weave proxy: {problem!r}")
+            told = error_answer(HTTPStatus.INTERNAL_SERVER_ERROR, f"weave proxy: {error!r}")
         await self._client.stream.send(write_answer(told, self._request, closes=not keeps_alive))
         return await self._wait_for_request() and keeps_alive
 

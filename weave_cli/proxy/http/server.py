@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, UsageProblem, describe_error
+from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
@@ -26,7 +26,7 @@ _DIAL_LIMIT_S: Final = 10.0
 _DIAL_PAUSE_S: Final = 0.01
 _HANDSHAKE_S: Final = 30.0
 #: TLS handshakes at the same time. Further ones end the oldest, as a normal handshake takes milliseconds.
-_MOST_HANDSHAKES: Final = 100
+_MAX_HANDSHAKES: Final = 100
 #: Time for running calls at shutdown.
 _GRACE_S: Final = 3.0
 _GRACE_STEP_S: Final = 0.05
@@ -74,7 +74,7 @@ class ProxyServer:
         await cancel(*self._served)
 
     async def dial(self) -> Stream:
-        """Connect to Docker; raises DockerProblem."""
+        """Connect to Docker; raises DockerError."""
         opened = socket.socket(socket.AF_UNIX)
         opened.setblocking(False)
         try:
@@ -86,10 +86,10 @@ class ProxyServer:
                         await asyncio.sleep(_DIAL_PAUSE_S)
                     else:
                         return Stream(opened)
-        except OSError as problem:
+        except OSError as error:
             opened.close()
-            reason = "it takes no connections" if isinstance(problem, TimeoutError) else _reason_of(problem)
-            raise DockerProblem(
+            reason = "it takes no connections" if isinstance(error, TimeoutError) else _reason_of(error)
+            raise DockerError(
                 f"cannot reach Docker at unix://{self._docker_socket}: {reason}",
                 hint="Is the Docker daemon running?",
             ) from None
@@ -108,9 +108,9 @@ class ProxyServer:
         who = _describe(opened, listener)
         try:
             client = await self._open_stream(opened, listener)
-        except OSError as problem:
+        except OSError as error:
             opened.close()
-            log.info("refused %s: %s", who, _reason_of(problem))
+            log.info("refused %s: %s", who, _reason_of(error))
             return
         connection = ClientConnection(client, self.dial, self._rewriter, timeouts=self._timeouts)
         task = asyncio.current_task()
@@ -118,10 +118,10 @@ class ProxyServer:
         self._served[task] = connection
         try:
             await connection.serve()
-        except Hangup as problem:
-            log.info("closed the connection of %s: it %s", who, problem)
-        except OSError as problem:
-            log.debug("%s: connection lost: %s", who, _reason_of(problem))
+        except Hangup as error:
+            log.info("closed the connection of %s: it %s", who, error)
+        except OSError as error:
+            log.debug("%s: connection lost: %s", who, _reason_of(error))
 
     async def _open_stream(self, opened: socket.socket, listener: Listener) -> Stream:
         if listener.place.path is not None:
@@ -133,7 +133,7 @@ class ProxyServer:
         line = TlsStream(opened, self._tls)
         async with asyncio.timeout(_HANDSHAKE_S) as limit:
             self._handshakes.append(limit)
-            if len(self._handshakes) > _MOST_HANDSHAKES:
+            if len(self._handshakes) > _MAX_HANDSHAKES:
                 self._handshakes.pop(0).reschedule(0)
             try:
                 await line.handshake()
@@ -160,22 +160,22 @@ def _reason_of(problem: BaseException) -> str:
 
 
 def make_context(options: TlsOptions) -> ssl.SSLContext:
-    """Raises UsageProblem with the name of an unusable file."""
+    """Raises UsageError with the name of an unusable file."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
         context.load_cert_chain(options.certificate, options.key)
-    except OSError as problem:
-        raise UsageProblem(
-            f"cannot use certificate {options.certificate} with key {options.key}: {_words(problem)}",
+    except OSError as error:
+        raise UsageError(
+            f"cannot use certificate {options.certificate} with key {options.key}: {_words(error)}",
             hint="Give a pair of PEM files with --tlscert and --tlskey.",
         ) from None
     if options.ca is not None:
         try:
             context.load_verify_locations(options.ca)
-        except OSError as problem:
-            raise UsageProblem(
-                f"cannot use the certificates of {options.ca}: {_words(problem)}",
+        except OSError as error:
+            raise UsageError(
+                f"cannot use the certificates of {options.ca}: {_words(error)}",
                 hint="Give a PEM file with --tlscacert.",
             ) from None
         context.verify_mode = ssl.CERT_REQUIRED

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem, WeaveError
+from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import cancel, in_thread
 from weave_cli.daemon.timeouts import wait_for_event
@@ -45,10 +45,10 @@ _LONGEST_PAUSE_S: Final = 20.0
 
 #: How long Docker's event for an end may take.
 _NEWS_LIMIT_S: Final = 10.0
-_MOST_ENDS: Final = 1000
+_MAX_ENDS: Final = 1000
 
 #: Jobs that attach at the same time. Most of the work holds a lock anyway.
-_MOST_AT_ONCE: Final = 8
+_MAX_AT_ONCE: Final = 8
 
 _DIED: Final = frozenset({Code.CONTAINER_DIED, Code.CONTAINER_NOT_RUNNING, Code.CONTAINER_UNKNOWN})
 
@@ -96,7 +96,7 @@ class Attacher:
         self._registrar = registrar
         self._engine = Engine(settings)
         self._jobs: dict[str, _Job] = {}
-        self._slots = asyncio.Semaphore(_MOST_AT_ONCE)
+        self._slots = asyncio.Semaphore(_MAX_AT_ONCE)
         self._awaited: dict[str, list[_Start]] = {}
         #: Containers that need nothing more until they end, with the pid of their first process.
         self._settled: dict[str, int] = {}
@@ -144,7 +144,7 @@ class Attacher:
         self._settled.pop(container_id, None)
         self._ends[container_id] = status
         self._wake_clients(container_id)
-        while len(self._ends) > _MOST_ENDS:
+        while len(self._ends) > _MAX_ENDS:
             del self._ends[next(iter(self._ends))]
 
     def _wake_clients(self, container_id: str) -> None:
@@ -197,7 +197,7 @@ class Attacher:
                 if found is None and not self.is_awaited(container_id):
                     return  # not ours
                 if found is None or not found.pid:
-                    raise DockerProblem(f"Container {container_id[:12]} died", code=Code.CONTAINER_DIED)
+                    raise DockerError(f"Container {container_id[:12]} died", code=Code.CONTAINER_DIED)
                 if self._settled.get(container_id) != found.pid:
                     await self._attach(found)
                     self._settled[container_id] = found.pid
@@ -214,7 +214,7 @@ class Attacher:
                 reason = describe(problem)
                 # If Docker did not answer, there is no pid to kill.
                 may_pass = isinstance(problem, RouterUnreachable) or (
-                    found is None and isinstance(problem, DockerProblem)
+                    found is None and isinstance(problem, DockerError)
                 )
                 if self.is_awaited(container_id) or (is_new and not may_pass):
                     await self._give_up(container_id, found, reason)
@@ -246,7 +246,7 @@ class Attacher:
                 await self._docker.call(attach_now, self._settings, self._options, found, member)
         except Exception:
             # Not on cancellation, because the thread goes on for a moment.
-            with suppress(RouterProblem):
+            with suppress(RouterError):
                 await self._router.release_all(found.id)
             raise
         log.info("attached %s", found.id[:12])
@@ -272,7 +272,7 @@ class Attacher:
                 return
             raise NotAttached(problem.message)
         # Stop restarts: Docker itself would not have started the container.
-        with suppress(DockerProblem):
+        with suppress(DockerError):
             await self._engine.stop(container_id)
         raise NotAttached(reason, is_its_own=True)
 
@@ -281,8 +281,8 @@ class Attacher:
         if self.is_awaited(container_id):
             try:
                 return await self._docker.call(kill_container, container_id)
-            except DockerProblem as problem:
-                log.warning("ending the process of %s ourselves: %s", container_id[:12], problem)
+            except DockerError as error:
+                log.warning("ending the process of %s ourselves: %s", container_id[:12], error)
         if found is not None and found.pid:
             with suppress(ProcessLookupError):
                 os.kill(found.pid, signal.SIGKILL)
@@ -293,4 +293,4 @@ def _understood(failure: Exception, container_id: str) -> WeaveError:
     if isinstance(failure, WeaveError):
         return failure
     log.error("attaching %s failed", container_id[:12], exc_info=failure)
-    return HostProblem(f"attaching failed: {failure!r}", hint="See 'docker logs weaveproxy'.")
+    return HostError(f"attaching failed: {failure!r}", hint="See 'docker logs weaveproxy'.")

@@ -9,7 +9,7 @@ from typing import Final
 
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.deploy.router_call import explain_unreachable
@@ -28,7 +28,7 @@ _ADDRESS_LIMIT_S: Final = 10.0
 
 
 async def obtain_addresses(router: AsyncRouterClient, settings: Settings, owner: str, member: Member) -> None:
-    """Claim or allocate all in advance, with a time limit. Raises RouterProblem with the reason."""
+    """Claim or allocate all in advance, with a time limit. Raises RouterError with the reason."""
     try:
         for spec in member.specs:
             async with asyncio.timeout(_ADDRESS_LIMIT_S):
@@ -36,15 +36,15 @@ async def obtain_addresses(router: AsyncRouterClient, settings: Settings, owner:
                     await _claim(router, owner, spec)
                 else:
                     await router.allocate(spec.subnet, ident=owner)
-    except RouterUnreachable as problem:
-        explained = await in_thread(partial(explain_unreachable, problem, settings), "docker")
+    except RouterUnreachable as error:
+        explained = await in_thread(partial(explain_unreachable, error, settings), "docker")
         if explained.code is not Code.ROUTER_ABSENT:
             raise RouterUnreachable(explained.message, hint=explained.hint, code=explained.code) from None
         # Fixed addresses are claimed by the next launch, as after 'weave attach'.
         if not all(isinstance(one, Fixed) for one in member.specs):
             raise RouterUnreachable(ABSENT, code=explained.code) from None
     except TimeoutError:
-        raise RouterProblem(await _explain_wait(router), hint="See 'weave status ipam'.") from None
+        raise RouterError(await _explain_wait(router), hint="See 'weave status ipam'.") from None
 
 
 async def _claim(router: AsyncRouterClient, owner: str, spec: Fixed) -> None:
@@ -53,16 +53,16 @@ async def _claim(router: AsyncRouterClient, owner: str, spec: Fixed) -> None:
         await router.claim(spec.cidr, ident=owner)
     except RouterUnreachable:
         raise
-    except RouterProblem as problem:
-        log.debug("%s", problem)
+    except RouterError as error:
+        log.debug("%s", error)
 
 
 async def _explain_wait(router: AsyncRouterClient) -> str:
     waited = f"no address within {_ADDRESS_LIMIT_S:.0f} s"
     try:
         status = await router.allocator_status()
-    except RouterProblem as problem:
-        return f"{waited}: {problem}"
+    except RouterError as error:
+        return f"{waited}: {error}"
     if status in (None, "ready"):
         status = "all peers with free addresses are busy or out of reach"
     return f"{waited}: the address allocator says: {status}"

@@ -6,7 +6,7 @@ import logging
 from dataclasses import replace
 from typing import Final
 
-from weave_cli.base.errors import DockerProblem, UsageProblem, WeaveError
+from weave_cli.base.errors import DockerError, UsageError, WeaveError
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.proxy.http.exchange import Answer, Exchange, Refusal, Request, describe
 from weave_cli.proxy.options import RewritingOptions
@@ -40,13 +40,13 @@ class Create(Exchange):
     async def prepare(self, request: Request) -> Request:
         try:
             return await self._rewrite(request)
-        except documents.Unreadable as problem:
-            log.info("leaving a new container to Docker: %s", problem)
+        except documents.Unreadable as error:
+            log.info("leaving a new container to Docker: %s", error)
             return request
-        except UsageProblem as problem:
-            raise Refusal(describe(problem), status=_BAD_REQUEST) from None
-        except WeaveError as problem:
-            raise Refusal(describe(problem)) from None
+        except UsageError as error:
+            raise Refusal(describe(error), status=_BAD_REQUEST) from None
+        except WeaveError as error:
+            raise Refusal(describe(error)) from None
 
     async def _rewrite(self, request: Request) -> Request:
         document = documents.read_document(request.body)
@@ -76,7 +76,7 @@ class Create(Exchange):
         return replace(request, body=documents.write_document(document)) if is_changed else request
 
     async def _decide(self, creation: Creation) -> Member | LeftAlone:
-        """Also warns if the user may have expected something else. Raises UsageProblem."""
+        """Also warns if the user may have expected something else. Raises UsageError."""
         mode = creation.network_mode
         text = documents.find_variable(creation.environment, VARIABLE)
         drivers = {} if text == NONE else await self._find_drivers(creation)
@@ -105,8 +105,8 @@ class Create(Exchange):
         for network in creation.networks:
             try:
                 driver = await self._engine.find_driver(network)
-            except DockerProblem as problem:
-                log.warning("cannot look whose network %s is: %s", network, problem)
+            except DockerError as error:
+                log.warning("cannot look whose network %s is: %s", network, error)
                 continue
             if driver is not None:  # else Docker answers with an error
                 found[network] = driver

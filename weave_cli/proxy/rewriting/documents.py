@@ -32,8 +32,8 @@ def read_rows(body: bytes) -> list[Document]:
 def _parse(body: bytes, kind: type[T]) -> T:
     try:
         found = json.loads(body.decode("utf-8", "replace"))
-    except (ValueError, RecursionError) as problem:
-        raise Unreadable(f"no JSON: {problem}") from None
+    except (ValueError, RecursionError) as error:
+        raise Unreadable(f"no JSON: {error}") from None
     return _checked(found, kind, "the body")
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from weave_cli.attach.dns import get_dns_address
-from weave_cli.base.errors import DockerProblem, HostProblem, RouterProblem
+from weave_cli.base.errors import DockerError, HostError, RouterError
 from weave_cli.base.names import DEFAULT_DOMAIN
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
@@ -32,7 +32,7 @@ class Engine:
         self._settings = settings
 
     async def find_image(self, name: str, platform: Platform | None = None) -> ImageFacts | None:
-        """None if there is no such image. Raises DockerProblem.
+        """None if there is no such image. Raises DockerError.
 
         May return that of another platform, as Docker before 28.1 does if it has both.
         """
@@ -45,26 +45,26 @@ class Engine:
         return None if facts is None else read_image(facts)
 
     async def find_container(self, name: str) -> dict[str, Any] | None:
-        """What `docker inspect` tells; None if there is no such container. Raises DockerProblem."""
+        """What `docker inspect` tells; None if there is no such container. Raises DockerError."""
         facts: dict[str, Any] | None = await self._ask(f"/containers/{quote(name, safe='')}/json")
         return facts
 
     async def find_proxied(self, name: str) -> ProxiedContainer | None:
-        """The container of that name or id, if it was created through the proxy. Raises DockerProblem."""
+        """The container of that name or id, if it was created through the proxy. Raises DockerError."""
         facts = await self.find_container(name)
         return None if facts is None else read_proxied(facts)
 
     async def list_proxied(self) -> list[str]:
-        """Ids of all such containers that run. Raises DockerProblem."""
+        """Ids of all such containers that run. Raises DockerError."""
         rows = await self._ask("/containers/json", fails_from=_OK + 1)
         return [row["Id"] for row in rows if has_wrapper_in_row(row)]
 
     async def stop(self, container_id: str) -> None:
-        """End it for good, whatever its restart policy. Raises DockerProblem."""
+        """End it for good, whatever its restart policy. Raises DockerError."""
         await self._ask(f"/containers/{container_id}/stop?t=0", "POST")
 
     async def find_driver(self, network: str) -> str | None:
-        """None if there is no such network. Raises DockerProblem."""
+        """None if there is no such network. Raises DockerError."""
         facts = await self._ask(f"/networks/{quote(network, safe='')}")
         return None if facts is None else documents.get_text(facts, "Driver")
 
@@ -77,22 +77,22 @@ class Engine:
             domain = RouterClient(self._settings.http_address).find_domain()
         except RouterUnreachable:
             domain = DEFAULT_DOMAIN
-        except RouterProblem as problem:
-            log.warning("cannot ask for the domain: %s", problem)
+        except RouterError as error:
+            log.warning("cannot ask for the domain: %s", error)
             return None
         if domain is None:
             return None
         try:
             return Resolver(address=get_dns_address(self._settings), domain=domain)
-        except HostProblem as problem:
-            log.warning("no weaveDNS for a container: %s", problem)
+        except HostError as error:
+            log.warning("no weaveDNS for a container: %s", error)
             return None
 
     async def _ask(self, path: str, method: str = "GET", *, fails_from: int = _SERVER_ERROR) -> Any:
-        """None if it does not exist; raises DockerProblem for a status of `fails_from` or more."""
+        """None if it does not exist; raises DockerError for a status of `fails_from` or more."""
         status, answer = await in_thread(lambda: call(self._settings, method, path), "docker")
         if status >= fails_from:
-            raise DockerProblem(
+            raise DockerError(
                 f"Docker cannot tell of {path}: {answer['message']}", hint="See the log of Docker's daemon."
             )
         return answer if status == _OK else None

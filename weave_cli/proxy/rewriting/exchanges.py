@@ -52,11 +52,11 @@ class Commit(Exchange):
                 return request
             is_empty = request.body.strip() in (b"", b"null")
             document = describe_image(None if is_empty else documents.read_document(request.body), facts)
-        except documents.Unreadable as problem:
-            log.info("leaving a commit to Docker: %s", problem)
+        except documents.Unreadable as error:
+            log.info("leaving a commit to Docker: %s", error)
             return request
-        except WeaveError as problem:
-            raise Refusal(describe(problem)) from None
+        except WeaveError as error:
+            raise Refusal(describe(error)) from None
         headers = request.headers.with_line("Content-Type", "application/json")
         return replace(request, headers=headers, body=documents.write_document(document))
 
@@ -103,10 +103,10 @@ class Start(Exchange):
             return answer
         try:
             await self._attacher.settle(self._container.id, self._before)
-        except NotAttached as problem:
-            if self._uses_other_namespace and not problem.is_its_own:
+        except NotAttached as error:
+            if self._uses_other_namespace and not error.is_its_own:
                 return answer  # it did not have to wait, and has ended already
-            raise Refusal(str(problem), status=_BAD_REQUEST if problem.is_its_own else 500) from None
+            raise Refusal(str(error), status=_BAD_REQUEST if error.is_its_own else 500) from None
         return answer
 
     async def close(self) -> None:
@@ -168,8 +168,8 @@ class Inspect(Exchange):
             if pid:
                 await in_thread(lambda: _show_interface(document, int(pid)), "namespace")
             hide_wrapper(document)
-        except (documents.Unreadable, WeaveError) as problem:
-            log.warning("an answer about a container stays as it is: %s", problem)
+        except (documents.Unreadable, WeaveError) as error:
+            log.warning("an answer about a container stays as it is: %s", error)
             return answer
         return replace(answer, body=documents.write_document(document) + b"\n")
 
@@ -188,8 +188,8 @@ class List(Exchange):
             rows = documents.read_rows(answer.body)
             for row in rows:
                 hide_wrapper_in_row(row)
-        except documents.Unreadable as problem:
-            log.warning("a list of containers stays as it is: %s", problem)
+        except documents.Unreadable as error:
+            log.warning("a list of containers stays as it is: %s", error)
             return answer
         return replace(answer, body=documents.write_document(rows) + b"\n")
 

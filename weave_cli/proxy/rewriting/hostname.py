@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 
 #: The kernel's limit.
 LONGEST: Final = 64
@@ -40,12 +40,12 @@ class HostnameRule:
     """`--hostname-match` and `--hostname-replacement`."""
 
     def __init__(self, pattern: str, replacement: str) -> None:
-        """Raises UsageProblem for an invalid pattern."""
+        """Raises UsageError for an invalid pattern."""
         try:
             self._pattern = re.compile(_translate(pattern), re.ASCII)
-        except (re.error, KeyError, OverflowError, RecursionError) as problem:
-            raise UsageProblem(
-                f"incorrect hostname match {pattern!r}: {problem}",
+        except (re.error, KeyError, OverflowError, RecursionError) as error:
+            raise UsageError(
+                f"incorrect hostname match {pattern!r}: {error}",
                 hint="--hostname-match takes a regular expression such as '^aws-[0-9]+-(.*)$'.",
             ) from None
         self._replacement = replacement

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.attach.hosts_file import ExtraHost
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import AddressSpec, check_assignable, split_address_specs
 from weave_cli.proxy.rewriting.documents import Document, find_variable, get_object, get_text, get_texts
 from weave_cli.proxy.rewriting.entrypoint import has_wrapper
@@ -112,7 +112,7 @@ class LeftAlone(NamedTuple):
 def decide(
     network_mode: str, environment: Sequence[str], *, wants_default_ipalloc: bool
 ) -> Member | LeftAlone:
-    """Raises UsageProblem for an invalid WEAVE_CIDR.
+    """Raises UsageError for an invalid WEAVE_CIDR.
 
     A container on another network of Docker is attached only if the variable has a value.
     """
@@ -143,15 +143,15 @@ def _read_specs(text: str) -> tuple[AddressSpec, ...]:
     try:
         specs, others = split_address_specs(text.split())
         check_assignable(specs)
-    except UsageProblem as problem:
-        raise _bad(problem.message) from None
+    except UsageError as error:
+        raise _bad(error.message) from None
     if others:
         raise _bad(f"invalid CIDR address: {others[0]}")
     return specs
 
 
-def _bad(reason: str) -> UsageProblem:
-    return UsageProblem(
+def _bad(reason: str) -> UsageError:
+    return UsageError(
         f"{VARIABLE}: {reason}",
         hint="It takes A.B.C.D/N, net:A.B.C.D/N or net:default, several with blanks between, or none.",
         code=Code.BAD_ADDRESS,

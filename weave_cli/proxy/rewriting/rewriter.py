@@ -93,8 +93,8 @@ class ContainerRewriter(Rewriter):
         while True:
             try:
                 return await self._attacher.look_at_all()
-            except WeaveError as problem:
-                log.warning("looking again in %.0f s: %s", _LOOK_AGAIN_S, problem)
+            except WeaveError as error:
+                log.warning("looking again in %.0f s: %s", _LOOK_AGAIN_S, error)
             except Exception:
                 log.exception("looking at all containers failed; again in %.0f s", _LOOK_AGAIN_S)
             await asyncio.sleep(_LOOK_AGAIN_S)

@@ -82,7 +82,7 @@ class DataPlane:
         return self.connections.sleeve.process.pid
 
     async def prepare(self) -> HostNetwork:
-        """Make bridge, devices, sysctls and firewall rules. Raises HostProblem with the reason."""
+        """Make bridge, devices, sysctls and firewall rules. Raises HostError with the reason."""
         await self.connections.sleeve.prepare()
         await asyncio.to_thread(release_ports, make_network_config(self._settings))
         network = await self.upkeep.prepare()

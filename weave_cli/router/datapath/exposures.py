@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import StoreProblem, UsageProblem
+from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.host.devices.bridge import read_exposed, remove_exposed
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.host.system.identity import read_boot_id
@@ -67,13 +67,13 @@ class ExposureManager:
         )
         if self._exposures:
             log.info("exposed: %s", ", ".join(map(str, self._exposures)))
-        with suppress(StoreProblem):  # the disk is full: saved later, and the router has to start
+        with suppress(StoreError):  # the disk is full: saved later, and the router has to start
             self._save()
         await self._apply(tuple(self._exposures.values()))
         self._is_recalled.set()
 
     async def expose(self, cidr: Cidr, *, masquerades: bool) -> None:
-        """Give the host this address; raises HostProblem and changes nothing if that fails."""
+        """Give the host this address; raises HostError and changes nothing if that fails."""
         await self._is_recalled.wait()
         async with self._changing:
             wanted = {**self._exposures, cidr: Exposure(cidr, masquerades)}
@@ -133,6 +133,6 @@ def decode_exposures(text: str) -> tuple[str, tuple[Exposure, ...]]:
         cidr, _, manner = word.partition("=")
         try:
             found.append(Exposure(parse_cidr(cidr), manner != _PLAIN))
-        except UsageProblem:
+        except UsageError:
             log.warning("cannot expose %r again", word)
     return boot_id, tuple(found)

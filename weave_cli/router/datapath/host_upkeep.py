@@ -11,7 +11,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.changes import (
     open_firewall_events,
@@ -70,7 +70,7 @@ class HostUpkeep:
     async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:
         """The host's own addresses from now on; at once, unless prepare is still to come.
 
-        Raises HostProblem, and goes on wanting what it wanted before.
+        Raises HostError, and goes on wanting what it wanted before.
         """
         await self._want(replace(self._config.firewall, exposures=exposures))
 
@@ -86,7 +86,7 @@ class HostUpkeep:
             await self._want(wanted)
 
     async def use_ipv6(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
-        """Make room for its headers, and a VXLAN device for it. Raises HostProblem."""
+        """Make room for its headers, and a VXLAN device for it. Raises HostError."""
         async with self._changing:
             self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
             mtu = self._config.mtu
@@ -107,7 +107,7 @@ class HostUpkeep:
             self._config = config
 
     async def prepare(self) -> HostNetwork:
-        """Make bridge, devices, sysctls and rules. Raises HostProblem that says what is in the way."""
+        """Make bridge, devices, sysctls and rules. Raises HostError that says what is in the way."""
         async with self._changing:  # `weave expose` may come now
             self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
             self._network = network = await asyncio.to_thread(ensure_network, self._config)
@@ -140,8 +140,8 @@ class HostUpkeep:
             try:
                 routing = opened.enter_context(open_routing_events())
                 events = opened.enter_context(open_firewall_events()), routing
-            except OSError as problem:
-                log.info("the kernel tells of no changes of the firewall: %s", problem)
+            except OSError as error:
+                log.info("the kernel tells of no changes of the firewall: %s", error)
             while True:
                 await asyncio.sleep(_SHORTEST_INTERVAL_S)
                 if self._applied == self._config:
@@ -167,11 +167,11 @@ class HostUpkeep:
             await self.look_after(on_remade)
             self._checked, self._full_check_at = present, now + _FULL_INTERVAL_S
             self._last_problem = None
-        except (HostProblem, OSError) as problem:
+        except (HostError, OSError) as error:
             # Told once, tried for ever: whoever caused it may take it back.
-            if str(problem) != self._last_problem:
-                log.error("%s", problem)
-            self._last_problem = str(problem)
+            if str(error) != self._last_problem:
+                log.error("%s", error)
+            self._last_problem = str(error)
         except Exception:
             # A defect, of ours or of a library: rules and devices must be looked after all the same.
             log.exception("cannot look after the host's network")

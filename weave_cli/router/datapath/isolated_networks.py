@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.veth import is_link_present
@@ -79,8 +79,8 @@ class IsolatedNetworkManager:
             try:
                 await asyncio.to_thread(self._make, network)
                 self._used_at[network] = time.monotonic()
-            except HostProblem as problem:
-                log.error("isolated network %06x: %s", network.vni, problem)
+            except HostError as error:
+                log.error("isolated network %06x: %s", network.vni, error)
         if self._used_at:
             await self._follow(self.isolated_networks)
         self._is_open.set()
@@ -88,7 +88,7 @@ class IsolatedNetworkManager:
     async def ensure(self, key: str) -> Network:
         """Make the network of this key ready for containers; waits for the data path.
 
-        Raises UsageProblem for an invalid key, HostProblem if another network has its number.
+        Raises UsageError for an invalid key, HostError if another network has its number.
         """
         network = derive_isolated_network(key)
         await self._is_open.wait()
@@ -117,8 +117,8 @@ class IsolatedNetworkManager:
             await asyncio.sleep(_INTERVAL_S)
             try:
                 await self.look_after()
-            except (HostProblem, OSError) as problem:
-                log.error("%s", problem)
+            except (HostError, OSError) as error:
+                log.error("%s", error)
 
     async def look_after(self) -> None:
         """Make again what somebody removed, and remove what has been unused for long."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.wireguard import Tunnel
@@ -276,8 +276,8 @@ class OverlayConnections:
         """Returns the reason if it cannot be tried."""
         try:
             self.vxlan.connect(connection, self._mtu())
-        except HostProblem as problem:
-            return problem.message
+        except HostError as error:
+            return error.message
         return None
 
     async def _start(self, conn_id: int, connection: Connection) -> None:
@@ -289,9 +289,9 @@ class OverlayConnections:
                 return
         try:
             await self.kernel.begin(connection.vxlan_end)
-        except (HostProblem, OSError) as problem:
+        except (HostError, OSError) as error:
             overlay = connection.kernel_overlay
-            self._follow(conn_id, connection, connection.switch.failed(overlay, str(problem)))
+            self._follow(conn_id, connection, connection.switch.failed(overlay, str(error)))
             return
         if connection.is_initiator and connection.switch.is_tried(WIREGUARD):
             self._keys.offer(conn_id, connection)
@@ -341,9 +341,9 @@ class OverlayConnections:
         overlay = connection.kernel_overlay
         try:
             await self.kernel.carry(conn_id)
-        except (HostProblem, OSError) as problem:
+        except (HostError, OSError) as error:
             self.kernel.hold(conn_id)
-            self._follow(conn_id, connection, connection.switch.failed(overlay, str(problem)))
+            self._follow(conn_id, connection, connection.switch.failed(overlay, str(error)))
             return
         if self.vxlan.carries_large_frames(conn_id):
             had_black_hole = connection.switch.has_black_hole(overlay)

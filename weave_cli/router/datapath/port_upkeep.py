@@ -10,7 +10,7 @@ import logging
 from collections.abc import Collection
 from typing import Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, OTHER_JOINT_PREFIX
 from weave_cli.host.changes import receive_event, receive_waiting
 from weave_cli.host.devices.bridge_ports import open_device_events
@@ -43,7 +43,7 @@ async def keep_ports_guarded() -> None:
                     await asyncio.to_thread(ports.update, datagrams)
                 else:  # at the start, or after lost events
                     await asyncio.to_thread(ports.reload)
-            except HostProblem as error:
+            except HostError as error:
                 log.error("%s", error)
                 await asyncio.sleep(_RETRY_S)
                 datagrams = [b"", *receive_waiting(events)]

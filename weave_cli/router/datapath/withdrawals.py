@@ -62,8 +62,8 @@ def decode_withdrawal(data: bytes) -> Withdrawal:
         raise RemoteProtocolError(f"MAC withdrawal of {len(data)} bytes")
     try:
         message = json.loads(data)
-    except (ValueError, RecursionError) as problem:
-        raise RemoteProtocolError(f"MAC withdrawal is not JSON: {problem}") from problem
+    except (ValueError, RecursionError) as error:
+        raise RemoteProtocolError(f"MAC withdrawal is not JSON: {error}") from error
     rows = message.get("macs", {}) if isinstance(message, dict) else None
     if not isinstance(rows, dict):
         raise RemoteProtocolError("MAC withdrawal without a table")

@@ -47,7 +47,7 @@ class NameRecordService:
         self.server = server
 
     async def start(self) -> None:
-        """Answer questions. Raises HostProblem when weaveDNS cannot listen."""
+        """Answer questions. Raises HostError when weaveDNS cannot listen."""
         if self._follower:
             await self._follower.start()
         else:
@@ -133,6 +133,6 @@ async def _map_addresses() -> Mapping[int, Sequence[int]]:
     """Which links lead to the addresses of containers; nothing if this kernel cannot tell."""
     try:
         return await asyncio.to_thread(map_container_addresses)
-    except OSError as problem:
-        log.warning("names of containers will not survive a restart of the router: %s", problem)
+    except OSError as error:
+        log.warning("names of containers will not survive a restart of the router: %s", error)
         return {}

@@ -31,7 +31,7 @@ _FIRST_NUMBER: Final = 0x57656176
 _WINDOW: Final = 8192
 
 #: Most senders whose packets are counted.
-_MOST_SENDERS: Final = 64
+_MAX_SENDERS: Final = 64
 
 
 class EchoHost:
@@ -70,7 +70,7 @@ class EchoHost:
         return self._answer_ip(body) if ethertype == _ETHERTYPE_IP else None
 
     def _count(self, sender: int, kind: str) -> None:
-        if sender in self._seen or len(self._seen) < _MOST_SENDERS:
+        if sender in self._seen or len(self._seen) < _MAX_SENDERS:
             self._seen.setdefault(sender, Counter())[kind] += 1
 
     def _answer_arp(self, body: bytes) -> bytes | None:

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from weave_cli.base.errors import HostProblem, RouterProblem, WeaveError
+from weave_cli.base.errors import HostError, RouterError, WeaveError
 from weave_cli.base.names import TEST_DEVICE, TEST_OWNER
 from weave_cli.host.devices.bridge import absence, read_bridge
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
@@ -103,14 +103,14 @@ class Responder:
 
     async def _find_address(self) -> Cidr:
         if self._addresses is None:
-            raise RouterProblem("this router gives out no addresses")
+            raise RouterError("this router gives out no addresses")
         allocation = self._addresses.allocate(TEST_OWNER, self._addresses.default_subnet, is_container=False)
         try:
             cidr = await asyncio.wait_for(allocation, _ADDRESS_PATIENCE_S)
         except TimeoutError:
             cidr = None
         if cidr is None:
-            raise RouterProblem("no address is free, or the hosts have not divided the range yet")
+            raise RouterError("no address is free, or the hosts have not divided the range yet")
         return cidr
 
     def _answer(self, made: _Open) -> None:
@@ -122,9 +122,9 @@ class Responder:
                         made.tap.write(answer)
                 except BlockingIOError:
                     raise
-                except OSError as problem:
+                except OSError as error:
                     # somebody deleted the device; the next request gets a new one
-                    log.warning("cannot answer trials any more: %s", problem.strerror)
+                    log.warning("cannot answer trials any more: %s", error.strerror)
                     self.close()
                     return
 
@@ -159,7 +159,7 @@ def _make_port(cidrs: Sequence[Cidr]) -> tuple[list[EchoHost], Tap]:
     try:
         tap = Tap(descriptor)
         if ensure_tap_port(bridge.mtu, name=TEST_DEVICE, leads_to_peers=False) is None:
-            raise HostProblem(f"network device {TEST_DEVICE} has vanished")
+            raise HostError(f"network device {TEST_DEVICE} has vanished")
     except BaseException:
         os.close(descriptor)
         raise

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from weave_cli.base.control_socket import TcpChanges
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 
@@ -84,11 +84,11 @@ def find_user(transport: asyncio.BaseTransport) -> int | None:
 
 
 def open_root_socket(path: str) -> socket.socket:
-    """A bound socket that nobody but root can connect to. Raises HostProblem."""
+    """A bound socket that nobody but root can connect to. Raises HostError."""
     try:
         return bind_unix_socket(path, mode=0o600)
-    except OSError as problem:
-        raise HostProblem(
-            f"cannot listen on {path} for the HTTP API: {problem.strerror or problem}",
+    except OSError as error:
+        raise HostError(
+            f"cannot listen on {path} for the HTTP API: {error.strerror or error}",
             hint="Is its directory on a file system that can be written?",
-        ) from problem
+        ) from error

@@ -10,7 +10,7 @@ from typing import Final
 
 from weave_cli.router.http.access import find_user
 
-MOST_CONNECTIONS: Final = 512
+MAX_CONNECTIONS: Final = 512
 #: Seconds for the whole head to come.
 _HEAD_S: Final = 10.0
 #: aiohttp refuses longer ones.
@@ -28,7 +28,7 @@ class ConnectionLimit:
     def add(self, transport: asyncio.Transport) -> None:
         self._clients = {one: client for one, client in self._clients.items() if _is_open(one)}
         self._clients[transport] = None
-        if len(self._clients) <= MOST_CONNECTIONS:
+        if len(self._clients) <= MAX_CONNECTIONS:
             return
         self._clients = {one: client or _identify(one) for one, client in self._clients.items()}
         ((busiest, _),) = Counter(self._clients.values()).most_common(1)

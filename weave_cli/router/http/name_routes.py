@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import Address, format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.router.dns.service import NameRecordService
@@ -62,7 +62,7 @@ class NameCalls:
         form = await read_form(request)
         fqdn, subnet = form.get("fqdn", ""), form.get("local-subnet", "")
         if not fqdn:
-            raise UsageProblem("no name given: the parameter fqdn is missing")
+            raise UsageError("no name given: the parameter fqdn is missing")
         owner = request.match_info["container"]
         if owner in (EXTERN_OWNER, EXPOSE_OWNER) or read_flag(form, "keep"):
             await self._names.add_kept(_absolute(fqdn), owner, address)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.net.addresses import Cidr, parse_cidr, parse_subnet
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath.exposures import ExposureManager
@@ -38,19 +38,19 @@ class ExposureCalls:
         cidr = _exposed(request)
         text = (await read_form(request)).get("skipNAT", "false")
         if text not in TRUE_WORDS | FALSE_WORDS:
-            raise UsageProblem(f"unable to parse skipNAT option: {text}")
+            raise UsageError(f"unable to parse skipNAT option: {text}")
         try:
             await self._exposures.expose(cidr, masquerades=text not in TRUE_WORDS)
-        except WeaveError as problem:
-            return text_answer(f"unable to expose: {problem.message}\n", status=500)
+        except WeaveError as error:
+            return text_answer(f"unable to expose: {error.message}\n", status=500)
         return web.Response(status=204)
 
     async def hide(self, request: web.Request) -> web.Response:
         cidr = _exposed(request)
         try:
             await self._exposures.hide(cidr)
-        except WeaveError as problem:
-            return text_answer(f"unable to hide: {problem.message}\n", status=500)
+        except WeaveError as error:
+            return text_answer(f"unable to hide: {error.message}\n", status=500)
         return web.Response(status=204)
 
 
@@ -123,5 +123,5 @@ class NetworkCalls:
 def _exposed(request: web.Request) -> Cidr:
     try:
         return parse_cidr(cidr_text(request))
-    except UsageProblem as problem:
-        raise UsageProblem(f"unable to parse ip addr: {problem.message}") from problem
+    except UsageError as error:
+        raise UsageError(f"unable to parse ip addr: {error.message}") from error

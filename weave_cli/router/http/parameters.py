@@ -9,7 +9,7 @@ from typing import Any, Final
 from aiohttp import web
 from multidict import MultiDict, MultiMapping
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 
 #: What a waiting call answers when we ended it ourselves: the container died, or we are leaving.
 CANCELLED: Final = "cancelled"
@@ -34,10 +34,10 @@ async def read_form(request: web.Request) -> MultiMapping[Any]:
     try:
         async with asyncio.timeout(_FORM_S):
             form = await request.post()
-    except ValueError as problem:
-        raise RouterProblem(f"unable to parse form: {problem}") from problem
+    except ValueError as error:
+        raise RouterError(f"unable to parse form: {error}") from error
     except TimeoutError:
-        raise RouterProblem(f"unable to parse form: it did not come within {_FORM_S:.0f} s") from None
+        raise RouterError(f"unable to parse form: it did not come within {_FORM_S:.0f} s") from None
     joined = MultiDict(form)
     joined.extend(request.query)
     return joined

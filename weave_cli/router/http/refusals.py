@@ -19,7 +19,7 @@ from weave_cli.router_api.report.refusals import RefusedProgram, explain_ways_ou
 log = logging.getLogger(__name__)
 
 #: Any user of the host can make up names of programs.
-_MOST: Final = 16
+_MAX: Final = 16
 _LONGEST: Final = 120
 #: Seconds after its last refusal in which a program is reported.
 _REPORTED_S: Final = 24 * 3600.0
@@ -38,11 +38,11 @@ class Refusals:
         address, user = _find_client(request.transport)
         wanted = escape_line(f"{request.method} {request.path}"[:_LONGEST])
         known = self._programs.get((program, user))
-        if known is not None or len(self._programs) < _MOST:
+        if known is not None or len(self._programs) < _MAX:
             self._last[program, user] = time.monotonic()
         if known is not None:
             known.update({"Request": wanted, "Address": address, "Count": known["Count"] + 1})
-        elif len(self._programs) < _MOST:
+        elif len(self._programs) < _MAX:
             first: RefusedProgram = {
                 "Program": program,
                 "User": user,

@@ -42,7 +42,7 @@ class RouterService(Protocol):
 
     def forget(self, peers: Sequence[str]) -> None: ...
     async def inquire(self, want: str, about: Sequence[str] = ()) -> Sequence[Mapping[str, Any]]:
-        """Ask every peer; raises UsageProblem for an unknown request.
+        """Ask every peer; raises UsageError for an unknown request.
 
         Returns `name`, `nickname` and `content` of each; no content from Go routers, which do not answer.
         """

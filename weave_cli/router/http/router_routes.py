@@ -141,7 +141,7 @@ class RouterCalls:
                         formats[0], {"IPAM": None, "DNS": None, "Proxy": None, "Plugin": None, **report}
                     )
                 )
-        except TemplateSyntaxError as problem:
-            return text_answer(f"template: format:1: {problem}\n", status=400)
+        except TemplateSyntaxError as error:
+            return text_answer(f"template: format:1: {error}\n", status=400)
         except TemplateRunError:
             return text_answer("error during template execution\n", status=500)

@@ -17,7 +17,7 @@ from aiohttp import web
 from aiohttp.typedefs import Middleware
 
 from weave_cli.base.control_socket import TcpChanges
-from weave_cli.base.errors import HostProblem, WeaveError
+from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.daemon.socket_keeper import keep_socket
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.system.listeners import find_listener
@@ -98,8 +98,8 @@ async def _answer_errors(request: web.Request, handler: Handler) -> web.StreamRe
         return text_answer("404 page not found\n", status=404)
     except web.HTTPMethodNotAllowed:
         return web.Response(status=405)
-    except WeaveError as problem:
-        return text_answer(f"{problem.message}\n", status=400)
+    except WeaveError as error:
+        return text_answer(f"{error.message}\n", status=400)
 
 
 def _guard(callers: Callers, refusals: Refusals) -> Middleware:
@@ -170,7 +170,7 @@ class ApiServer:
         return int(self._listener.sockets[0].getsockname()[1])
 
     async def start(self) -> None:
-        """Listen; raises HostProblem naming whoever has the port."""
+        """Listen; raises HostError naming whoever has the port."""
         # A caller that goes away cancels its handler, and so its place in the allocator's queue.
         self._runner = web.AppRunner(
             self._application,
@@ -192,13 +192,13 @@ class ApiServer:
             return await asyncio.get_running_loop().create_server(
                 self._make_protocol, host, int(port), backlog=_BACKLOG, reuse_address=True
             )
-        except OSError as problem:
+        except OSError as error:
             owner = find_listener("tcp", int(port))
-            raise HostProblem(
+            raise HostError(
                 f"cannot listen on {self._address} for the HTTP API: "
-                + (f"in use by {owner}" if owner else str(problem.strerror or problem)),
+                + (f"in use by {owner}" if owner else str(error.strerror or error)),
                 hint=f"Stop that program, or choose another address with {self._variable}.",
-            ) from problem
+            ) from error
 
     async def _listen_on_path(self) -> asyncio.Server:
         assert self._path is not None

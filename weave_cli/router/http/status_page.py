@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import IPV6_OPTION, MESH_NETWORK
 from weave_cli.net.addresses import (
     Address,
@@ -123,7 +123,7 @@ def _list_subnets(
         for text in (
             () if network["removed"] else (network["subnet"], network["options"].get(IPV6_OPTION, ""))
         ):
-            with suppress(UsageProblem):  # no IPv6, or an invalid option from a peer
+            with suppress(UsageError):  # no IPv6, or an invalid option from a peer
                 subnets.append((network["name"], parse_any_cidr(text)))
     if "IPAM" in report:  # last, as other networks may be inside it
         subnets.append((MESH_NETWORK, parse_any_cidr(report["IPAM"]["Range"])))

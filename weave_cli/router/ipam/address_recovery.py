@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.errors import HostProblem, StoreProblem
+from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_addresses_or_warn
 from weave_cli.host.devices.fdb import read_fdb
@@ -116,7 +116,7 @@ class AddressRecovery:
         self._schedule_check()
 
     def _settle(self) -> None:
-        with suppress(StoreProblem):  # the disk is full: the pump logs it and retries
+        with suppress(StoreError):  # the disk is full: the pump logs it and retries
             self._pump()
 
 
@@ -128,7 +128,7 @@ def _list_in_use() -> list[BridgeAddress]:
 def _had_peers() -> bool:
     """Whether an earlier router left forwarding entries that lead to other hosts."""
     for device in (AUTOMATIC.vxlan, AUTOMATIC.vxlan6):
-        with suppress(HostProblem, OSError):  # no such device
+        with suppress(HostError, OSError):  # no such device
             if any(entry.is_ours for entry in read_fdb(device)):
                 return True
     return False

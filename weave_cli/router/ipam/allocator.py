@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from weave_cli.base.errors import RemoteProtocolError, RouterProblem
+from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import AddressPool, Journal, owner_name
@@ -154,7 +154,7 @@ class Allocator(Gossiper):
         return self._pool.allocations.all()
 
     def free(self, ident: str, address: int, now: float) -> None:
-        """Release one address; raises RouterProblem if it is not the owner's."""
+        """Release one address; raises RouterError if it is not the owner's."""
         owner = owner_name(ident, address)
         for cidr in self._pool.allocations.cidrs_of(owner):
             if cidr.address == address:
@@ -162,16 +162,16 @@ class Allocator(Gossiper):
                 self._refuse_waiting()
                 self._operations.retry(now)
                 return
-        raise RouterProblem(f"Unable to free: Free: address {format_address(address)} not found for {ident}")
+        raise RouterError(f"Unable to free: Free: address {format_address(address)} not found for {ident}")
 
     def delete(self, ident: str, now: float, *, reuse_last: bool = False) -> None:
-        """Release all addresses of an owner; raises RouterProblem if it has none.
+        """Release all addresses of an owner; raises RouterError if it has none.
 
         reuse_last: allocate all other free addresses first.
         """
         cidrs = self._pool.allocations.cidrs_of(ident)
         if not cidrs:
-            raise RouterProblem(f"Delete: no addresses for {ident}")
+            raise RouterError(f"Delete: no addresses for {ident}")
         for cidr in cidrs:
             self._pool.release(ident, cidr, reuse_last=reuse_last)
         self._refuse_waiting()
@@ -228,7 +228,7 @@ class Allocator(Gossiper):
         """Take over the ranges of a dead peer. Returns the number of addresses gained; 0 for unknown names
         and ourselves.
 
-        Raises RouterProblem if the peer is in the mesh: its addresses may be in use, and a Go router that
+        Raises RouterError if the peer is in the mesh: its addresses may be in use, and a Go router that
         loses unused ranges this way crashes (docs/protocol/addresses.md#merging-rings). And if it runs, but
         cannot connect: find_refusal returns why, or an empty string.
         """
@@ -236,12 +236,12 @@ class Allocator(Gossiper):
         if peer is None or peer == self._us or self._has_left:
             return 0
         if self._directory.is_known(peer) and self._pool.ring.owned_by(peer):
-            raise RouterProblem(
+            raise RouterError(
                 f"{self.label(peer)} is in the mesh, and its addresses may be in use: "
                 "reset or stop it first, and wait until 'weave status peers' shows it no more"
             )
         if refusal := find_refusal(peer):
-            raise RouterProblem(
+            raise RouterError(
                 f"{self.label(peer)} runs, and its addresses may be in use, but it cannot connect: {refusal}"
             )
         gained = self._pool.take_over(peer)

@@ -10,7 +10,7 @@ from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.ring import join_ranges
 
 #: Remember that many released addresses.
-_MOST_RELEASED: Final = 1024
+_MAX_RELEASED: Final = 1024
 
 
 class FreeSpace:
@@ -66,7 +66,7 @@ class FreeSpace:
         self._free[at - bool(before) : at + bool(after)] = [joined]
         if reuse_last:
             self._released[part.start] = None
-            if len(self._released) > _MOST_RELEASED:
+            if len(self._released) > _MAX_RELEASED:
                 del self._released[next(iter(self._released))]
 
     def choose_donation(self, wanted: Range) -> Range | None:

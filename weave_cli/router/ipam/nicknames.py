@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
 
@@ -51,7 +51,7 @@ class Nicknames:
             return min(matching, key=lambda name: (name == self._us, is_known(name)))
         try:
             return parse_peer_name(text)
-        except UsageProblem:
+        except UsageError:
             return None
 
     def choose_heir(

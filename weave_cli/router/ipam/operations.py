@@ -12,7 +12,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import AddressPool, owner_name
@@ -349,7 +349,7 @@ def _is_dockers(owner: str) -> bool:
     """Docker names no containers, so each of its addresses has itself as owner."""
     try:
         parse_address(owner)
-    except UsageProblem:
+    except UsageError:
         return False
     return True
 

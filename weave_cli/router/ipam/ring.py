@@ -254,8 +254,8 @@ def merge_rings(
             ring.entries[index] = replace(entry, free=size)
     try:
         ring.check()
-    except RemoteProtocolError as problem:
-        raise RemoteProtocolError(f"Merge of incoming data causes: {problem}") from problem
+    except RemoteProtocolError as error:
+        raise RemoteProtocolError(f"Merge of incoming data causes: {error}") from error
     return MergedRing(ring, updated)
 
 

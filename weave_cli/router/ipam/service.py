@@ -14,7 +14,7 @@ import itertools
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import owner_name
@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 
 class AllocatorService:
-    """Refusals are RouterProblems with the text of Go routers; calls may wait for ever."""
+    """Refusals are RouterErrors with the text of Go routers; calls may wait for ever."""
 
     def __init__(
         self,
@@ -97,11 +97,11 @@ class AllocatorService:
                     now=self._clock(),
                 )
             )
-        except RouterProblem as problem:
+        except RouterError as error:
             if not offset:
                 raise
-            text = problem.message.replace(str(allocated), str(cidr))
-            raise RouterProblem(f"{text} (allocated as {format_address(allocated.address)})") from problem
+            text = error.message.replace(str(allocated), str(cidr))
+            raise RouterError(f"{text} (allocated as {format_address(allocated.address)})") from error
         return isinstance(end, Answered)
 
     async def wait_for_ring(self) -> bool:
@@ -173,7 +173,7 @@ class AllocatorService:
                 case Answered() | Cancelled():
                     future.set_result(event)
                 case Refused(reason=reason):
-                    future.set_exception(RouterProblem(reason))
+                    future.set_exception(RouterError(reason))
 
     def cancel_all(self) -> None:
         """The router ends: tell everybody who waits."""
@@ -226,7 +226,7 @@ def _is_address(ident: str) -> bool:
     """Is it the owner of an anonymous address, which is the address as text?"""
     try:
         parse_address(ident)
-    except UsageProblem:
+    except UsageError:
         return False
     return True
 

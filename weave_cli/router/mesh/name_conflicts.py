@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
-from weave_cli.base.errors import RemoteProtocolError, UsageProblem
+from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.addresses import is_ipv6
@@ -30,10 +30,10 @@ CONFLICTS_FEATURE: Final = "NameConflicts"
 EXPIRY_S: Final = 45.0
 #: News of a known conflict are passed on only if they make it last longer by this.
 _WORTH_TELLING_S: Final = 5.0
-_MOST_CONFLICTS: Final = 32
+_MAX_CONFLICTS: Final = 32
 #: Characters of a nickname that are told, so that all conflicts together fit the next limit.
-_MOST_OF_NICKNAME: Final = 64
-_MOST_BYTES: Final = 16_384
+_MAX_OF_NICKNAME: Final = 64
+_MAX_BYTES: Final = 16_384
 #: For every number in the news.
 _TOO_HIGH: Final = 1 << 64
 
@@ -41,7 +41,7 @@ _TOO_HIGH: Final = 1 << 64
 #: silence. If packets still arrive on it after this time, its router is alive, too.
 _PROOF_S: Final = 2.0
 _MARGIN_S: Final = 1.0
-_MOST_NEWCOMERS: Final = 256
+_MAX_NEWCOMERS: Final = 256
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,7 +85,7 @@ class DuplicateNameDetector:
         if silence is None or is_silent(*silence):
             return False
         waited_s = now - self._first_seen.setdefault((name, uid), now)
-        while len(self._first_seen) > _MOST_NEWCOMERS:
+        while len(self._first_seen) > _MAX_NEWCOMERS:
             del self._first_seen[next(iter(self._first_seen))]
         return None if waited_s < _PROOF_S else silence[0] < waited_s - _MARGIN_S
 
@@ -173,7 +173,7 @@ class NameConflicts(Gossiper):
             and seen > self._ended.get(conflict, 0.0)
         }
         self.current(now)
-        room = _MOST_CONFLICTS - len(self._seen.keys() - news.keys())
+        room = _MAX_CONFLICTS - len(self._seen.keys() - news.keys())
         news = dict(list(news.items())[:room])
         for conflict, seen in news.items():
             self._seen.pop(conflict, None)  # its copy may have restarted
@@ -195,14 +195,14 @@ def encode_conflicts(seen: Mapping[NameConflict, float], now: float) -> str:
     told = [
         {
             "name": format_peer_name(one.name),
-            "nickname": one.nickname[:_MOST_OF_NICKNAME],
+            "nickname": one.nickname[:_MAX_OF_NICKNAME],
             **_encode_address("original", one.original),
             **_encode_address("copy", one.copy),
             "since": one.since,
             "copyUid": one.copy_uid,
             "age": max(0, math.ceil(now - when)),
         }
-        for one, when in list(seen.items())[-_MOST_CONFLICTS:]
+        for one, when in list(seen.items())[-_MAX_CONFLICTS:]
     ]
     return json.dumps(told, separators=(",", ":"), ensure_ascii=False)
 
@@ -221,7 +221,7 @@ def _decode_address(ipv4: str, ipv6: object) -> str:
 
 def decode_conflicts(data: bytes, now: float) -> dict[NameConflict, float]:
     """Raises RemoteProtocolError."""
-    if len(data) > _MOST_BYTES:
+    if len(data) > _MAX_BYTES:
         raise RemoteProtocolError(f"message about name conflicts has {len(data)} bytes")
     try:
         told = json.loads(data)
@@ -253,8 +253,8 @@ def _read_all(told: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, f
                         since=since,
                         copy_uid=copy_uid,
                     )
-                except (UsageProblem, ValueError) as problem:
-                    raise RemoteProtocolError(f"malformed name conflict: {problem}") from None
+                except (UsageError, ValueError) as error:
+                    raise RemoteProtocolError(f"malformed name conflict: {error}") from None
                 yield conflict, now - age
             case _:
                 raise RemoteProtocolError(f"malformed name conflict: {one!r:.80}")

@@ -196,10 +196,10 @@ class MeshNode:
         try:
             self.check_introduction(features, address, outbound)
             self._admit(candidate, features, now, is_old_silent=is_old_silent)
-        except RemoteProtocolError as problem:
-            self._events.append(CloseConnection(conn_id, problem.message))
+        except RemoteProtocolError as error:
+            self._events.append(CloseConnection(conn_id, error.message))
             if outbound:
-                self._maker.refused(address, features.name, problem.message, now)
+                self._maker.refused(address, features.name, error.message, now)
         self._do_due_work(now)
 
     def _admit(
@@ -258,9 +258,9 @@ class MeshNode:
             return
         try:
             self._channels.receive(tag, payload, now)
-        except RemoteProtocolError as problem:
-            _log.warning("Bad message from %s: %s", format_peer_name(connection.remote), problem)
-            self._close(connection, problem.message, now)
+        except RemoteProtocolError as error:
+            _log.warning("Bad message from %s: %s", format_peer_name(connection.remote), error)
+            self._close(connection, error.message, now)
             self._collect(now)
         self._do_due_work(now)
 

@@ -17,7 +17,7 @@ HIGHEST_VERSION: Final = 2**64 - 1
 SHORT_IDS: Final = 4096
 
 #: Far more than a mesh has hosts, but a few malicious messages could name millions.
-MOST_PEERS: Final = 1 << 14
+MAX_PEERS: Final = 1 << 14
 
 
 class Link(NamedTuple):
@@ -114,7 +114,7 @@ class PeerTable:
         unread = [peer for peer in update if not self._has(peer)]
         mentioned = set[PeerName]().union(*(peer.linked for peer in unread))
         unknown = mentioned.union(peer.name for peer in unread) - self._peers.keys()
-        if len(self._peers) + len(unknown) > MOST_PEERS:
+        if len(self._peers) + len(unknown) > MAX_PEERS:
             raise RemoteProtocolError(f"topology update with {len(unknown)} new peers, too many for a mesh")
         improved: set[PeerName] = set()
         has_only_shortcuts = not unknown

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
-from weave_cli.base.errors import RemoteProtocolError, UsageProblem
+from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import Gossiper
 
@@ -62,7 +62,7 @@ def _decode(data: bytes) -> _Message:
                     return _Message(
                         {parse_peer_name(name): text[:_MAX_REASON_LENGTH] for name, text in peers.items()}
                     )
-    except (ValueError, RecursionError, UsageProblem):
+    except (ValueError, RecursionError, UsageError):
         pass
     raise RemoteProtocolError("malformed list of rejected peers")
 

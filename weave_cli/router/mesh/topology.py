@@ -39,12 +39,12 @@ _LONGEST_GAP_S: Final = 5.0
 #: For changes of who can be reached; Go routers always wait that long.
 _LONGEST_URGENT_GAP_S: Final = 1.0
 #: Further connections are announced when there was no new one for an interval, or else after this many.
-_MOST_GAPS: Final = 12
+_MAX_GAPS: Final = 12
 #: A round of such announcements is a message for each pair of peers. So the time between two rounds grows
 #: with the square of the mesh, in steps of so many peers: 3 s from 32 on, 108 s from 192 on.
 _PEERS_PER_STEP: Final = 32
 _ROUND_GAP_S: Final = 3.0
-_MOST_STEPS: Final = 6
+_MAX_STEPS: Final = 6
 #: When a host fails, all of its neighbours tell all of theirs. From so many neighbours on, lost connections
 #: are collected, as hosts often fail together; and rounds are further apart. Seconds per neighbour.
 _MANY_NEIGHBOURS: Final = 32
@@ -53,7 +53,7 @@ _LOSS_GAP_S: Final = 0.05
 #: While we pause between dials, routers have no time for rounds that are soon outdated. Further connections
 #: are then announced when there was no new one for so many pauses, or else after this many.
 _QUIET_PAUSES: Final = 4
-_MOST_PAUSES: Final = 500
+_MAX_PAUSES: Final = 500
 
 
 class TopologyData:
@@ -204,12 +204,12 @@ class TopologyUpdates:
         self._request(self._late_relays, now)
 
     def _request(self, work: Debouncer, now: float) -> None:
-        steps = min(len(self._peers) // _PEERS_PER_STEP, _MOST_STEPS)
+        steps = min(len(self._peers) // _PEERS_PER_STEP, _MAX_STEPS)
         pause_s = self._dial_pause_s()
         work.request(
             now,
             quiet_s=max(self._gap_s, _QUIET_PAUSES * pause_s),
-            longest_s=max(_MOST_GAPS * self._gap_s, _MOST_PAUSES * pause_s),
+            longest_s=max(_MAX_GAPS * self._gap_s, _MAX_PAUSES * pause_s),
             gap_s=_ROUND_GAP_S * steps**2,
         )
 

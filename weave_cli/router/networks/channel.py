@@ -13,7 +13,7 @@ from typing import Final
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
-from weave_cli.router.networks.definitions import MOST_NETWORKS, Definition, merge_definitions, next_version
+from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, merge_definitions, next_version
 from weave_cli.router.networks.news import NetworkNews, Presence, decode_news
 
 log = logging.getLogger(__name__)
@@ -78,7 +78,7 @@ class NetworkChannel(Gossiper):
     def has_room(self, name: str, now: float) -> bool:
         """Can a network of that name be made?"""
         self._expire(now)
-        return name in self._networks or len(self._networks) < MOST_NETWORKS
+        return name in self._networks or len(self._networks) < MAX_NETWORKS
 
     def _expire(self, now: float) -> None:
         """Forget the names of networks that nobody can bring back."""
@@ -138,7 +138,7 @@ class NetworkChannel(Gossiper):
 
     def _learn_networks(self, told: Mapping[str, Definition], now: float) -> dict[str, Definition]:
         for name in [name for name, one in told.items() if one.is_from_the_future(now)]:
-            if name not in self._ignored and len(self._ignored) < MOST_NETWORKS:
+            if name not in self._ignored and len(self._ignored) < MAX_NETWORKS:
                 self._ignored.add(name)
                 log.warning(
                     "ignoring network %s: its last change is dated more than a month ahead; "
@@ -152,7 +152,7 @@ class NetworkChannel(Gossiper):
             if not one.is_from_the_future(now) and (name in self._networks or not one.is_expired(now))
         }
         merged = merge_definitions(self._networks, told)
-        if len(merged) > MOST_NETWORKS:
+        if len(merged) > MAX_NETWORKS:
             log.warning("%d networks are known: others are not taken up", len(self._networks))
             merged = {name: one for name, one in merged.items() if name in self._networks}
         news = {name: one for name, one in merged.items() if self._networks.get(name) != one}

@@ -21,20 +21,20 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_subnet
 
 LARGEST_VERSION: Final = (1 << 63) - 1
 #: Names that a router knows, and names in a message, removed ones included. Earlier releases end the
 #: connection when a message has more.
-MOST_NETWORKS: Final = 1024
-#: Limit for received messages; names beyond MOST_NETWORKS are ignored.
-_MOST_TOLD: Final = 16 * MOST_NETWORKS
+MAX_NETWORKS: Final = 1024
+#: Limit for received messages; names beyond MAX_NETWORKS are ignored.
+_MAX_TOLD: Final = 16 * MAX_NETWORKS
 #: Seconds until the name of a removed network expires.
 TOMBSTONE_S: Final = 7 * 86400
 #: By how much clocks may differ. Nobody could change or remove a network whose version is from later.
 _CLOCK_MARGIN_S: Final = 30 * 86400
-_MOST_OPTIONS: Final = 8
+_MAX_OPTIONS: Final = 8
 _LONGEST_WORD: Final = 64
 
 #: Keys of the tables: networks with subnets in the allocation range, and others.
@@ -44,7 +44,7 @@ _OUTSIDE: Final = "networksOutside"
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}", re.ASCII)
 
 
-@lru_cache(maxsize=4 * MOST_NETWORKS)
+@lru_cache(maxsize=4 * MAX_NETWORKS)
 def read_subnet(text: str) -> Cidr:
     """The subnet of a definition. Each change of one network reads all of them."""
     return parse_subnet(text)
@@ -88,9 +88,9 @@ def next_version(now: float, above: int) -> int:
 
 
 def check_name(name: str) -> None:
-    """Raises UsageProblem for an invalid name."""
+    """Raises UsageError for an invalid name."""
     if not _NAME.fullmatch(name):
-        raise UsageProblem(
+        raise UsageError(
             f"invalid name of a network: {name!r:.80}", hint="Use up to 63 letters, digits, and . _ - inside."
         )
 
@@ -133,15 +133,15 @@ def encode_tables(definitions: Mapping[str, Definition]) -> dict[str, Any]:
 
 
 def decode_tables(tables: Mapping[str, Any]) -> dict[str, Definition]:
-    """Raises UsageProblem for malformed data."""
+    """Raises UsageError for malformed data."""
     inside, outside = (decode_definitions(tables.get(key, {})) for key in (_INSIDE, _OUTSIDE))
     return merge_definitions(inside, outside)
 
 
 def decode_definitions(table: Any) -> dict[str, Definition]:
-    """Raises UsageProblem for malformed data."""
-    if not isinstance(table, dict) or len(table) > _MOST_TOLD:
-        raise UsageProblem("definitions of networks that are no table")
+    """Raises UsageError for malformed data."""
+    if not isinstance(table, dict) or len(table) > _MAX_TOLD:
+        raise UsageError("definitions of networks that are no table")
     for name in table:
         check_name(name)
     return {name: _read(row) for name, row in table.items()}
@@ -164,7 +164,7 @@ def _read(row: Any) -> Definition:
                 is_removed=is_removed,
                 allocated_from=_read_part(row.get("allocatedFrom"), parse_subnet(subnet)),
             )
-    raise UsageProblem(f"a malformed definition of a network: {row!r:.80}")
+    raise UsageError(f"a malformed definition of a network: {row!r:.80}")
 
 
 def _read_part(text: Any, subnet: Cidr) -> str | None:
@@ -172,12 +172,12 @@ def _read_part(text: Any, subnet: Cidr) -> str | None:
         return None
     part = parse_subnet(text) if isinstance(text, str) else None
     if part is None or part.prefix_len != subnet.prefix_len:
-        raise UsageProblem(f"a network {subnet} whose addresses come from {text!r:.40}")
+        raise UsageError(f"a network {subnet} whose addresses come from {text!r:.40}")
     return str(part)
 
 
 def _are_words(options: dict[Any, Any]) -> bool:
-    return len(options) <= _MOST_OPTIONS and all(
+    return len(options) <= _MAX_OPTIONS and all(
         isinstance(word, str) and len(word) <= _LONGEST_WORD and word.isprintable()
         for pair in options.items()
         for word in pair

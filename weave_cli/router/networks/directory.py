@@ -11,14 +11,14 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import IPV6_OPTION, MTU_OPTION, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Fixed, check_assignable, parse_any_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu, derive_subnet6, parse_subnet6
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
-    MOST_NETWORKS,
+    MAX_NETWORKS,
     TOMBSTONE_S,
     Definition,
     check_name,
@@ -85,8 +85,8 @@ class NetworkDirectory:
         try:
             tables = {key: json.loads(text) for key, text in texts.items() if text is not None}
             self._channel.restore(decode_tables(tables))
-        except (ValueError, UsageProblem) as problem:
-            log.error("networks of an earlier life are lost: %s", problem)
+        except (ValueError, UsageError) as error:
+            log.error("networks of an earlier life are lost: %s", error)
 
     def save(self) -> None:
         """Store changed definitions, of ours or of others."""
@@ -112,7 +112,7 @@ class NetworkDirectory:
     async def create(
         self, name: str, subnet: Cidr | None, options: Mapping[str, str], *, is_internal: bool
     ) -> str:
-        """Create a network on all hosts. Raises UsageProblem if that is not possible.
+        """Create a network on all hosts. Raises UsageError if that is not possible.
 
         Returns what to do if its subnet had to be inside that of the automatic network; else the empty text.
         """
@@ -159,16 +159,16 @@ class NetworkDirectory:
         return self._around
 
     def _check_new(self, name: str) -> Cidr:
-        """Returns the allocation range. Raises UsageProblem if no network of that name can be made."""
+        """Returns the allocation range. Raises UsageError if no network of that name can be made."""
         check_name(name)
         if self._whole is None:
-            raise UsageProblem("networks of all hosts need the address allocator, which is switched off")
+            raise UsageError("networks of all hosts need the address allocator, which is switched off")
         known = self._channel.networks.get(name)
         if known is not None and not known.is_removed:
-            raise UsageProblem(f"network {name} exists already, with subnet {known.subnet}")
+            raise UsageError(f"network {name} exists already, with subnet {known.subnet}")
         if not self._channel.has_room(name, self._clock()):
-            raise UsageProblem(
-                f"cannot create network {name}: {MOST_NETWORKS} names are in use, those of removed networks"
+            raise UsageError(
+                f"cannot create network {name}: {MAX_NETWORKS} names are in use, those of removed networks"
                 f" included. These expire after {TOMBSTONE_S // 86400} days, once no host is away; until then"
                 " use the name of a removed network again"
             )
@@ -182,12 +182,12 @@ class NetworkDirectory:
             check_ipv6_mtu(mtu, "the MTU on this host", hint)
 
     def remove(self, name: str) -> None:
-        """Remove a network from all hosts. Raises UsageProblem that names hosts with containers on it."""
+        """Remove a network from all hosts. Raises UsageError that names hosts with containers on it."""
         known = self._channel.networks.get(name)
         if known is None or known.is_removed:
-            raise UsageProblem(f"there is no network {name}", hint="'weave network ls' lists them.")
+            raise UsageError(f"there is no network {name}", hint="'weave network ls' lists them.")
         if hosts := self._hosts(name):
-            raise UsageProblem(
+            raise UsageError(
                 f"network {name} has containers on {', '.join(hosts)}",
                 hint="Disconnect or remove them first.",
             )
@@ -202,19 +202,19 @@ class NetworkDirectory:
         return sorted(self._nickname_of(holder) or format_peer_name(holder) for holder in holders)
 
     def _place(self, subnet: Cidr, whole: Cidr, around: SubnetSurvey | None) -> Placement:
-        """A subnet that the user has chosen. Raises UsageProblem if it cannot be had."""
+        """A subnet that the user has chosen. Raises UsageError if it cannot be had."""
         is_inside = contains(whole, subnet)
         earlier = around.earlier if around else ()
         if not is_inside and (around is None or earlier or subnet.network.overlaps(whole.network)):
             need = f", as earlier releases of weave need (on {', '.join(earlier)})" if earlier else ""
-            raise UsageProblem(
+            raise UsageError(
                 f"subnet {subnet} is not inside the range {whole} that addresses are given out from{need}"
             )
         for other in self._living():
             if subnet.network.overlaps(read_subnet(other.subnet).network):
-                raise UsageProblem(f"subnet {subnet} overlaps with {other.subnet} of another network")
+                raise UsageError(f"subnet {subnet} overlaps with {other.subnet} of another network")
             if subnet.network.overlaps(other.reserved.network):
-                raise UsageProblem(
+                raise UsageError(
                     f"subnet {subnet} overlaps with {other.reserved}, which is reserved for the network"
                     f" with subnet {other.subnet}"
                 )
@@ -223,19 +223,19 @@ class NetworkDirectory:
         check_assignable([Fixed(Cidr(subnet.usable.start, subnet.prefix_len))])
         part = next(find_free_parts(whole, subnet.prefix_len, str(subnet), self._reserved()), None)
         if part is None:
-            raise UsageProblem(
+            raise UsageError(
                 f"the range {whole} has no free block of {1 << 32 - subnet.prefix_len} addresses for it",
                 hint="Choose a smaller subnet.",
             )
         return Placement(subnet, part)
 
     def _place6(self, given: str, subnet: Cidr) -> Cidr:
-        """The IPv6 subnet that the user has chosen, or one that goes with `subnet`. Raises UsageProblem."""
+        """The IPv6 subnet that the user has chosen, or one that goes with `subnet`. Raises UsageError."""
         subnet6 = parse_subnet6(given) if given else derive_subnet6(subnet)
         for other in self._living():
             text = dict(other.options).get(IPV6_OPTION)
             if text and subnet6.network.overlaps(parse_any_cidr(text).network):
-                raise UsageProblem(f"subnet {subnet6} overlaps with {text} of another network")
+                raise UsageError(f"subnet {subnet6} overlaps with {text} of another network")
         return subnet6
 
     def _choose(self, name: str, whole: Cidr, around: SubnetSurvey | None) -> Placement:
@@ -243,7 +243,7 @@ class NetworkDirectory:
         where the default subnet leaves room, else beside it.
         """
         if whole.prefix_len >= _CHOSEN_PREFIX_LEN:
-            raise UsageProblem(f"the range {whole} is too small to choose a subnet", hint="Give --subnet.")
+            raise UsageError(f"the range {whole} is too small to choose a subnet", hint="Give --subnet.")
         if self._default is not None and not contains(self._default, whole):
             # Avoid the default subnet.
             taken = [self._default, *self._reserved()]
@@ -253,7 +253,7 @@ class NetworkDirectory:
         parts = partial(find_free_parts, whole, _CHOSEN_PREFIX_LEN, name, self._reserved())
         first = next(parts(), None)
         if first is None:
-            raise UsageProblem(f"no free subnet is left in {whole}", hint="Give --subnet.")
+            raise UsageError(f"no free subnet is left in {whole}", hint="Give --subnet.")
         blocks = around.free_blocks if around and not around.earlier else ()
         return place_beside(whole, blocks, parts(), self.subnets()) or Placement(first)
 

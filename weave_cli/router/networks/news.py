@@ -16,11 +16,11 @@ from dataclasses import dataclass, field
 from itertools import islice, zip_longest
 from typing import Any, Final, Self
 
-from weave_cli.base.errors import RemoteProtocolError, UsageProblem
+from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.networks.definitions import (
     LARGEST_VERSION,
-    MOST_NETWORKS,
+    MAX_NETWORKS,
     Definition,
     decode_tables,
     encode_tables,
@@ -33,8 +33,8 @@ LARGEST_MESSAGE: Final = 16 << 20
 _PART_BYTES: Final = 4 << 20
 _ROW_BYTES: Final = 60
 _VNI_BYTES: Final = 9
-_MOST_PEERS: Final = 65_536
-_MOST_NETWORKS: Final = 65_536
+_MAX_PEERS: Final = 65_536
+_MAX_NETWORKS: Final = 65_536
 
 _PEER = re.compile(r"[0-9a-f]{12}", re.ASCII)
 _VNI = re.compile(r"[0-9a-f]{6}", re.ASCII)
@@ -72,13 +72,13 @@ class NetworkNews:
                 parts.append({})
                 size = 0
             parts[-1][name] = row
-        if len(parts) == 1 and len(self.networks) <= MOST_NETWORKS:
+        if len(parts) == 1 and len(self.networks) <= MAX_NETWORKS:
             return (self,)
         waiting = dict(self.networks)
         portions: list[dict[str, Definition]] = []
         while waiting:
-            portions.append(dict(islice(waiting.items(), MOST_NETWORKS)))
-            waiting = dict(islice(waiting.items(), MOST_NETWORKS, None))
+            portions.append(dict(islice(waiting.items(), MAX_NETWORKS)))
+            waiting = dict(islice(waiting.items(), MAX_NETWORKS, None))
         return [type(self)(part or {}, portion or {}) for part, portion in zip_longest(parts, portions)]
 
     def encode(self, now: float) -> bytes:
@@ -97,15 +97,15 @@ def decode_news(data: bytes) -> NetworkNews:
         raise RemoteProtocolError(f"news of networks of {len(data)} bytes")
     try:
         said = json.loads(data)
-    except (ValueError, RecursionError) as problem:
-        raise RemoteProtocolError(f"news of networks are no JSON: {problem}") from problem
+    except (ValueError, RecursionError) as error:
+        raise RemoteProtocolError(f"news of networks are no JSON: {error}") from error
     rows = said.get("peers", {}) if isinstance(said, dict) else None
-    if not isinstance(rows, dict) or len(rows) > _MOST_PEERS:
+    if not isinstance(rows, dict) or len(rows) > _MAX_PEERS:
         raise RemoteProtocolError("news of networks without a table of peers")
     try:
         networks = decode_tables(said)
-    except UsageProblem as problem:
-        raise RemoteProtocolError(f"news of networks: {problem}") from problem
+    except UsageError as error:
+        raise RemoteProtocolError(f"news of networks: {error}") from error
     return NetworkNews({_read_peer(key): _read_presence(row) for key, row in rows.items()}, networks)
 
 
@@ -118,7 +118,7 @@ def _read_peer(text: str) -> PeerName:
 def _read_presence(row: Any) -> Presence:
     match row:
         case [int(version), list(vnis)] if (
-            type(version) is int and 0 <= version <= LARGEST_VERSION and len(vnis) <= _MOST_NETWORKS
+            type(version) is int and 0 <= version <= LARGEST_VERSION and len(vnis) <= _MAX_NETWORKS
         ):
             if all(isinstance(vni, str) and _VNI.fullmatch(vni) for vni in vnis):
                 return Presence(version, frozenset(int(vni, 16) for vni in vnis))

@@ -18,7 +18,7 @@ from weave_cli.net.addresses import Cidr, Range, parse_cidr
 #: Where private networks have most room. Docker takes its own subnets from the other private ranges.
 _PRIVATE: Final = parse_cidr("10.0.0.0/8")
 _FIRST_BLOCK: Final = parse_cidr("10.48.0.0/12")
-_MOST_BLOCKS: Final = 16
+_MAX_BLOCKS: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ def list_blocks(whole: Cidr) -> tuple[Cidr, ...]:
     blocks = (
         Cidr(room.start + (start + at) % room.size, whole.prefix_len) for at in range(0, room.size, size)
     )
-    return tuple(islice((one for one in blocks if one != whole), _MOST_BLOCKS))
+    return tuple(islice((one for one in blocks if one != whole), _MAX_BLOCKS))
 
 
 def find_free_parts(whole: Cidr, prefix_len: int, seed: str, taken: Collection[Cidr]) -> Iterator[Cidr]:

@@ -12,7 +12,7 @@ from weave_cli.router_api.report.duplicate_addresses import make_key
 
 
 async def report_in_use(keys: Sequence[str]) -> dict[str, Any]:
-    """Raises HostProblem."""
+    """Raises HostError."""
     with explained("list the addresses of containers"):
         entries = await asyncio.to_thread(list_bridge_addresses)
     in_use = {make_key(entry.bridge, entry.cidr.address) for entry in entries}

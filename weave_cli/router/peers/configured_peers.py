@@ -15,7 +15,7 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
@@ -62,12 +62,10 @@ class ConfiguredPeers:
         self._unresolved = list(peers)
 
     async def begin(self, peers: Sequence[str]) -> None:
-        """Connect to the peers of the command line; raises UsageProblem for those without an address."""
+        """Connect to the peers of the command line; raises UsageError for those without an address."""
         found, problems = await self._look_up(peers)
         if problems:
-            raise UsageProblem(
-                "; ".join(problems), hint="Give peers as host[:port], with names that resolve."
-            )
+            raise UsageError("; ".join(problems), hint="Give peers as host[:port], with names that resolve.")
         self._connect(found, replace=False)
         self._unresolved.clear()
         self._save()
@@ -158,19 +156,19 @@ def has_name(text: str) -> bool:
 async def resolve_target(text: str) -> DirectTarget:
     """The target with its IP addresses, and its port when one was given (docs/protocol/mesh.md).
 
-    Raises UsageProblem: `invalid peer name "X", should be host[:port]`, or the resolver's reason.
+    Raises UsageError: `invalid peer name "X", should be host[:port]`, or the resolver's reason.
     """
     host, port_text = split_target(text)
     try:
         port = _parse_port(port_text) if port_text else 0
     except (OSError, ValueError):
-        raise UsageProblem(f'invalid peer name "{text}": unknown port {port_text}') from None
+        raise UsageError(f'invalid peer name "{text}": unknown port {port_text}') from None
     try:
         # Not the loop's own getaddrinfo: the router would end no sooner than a resolver that does not answer.
         return await in_thread(lambda: _look_up(text, host, port), "resolver")
-    except (OSError, UnicodeError) as problem:
-        reason = getattr(problem, "strerror", None) or str(problem)
-        raise UsageProblem(f"lookup {host}: {reason}") from problem
+    except (OSError, UnicodeError) as error:
+        reason = getattr(error, "strerror", None) or str(error)
+        raise UsageError(f"lookup {host}: {reason}") from error
 
 
 async def resolve_targets(texts: Sequence[str]) -> tuple[list[DirectTarget], list[str]]:
@@ -179,8 +177,8 @@ async def resolve_targets(texts: Sequence[str]) -> tuple[list[DirectTarget], lis
     async def resolve(text: str) -> DirectTarget | str:
         try:
             return await resolve_target(text)
-        except UsageProblem as problem:
-            return problem.message
+        except UsageError as error:
+            return error.message
 
     # All at once: a name server that does not answer takes its time for each.
     results = await asyncio.gather(*map(resolve, texts))

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from weave_cli import __version__
-from weave_cli.base.errors import UsageProblem, WeaveError
+from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.bridge import read_bridge
@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 #: How long peers may take to answer; Go routers never do.
 _PATIENCE_S: Final = 3.0
 #: Requests that are answered at the same time; more are ignored.
-_MOST_AT_A_TIME: Final = 8
+_MAX_AT_A_TIME: Final = 8
 
 #: The year 9999 in Unix seconds: no clock is beyond it, and NaN and infinity fail the comparison.
 _END_OF_TIME: Final = 253_402_300_800
@@ -69,10 +69,10 @@ class InquiryService(Gossiper):
     async def ask_all(self, want: str, about: Sequence[str] = ()) -> dict[PeerName, dict[str, Any] | None]:
         """The answer of each peer with `skewS`, its clock minus ours; None from those that do not answer.
 
-        Raises UsageProblem for an unknown request.
+        Raises UsageError for an unknown request.
         """
         if want not in self._handlers and want not in self._lookups:
-            raise UsageProblem(f"nobody can be asked for {want!r}")
+            raise UsageError(f"nobody can be asked for {want!r}")
         number = self._rng.randrange(1 << 52)
         data = encode_message(Question(number=number, want=want, about=tuple(about)))
         peers = list(self._list_peers())
@@ -96,14 +96,14 @@ class InquiryService(Gossiper):
             return {"problem": f"this router knows nothing of {want!r}"}
         try:
             return await handler()
-        except WeaveError as problem:
-            return {"problem": problem.message}
+        except WeaveError as error:
+            return {"problem": error.message}
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
         if isinstance(message, Answer):
             self._on_answer(source, message, now)
-        elif self._busy >= _MOST_AT_A_TIME:
+        elif self._busy >= _MAX_AT_A_TIME:
             log.info("too many questions at a time: one of %s is not answered", format_peer_name(source))
         else:
             self._busy += 1
@@ -134,7 +134,7 @@ class InquiryService(Gossiper):
 
 
 #: Maximum number of routes.
-_MOST_ROUTES: Final = 50
+_MAX_ROUTES: Final = 50
 
 
 async def tell_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
@@ -152,5 +152,5 @@ def _read(subnets: Collection[Cidr]) -> dict[str, Any]:
     return {
         "version": __version__,
         "mtu": None if bridge is None else bridge.mtu,
-        "overlappingRoutes": clashes[:_MOST_ROUTES],
+        "overlappingRoutes": clashes[:_MAX_ROUTES],
     }

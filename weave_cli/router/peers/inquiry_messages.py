@@ -22,7 +22,7 @@ FACTS: Final = "facts"
 RESPONDER: Final = "responder"
 SEEN: Final = "seen"
 
-_MOST_BYTES: Final = 32_768
+_MAX_BYTES: Final = 32_768
 _HIGHEST_NUMBER: Final = 1 << 53
 
 
@@ -49,14 +49,14 @@ def encode_message(message: Question | Answer) -> bytes:
         about = {"about": message.about} if message.about else {}
         return _encode({"ask": message.number, "want": message.want, **about})
     data = _encode({"answer": message.number, "content": dict(message.content)})
-    if len(data) <= _MOST_BYTES:
+    if len(data) <= _MAX_BYTES:
         return data
     return _encode({"answer": message.number, "content": {"problem": "the answer is too long"}})
 
 
 def decode_message(data: bytes) -> Question | Answer:
     """Raises RemoteProtocolError for anything else. An unknown `want` is a valid question."""
-    if len(data) > _MOST_BYTES:
+    if len(data) > _MAX_BYTES:
         raise RemoteProtocolError(f"inquiry of {len(data)} bytes")
     try:
         message = json.loads(data, parse_constant=_read_number, parse_float=_read_number)

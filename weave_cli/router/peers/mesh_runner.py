@@ -92,17 +92,17 @@ class MeshRunner:
                     earlier=self._find_earlier(features),
                     own_nickname=self._node.local_peer.nickname,
                 )
-        except RemoteProtocolError as problem:
-            self._refuse(link, str(problem))
+        except RemoteProtocolError as error:
+            self._refuse(link, str(error))
             return
         try:
             self._node.check_introduction(features, link.address, link.outbound)
-        except RemoteProtocolError as problem:
+        except RemoteProtocolError as error:
             if features.name == self._node.local_peer.name:
-                self._refuse(link, str(problem))
+                self._refuse(link, str(error))
             else:
                 # At once: it may be in another mesh, whose other hosts would soon dial us.
-                link.close(str(problem))
+                link.close(str(error))
             return
         if is_ipv6(link.remote_ip) and not sends_to_all(features.extra):  # which all routers of ours do
             link.close(_GO_WITHOUT_IPV6)
@@ -171,8 +171,8 @@ class MeshRunner:
             case _ if tag in CONTROL_TAGS:
                 try:
                     self._overlays.receive_control(link.number, tag, payload)
-                except RemoteProtocolError as problem:
-                    link.close(str(problem))
+                except RemoteProtocolError as error:
+                    link.close(str(error))
             case _:
                 log.info("->[%s]: ignoring a message with the unknown tag %d", link.address, tag)
 

@@ -24,7 +24,7 @@ _KEY: Final = "peer_contacts"
 #: Seconds that a refusal counts: hosts try again every minute or so.
 _REFUSAL_S: Final = 180.0
 #: Only for so many IP addresses, as anybody may connect.
-_MOST_REFUSALS: Final = 200
+_MAX_REFUSALS: Final = 200
 #: Seconds for which a host that fell silent is listed. Later it is missed only if it owns addresses.
 _SILENCE_S: Final = 3600.0
 #: Seconds by which a clock is set, not adjusted.
@@ -122,7 +122,7 @@ class PeerContacts:
         now, before = self.monotonic(), self._find_recent_refusal(ip)
         self._refusals.pop(ip, None)
         self._refusals[ip] = _Refusal(reason, before.first_at if before else now, now)
-        if len(self._refusals) > _MOST_REFUSALS:
+        if len(self._refusals) > _MAX_REFUSALS:
             del self._refusals[next(iter(self._refusals))]
 
     def set_silent(self, names: frozenset[PeerName]) -> None:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import HostProblem, LocalProtocolError
+from weave_cli.base.errors import HostError, LocalProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
 from weave_cli.daemon.timeouts import align_timer
@@ -122,8 +122,8 @@ class PeerLink(asyncio.Protocol):
         for tag, payload in messages:
             try:
                 self._wire.send(tag, payload, self._clock())
-            except LocalProtocolError as problem:
-                log.error("->[%s]: not sent: %s", self.address, problem)
+            except LocalProtocolError as error:
+                log.error("->[%s]: not sent: %s", self.address, error)
         self._flush()
 
     def round_trip_us(self) -> int | None:
@@ -297,7 +297,7 @@ class Transport:
         self._refusals = RateLimitedLog(log, logging.WARNING)
 
     async def listen(self, ipv6_problem: str = "") -> None:
-        """Accept peers; raises HostProblem naming the owner of the port. ipv6_problem: why only IPv4."""
+        """Accept peers; raises HostError naming the owner of the port. ipv6_problem: why only IPv4."""
         self._ipv6_problem = ipv6_problem
         own = self._introduction.host
         everywhere = ["0.0.0.0"] if ipv6_problem or not has_ipv6() else ["0.0.0.0", "::"]
@@ -309,13 +309,13 @@ class Transport:
                 backlog=128,
                 reuse_address=True,
             )
-        except OSError as problem:
+        except OSError as error:
             owner = find_listener("tcp", self._port)
-            raise HostProblem(
+            raise HostError(
                 f"cannot listen on TCP port {self._port} for peers: "
-                + (f"in use by {owner}" if owner else str(problem.strerror or problem)),
+                + (f"in use by {owner}" if owner else str(error.strerror or error)),
                 hint="Stop that program, or choose another port, the same on all hosts, with WEAVE_PORT.",
-            ) from problem
+            ) from error
 
     def dial(self, address: str, on_failure: Callable[[str, str], None]) -> None:
         """Try to connect to `ip:port`; on_failure(address, reason) unless a link came to be."""
@@ -408,9 +408,9 @@ class Transport:
                     family=family_of(host),
                     local_addr=(own, 0) if own else None,
                 )
-        except (OSError, ValueError, OverflowError) as problem:
+        except (OSError, ValueError, OverflowError) as error:
             # Not only OSError: addresses are what other peers say, and ports or names may be impossible.
-            reason = _dial_error(address, problem)
+            reason = _dial_error(address, error)
             if made:
                 made[0].close(reason)
             else:

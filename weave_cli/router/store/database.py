@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.net.addresses import Cidr, Range
@@ -59,7 +59,7 @@ _ADVICE: Final = {
 
 
 class Store:
-    """The open database; raises StoreProblem that names the file and what to do.
+    """The open database; raises StoreError that names the file and what to do.
 
     Saving only notes a change; reading returns what was committed. If a commit fails, the noted changes are
     kept for the next one, so no address is given out that is not on the disk.
@@ -82,12 +82,12 @@ class Store:
             path.parent.mkdir(parents=True, exist_ok=True)
             # The event loop is blocked meanwhile: better to fail soon if another router has the file.
             self._db = sqlite3.connect(path, isolation_level=None, timeout=1.0)
-        except (sqlite3.Error, OSError) as problem:
-            raise self._problem("open", problem) from problem
+        except (sqlite3.Error, OSError) as error:
+            raise self._problem("open", error) from error
         try:
             self._open()
             self._restore_from_copy()
-        except StoreProblem:
+        except StoreError:
             self._db.close()
             raise
 
@@ -186,8 +186,8 @@ class Store:
         if statements:
             try:
                 self._write(statements)
-            except StoreProblem as problem:
-                self._write_error = problem.message
+            except StoreError as error:
+                self._write_error = error.message
                 raise
         self._write_error = ""
         self._ring_on_disk = ring_on_disk
@@ -220,10 +220,10 @@ class Store:
             if self.is_new:
                 self._db.executescript(f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version={_VERSION}; COMMIT;")
             reserve_log(self._db, self._path)
-        except sqlite3.Error as problem:
-            raise self._problem("open", problem) from problem
+        except sqlite3.Error as error:
+            raise self._problem("open", error) from error
         if version not in (0, _VERSION):
-            raise StoreProblem(
+            raise StoreError(
                 f"{self._path} was written by another version of weave (format {version}, not {_VERSION})",
                 hint="Launch that version, or `weave reset` to start anew.",
             )
@@ -273,10 +273,10 @@ class Store:
             for sql, values in statements:
                 self._db.execute(sql, values)
             self._db.execute("COMMIT")
-        except sqlite3.Error as problem:
+        except sqlite3.Error as error:
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
-            raise self._problem("write", problem) from problem
+            raise self._problem("write", error) from error
 
     def _holdings(self) -> dict[str, OwnedAddresses]:
         """Owners and their addresses, in the order in which they were allocated."""
@@ -292,18 +292,18 @@ class Store:
         text = self.find_text(key)
         try:
             return None if text is None else int(text)
-        except ValueError as problem:
-            raise self._problem("read", problem) from problem
+        except ValueError as error:
+            raise self._problem("read", error) from error
 
     def _query(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
         try:
             return self._db.execute(sql, values).fetchall()
-        except sqlite3.Error as problem:
-            raise self._problem("read", problem) from problem
+        except sqlite3.Error as error:
+            raise self._problem("read", error) from error
 
-    def _problem(self, act: str, problem: Exception) -> StoreProblem:
+    def _problem(self, act: str, problem: Exception) -> StoreError:
         hints = (hint for words, hint in _ADVICE.items() if words in str(problem))
-        return StoreProblem(
+        return StoreError(
             f"cannot {act} {self._path}: {problem}",
             hint=next(hints, "See that the directory is there and can be written."),
         )

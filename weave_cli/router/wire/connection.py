@@ -135,8 +135,8 @@ class WireConnection:
         try:
             while self._advance(now):
                 pass
-        except RemoteProtocolError as problem:
-            self._close(str(problem), has_password=not isinstance(problem, PasswordMismatch))
+        except RemoteProtocolError as error:
+            self._close(str(error), has_password=not isinstance(error, PasswordMismatch))
 
     def receive_eof(self, now: float) -> None:
         """The remote has closed or reset the connection."""

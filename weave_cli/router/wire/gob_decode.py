@@ -106,8 +106,8 @@ class GobDecoder:
                 raise GobError("gob: message does not end with its value")
             self._end = len(self._data)
             return type_id >= 0, value
-        except (IndexError, RecursionError) as problem:
-            raise GobError("gob: message ends too early") from problem
+        except (IndexError, RecursionError) as error:
+            raise GobError("gob: message ends too early") from error
 
     def _top_value(self, type_id: int, kind: GobType) -> Any:
         sent = self._types.get(type_id)
@@ -306,8 +306,8 @@ def _read_type(data: bytes) -> tuple[_SentType, int]:
     decoder = GobDecoder(data)
     try:
         return decoder.read_type(), decoder.elements
-    except RecursionError as problem:
-        raise GobError("gob: message ends too early") from problem
+    except RecursionError as error:
+        raise GobError("gob: message ends too early") from error
 
 
 #: Programs send the same definitions in every stream.

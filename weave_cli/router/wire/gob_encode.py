@@ -118,7 +118,7 @@ def _begin_stream(kind: GobType) -> tuple[bytes, int]:
     """The beginning of a stream with one value, and its type's id; most messages are such streams."""
     known = _BEGINNINGS.get(id(kind))
     if known is None:
-        if len(_BEGINNINGS) >= _MOST_BEGINNINGS:
+        if len(_BEGINNINGS) >= _MAX_BEGINNINGS:
             _BEGINNINGS.clear()
         encoder, parts = GobEncoder(), list[bytes]()
         type_id = encoder.define(kind, parts)
@@ -128,7 +128,7 @@ def _begin_stream(kind: GobType) -> tuple[bytes, int]:
 
 
 #: The router has fewer such types; only tests make more.
-_MOST_BEGINNINGS: Final = 64
+_MAX_BEGINNINGS: Final = 64
 _BEGINNINGS: Final[dict[int, tuple[bytes, int, GobType]]] = {}
 
 

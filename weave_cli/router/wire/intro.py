@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.base.errors import PasswordMismatch, RemoteProtocolError, UsageProblem
+from weave_cli.base.errors import PasswordMismatch, RemoteProtocolError, UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -162,8 +162,8 @@ def _parse_public_key(text: str) -> bytes:
 def _parse_name(text: str) -> PeerName:
     try:
         name = parse_peer_name(text)
-    except UsageProblem as problem:
-        raise RemoteProtocolError(str(problem)) from problem
+    except UsageError as error:
+        raise RemoteProtocolError(str(error)) from error
     if name == UNKNOWN_PEER:
         raise RemoteProtocolError(f"peer calls itself nobody: {text}")
     return name

@@ -49,9 +49,9 @@ class Secret:
         """
         try:
             shared = bindings.crypto_box_beforenm(remote_public_key, self.private_key)
-        except CryptoError as problem:
+        except CryptoError as error:
             # One of the few points that give everybody the same shared key.
-            raise RemoteProtocolError("the peer's public key is none") from problem
+            raise RemoteProtocolError("the peer's public key is none") from error
         passwords = [one for one in (self.password, self.old_password) if one is not None]
         seals = [Seal(sha256(shared + one).digest(), initiator=initiator) for one in passwords]
         return ConnectionCipher(seals, initiator=initiator, peer_has_two=peer_has_two)
@@ -134,11 +134,11 @@ class Seal:
             message = bindings.crypto_secretbox_open(
                 sealed, _nonce(self._theirs, self._opened), self.session_key
             )
-        except CryptoError as problem:
+        except CryptoError as error:
             # The first message shows whether the passwords are equal; later ones can only be damaged.
             if self._opened:
-                raise RemoteProtocolError("Unable to decrypt TCP msg") from problem
-            raise PasswordMismatch(_MISMATCH) from problem
+                raise RemoteProtocolError("Unable to decrypt TCP msg") from error
+            raise PasswordMismatch(_MISMATCH) from error
         self._opened += 1
         return message
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.fakes.docker_client import FakeEngine
 from weave_cli.base import interrupts
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import Interrupted
 from weave_cli.cli.commands.docker_command import (
     DockerCommandFailed,
@@ -51,7 +51,7 @@ def test_exit_status_is_passed_on(docker: Path) -> None:
 
 def test_missing_docker_command_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(DockerProblem, match="cannot run docker"):
+    with pytest.raises(DockerError, match="cannot run docker"):
         run_detached(["busybox"], label="works.weave.run=1")
 
 

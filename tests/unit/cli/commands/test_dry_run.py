@@ -7,7 +7,7 @@ import pytest
 from tests.documents import read_document
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.router_http import FakeRouterApi
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands.dry_run import plan_takeover
@@ -45,7 +45,7 @@ def test_rmpeer_counts_addresses_of_unreachable_peers(settings: Settings) -> Non
 
 @pytest.mark.parametrize("peer", ["host2", name_of(2)])
 def test_rmpeer_refuses_reachable_peers(peer: str, settings: Settings) -> None:
-    with pytest.raises(RouterProblem, match=f"{peer} is in the mesh"):
+    with pytest.raises(RouterError, match=f"{peer} is in the mesh"):
         list(plan_takeover(settings, [peer], print))
 
 
@@ -61,7 +61,7 @@ def test_rmpeer_refuses_a_peer_that_only_has_another_password(api: FakeRouterApi
         }
     ]
     api.answers["GET /report"] = (200, json.dumps(report))
-    with pytest.raises(RouterProblem, match="host9 runs, and its addresses may be in use"):
+    with pytest.raises(RouterError, match="host9 runs, and its addresses may be in use"):
         list(plan_takeover(settings, ["host9"], print))
 
 

@@ -9,7 +9,7 @@ from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi
 from weave_cli.attach import address_claims
 from weave_cli.base import lock
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import expose as command
 from weave_cli.deploy import preflight
@@ -162,16 +162,16 @@ def test_hide_tells_of_addresses_that_were_not_there(bridge: Bridge) -> None:
 
 
 def test_subnet_needs_a_router(bridge: Bridge) -> None:
-    with pytest.raises(RouterProblem):
+    with pytest.raises(RouterError):
         expose(DOWN, "10.2.1.1/24 net:default")
-    with pytest.raises(RouterProblem):
+    with pytest.raises(RouterError):
         hide(DOWN)
     assert bridge.cidrs == []
 
 
 def test_failed_expose_is_undone(bridge: Bridge, api: FakeRouterApi) -> None:
     api.answers["POST /expose/10.32.0.1/12"] = (500, "unable to expose: no\n")
-    with pytest.raises(RouterProblem, match="unable to expose: no"):
+    with pytest.raises(RouterError, match="unable to expose: no"):
         expose(api.address, "10.2.1.1/24 net:default")
     assert {
         "DELETE /expose/10.2.1.1/24",
@@ -184,14 +184,14 @@ def test_failed_expose_is_undone(bridge: Bridge, api: FakeRouterApi) -> None:
 def test_failed_expose_keeps_earlier_addresses(bridge: Bridge, api: FakeRouterApi) -> None:
     bridge.cidrs = [parse_cidr("10.32.0.1/12")]
     api.answers["PUT /ip/weave:expose/10.2.1.1/24"] = (400, "Unable to claim: taken\n")
-    with pytest.raises(RouterProblem, match="taken"):
+    with pytest.raises(RouterError, match="taken"):
         expose(api.address, "net:default 10.2.1.1/24")
     assert not any("10.32.0.1" in request for request in asked(api) if request.startswith("DELETE"))
 
 
 def test_subnet_needs_address_allocation(bridge: Bridge, api: FakeRouterApi) -> None:
     api.answers.clear()
-    with pytest.raises(UsageProblem, match="IP address allocation must be enabled"):
+    with pytest.raises(UsageError, match="IP address allocation must be enabled"):
         expose(api.address)
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import hidden
 from weave_cli.cli.commands.hidden import attach_bridge, find_bridge_type
@@ -35,11 +35,11 @@ def test_bridge_type_is_found_from_devices(
 def test_mixed_bridges_are_an_error(tmp_path: Path, present: tuple[str, ...]) -> None:
     for name in present:
         (tmp_path / name).mkdir(parents=True)
-    with pytest.raises(HostProblem, match="Inconsistent bridge state"):
+    with pytest.raises(HostError, match="Inconsistent bridge state"):
         find_bridge_type(devices=tmp_path)
 
 
 def test_bridge_with_a_long_name_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hidden, "root_session", lambda: nullcontext((read_settings({}), FakeReporter())))
-    with pytest.raises(UsageProblem, match="br-0123456789ab"):
+    with pytest.raises(UsageError, match="br-0123456789ab"):
         attach_bridge(["br-0123456789ab"], standalone_mode=False)

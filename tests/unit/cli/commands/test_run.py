@@ -12,7 +12,7 @@ from tests.fakes.reporter import FakeReporter
 from weave_cli.attach import dns
 from weave_cli.attach.container import AttachOptions, OnFailure
 from weave_cli.attach.hosts_file import ExtraHost
-from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import docker_command
@@ -102,7 +102,7 @@ def test_without_dns_passes_no_dns_options(attached: Attached) -> None:
 
 
 def test_invalid_add_host_starts_nothing(attached: Attached) -> None:
-    with pytest.raises(UsageProblem, match="add-host"):
+    with pytest.raises(UsageError, match="add-host"):
         weave("run --add-host busybox")
     assert (attached.docker, attached.asked) == ([], [])
 
@@ -128,7 +128,7 @@ def test_start_attaches_the_container(attached: Attached, engine: FakeEngine) ->
     weave("start idle")
     assert engine.calls == ["start idle"]
     assert attached.asked == [("idle", specs, AttachOptions())]
-    with pytest.raises(DockerProblem, match=r"^Error: No such container: nobody$"):
+    with pytest.raises(DockerError, match=r"^Error: No such container: nobody$"):
         weave("start nobody")
 
 

@@ -16,7 +16,7 @@ from pytest_mock import MockerFixture
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import FakeRouterApi
 from weave_cli import __version__
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks import containers, daemons, docker, host, plugin
 from weave_cli.cli.doctor.checks.access import check_access
@@ -84,9 +84,9 @@ def test_kernel(release: str, refusals: dict[str, str | None], expected: list[st
     [
         ({}, "127.0.0.1", "10.2.1.0/24", []),
         ({}, "127.0.0.1", "10.32.1.0/24", ["docker.range warning"]),
-        ({"docker_problem": DockerProblem("gone")}, "127.0.0.1", "", ["docker.answers failure"]),
+        ({"docker_problem": DockerError("gone")}, "127.0.0.1", "", ["docker.answers failure"]),
         (
-            {"docker_problem": DockerProblem("gone")},
+            {"docker_problem": DockerError("gone")},
             None,
             "",
             ["docker.answers failure", "docker.bridge note"],

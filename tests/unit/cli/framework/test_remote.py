@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework import remote
 from weave_cli.deploy.helper_request import HelperRequest
@@ -73,13 +73,13 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
     engine: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse() -> str:
-        raise HostProblem("cannot make the image from cpython on darwin")
+        raise HostError("cannot make the image from cpython on darwin")
 
     monkeypatch.setattr(remote, "content_id", refuse)
     engine.images = {"sha256:theirs": "weave-cli%3A"}
     assert engine.send(needs_host=True) == ["sha256:theirs"]
     engine.images = {}
-    with pytest.raises(HostProblem, match="lacks image weave-cli") as caught:
+    with pytest.raises(HostError, match="lacks image weave-cli") as caught:
         engine.send(needs_host=True)
     assert "weave setup" in (caught.value.hint or "")
 
@@ -87,5 +87,5 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
 def test_other_architecture_is_refused() -> None:
     remote.check_architecture("amd64", "x86_64")
     remote.check_architecture("", "x86_64")
-    with pytest.raises(HostProblem, match="for amd64, but Docker runs on arm64"):
+    with pytest.raises(HostError, match="for amd64, but Docker runs on arm64"):
         remote.check_architecture("arm64", "x86_64")

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from weave_cli.base import interrupts, lock
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.cli.framework import session
 from weave_cli.engine import client
 
@@ -43,7 +43,7 @@ def test_session_holds_the_host_lock(steps: list[str]) -> None:
 
 def test_root_is_checked_first(steps: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    with pytest.raises(HostProblem, match="root") as caught, session.exclusive_session():
+    with pytest.raises(HostError, match="root") as caught, session.exclusive_session():
         pass
     assert "sudo" in (caught.value.hint or "")
     assert steps == []
@@ -51,7 +51,7 @@ def test_root_is_checked_first(steps: list[str], monkeypatch: pytest.MonkeyPatch
 
 def test_other_operating_systems_are_refused(steps: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(platform, "system", lambda: "Darwin")
-    with pytest.raises(HostProblem, match="Darwin"), session.exclusive_session():
+    with pytest.raises(HostError, match="Darwin"), session.exclusive_session():
         pass
     assert steps == []
 

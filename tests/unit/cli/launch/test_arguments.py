@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.router_http import FakeRouterApi
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands.ps import AttachedInterface
@@ -304,7 +304,7 @@ def test_status_shows_the_plugin_without_a_router(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
     monkeypatch.setattr("weave_cli.deploy.plugin_sockets.is_plugin_listening", lambda: True)
     monkeypatch.setattr(
-        router_call, "explain_unreachable", lambda *_: RouterProblem("weave container is not present.")
+        router_call, "explain_unreachable", lambda *_: RouterError("weave container is not present.")
     )
     assert root.run(["status"]) == 1
     assert capsys.readouterr() == (

@@ -12,7 +12,7 @@ from tests.fakes.docker_client import FakeContainer, FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import launch, stop, supervisors
@@ -180,7 +180,7 @@ def test_crashed_router_is_reported_with_its_log_and_removed(
         container.restart_count, container.log = 1, "one\nERRO: no such device"
 
     engine.on_start = die
-    with pytest.raises(DockerProblem, match="no such device"):
+    with pytest.raises(DockerError, match="no such device"):
         _launch(engine, settings)
     assert engine.containers == {}
 
@@ -191,7 +191,7 @@ def test_crashed_plugin_undoes_the_router_launch(engine: FakeEngine, settings: S
             container.status = "exited"
 
     engine.on_start = die
-    with pytest.raises(DockerProblem, match="weaveplugin died"):
+    with pytest.raises(DockerError, match="weaveplugin died"):
         _launch(engine, settings)
     assert engine.containers == {}
 
@@ -212,7 +212,7 @@ def test_router_timeout_is_an_error(
     api.answers["GET /status"] = (503, "not yet")
     monkeypatch.setattr(supervisors.Containers, "limit_s", 0)
     engine.on_start = lambda container: setattr(container, "log", "INFO: waiting")
-    with pytest.raises(DockerProblem, match="not ready after 0 s; last log lines:\n  INFO: waiting"):
+    with pytest.raises(DockerError, match="not ready after 0 s; last log lines:\n  INFO: waiting"):
         _launch(engine, settings)
     assert engine.containers == {}
 
@@ -236,7 +236,7 @@ def test_plugin_starts_without_address_allocation(
     engine.on_start = None
     if not has_allocator:
         api.answers["GET /ipinfo/defaultsubnet"] = (404, "404 page not found")
-    with pytest.raises(DockerProblem, match="weaveplugin was not ready") if has_allocator else nullcontext():
+    with pytest.raises(DockerError, match="weaveplugin was not ready") if has_allocator else nullcontext():
         _launch(engine, settings)
 
 
@@ -274,7 +274,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
     file.write_text("s3cret")
     file.chmod(0o644)
     engine.add_ours("weave", status="exited")
-    with pytest.raises(UsageProblem, match="open to others"):
+    with pytest.raises(UsageError, match="open to others"):
         launch.launch(
             engine.client,
             settings,
@@ -294,7 +294,7 @@ def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, sett
 
 def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Settings) -> None:
     elsewhere = replace(settings, docker_bridge="no-such-device")
-    with pytest.raises(UsageProblem, match="no-such-device"):
+    with pytest.raises(UsageError, match="no-such-device"):
         launch.launch(engine.client, elsewhere, LaunchOptions(), FakeReporter(), "router")
     launch.launch(engine.client, elsewhere, LaunchOptions(no_dns=True), FakeReporter(), "router")
     assert "weave" in engine.containers
@@ -408,7 +408,7 @@ def test_mistyped_peer_starts_nothing(
     engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, peer: str, says: str
 ) -> None:
     _fail_lookups(monkeypatch, socket.EAI_NONAME)
-    with pytest.raises(UsageProblem, match=says):
+    with pytest.raises(UsageError, match=says):
         launch.launch(engine.client, settings, LaunchOptions(peers=(peer,)), FakeReporter(), "router")
     assert engine.calls == []
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.passwords import choose_password, read_passwords_elsewhere
@@ -53,14 +53,14 @@ def test_file_counts_before_the_environment(file: str) -> None:
 
 
 def test_two_passwords_at_once_are_refused(file: str) -> None:
-    with pytest.raises(UsageProblem, match="contradict each other"):
+    with pytest.raises(UsageError, match="contradict each other"):
         choose_password(LaunchOptions(password_file=(file,), password="x"), NOTHING, FakeReporter())
 
 
 def test_standard_input_is_a_file_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(b"from a pipe\n")))
     assert choose_password(LaunchOptions(password_file=("-",)), NOTHING, FakeReporter()) == b"from a pipe"
-    with pytest.raises(UsageProblem, match="standard input is empty"):
+    with pytest.raises(UsageError, match="standard input is empty"):
         choose_password(LaunchOptions(password_file=("-",)), NOTHING, FakeReporter())
 
 
@@ -112,5 +112,5 @@ def test_two_passwords_reach_another_machine(
 
 
 def test_three_passwords_are_refused(file: str) -> None:
-    with pytest.raises(UsageProblem, match="given 3 times, but a host has two passwords at most"):
+    with pytest.raises(UsageError, match="given 3 times, but a host has two passwords at most"):
         choose_password(LaunchOptions(password_file=(file,) * 3), NOTHING, FakeReporter())

@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.docker_client import FakeEngine
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import DockerProblem, HostProblem, UsageProblem
+from weave_cli.base.errors import DockerError, HostError, UsageError
 from weave_cli.base.plan import carry_out
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
@@ -72,7 +72,7 @@ def test_it_listens_as_the_user_reaches_docker(
 
 @pytest.mark.parametrize("place", ["unix://weave.sock", "http://a:1", "tcp://0.0.0.0", "tcp://h:0", "x"])
 def test_wrong_places_are_refused_before_anything_is_made(engine: FakeEngine, place: str) -> None:
-    with pytest.raises(UsageProblem, match=f"cannot listen on {place}"):
+    with pytest.raises(UsageError, match=f"cannot listen on {place}"):
         _launch(engine, LaunchOptions(listen=(place,)))
 
     assert engine.calls == []
@@ -83,7 +83,7 @@ def test_port_of_another_program_is_refused_with_its_name(
 ) -> None:
     monkeypatch.setattr(preflight, "find_listener", lambda *_: "nginx (pid 7)")
 
-    with pytest.raises(HostProblem, match=r"0\.0\.0\.0:80/tcp for the proxy: in use by nginx \(pid 7\)"):
+    with pytest.raises(HostError, match=r"0\.0\.0\.0:80/tcp for the proxy: in use by nginx \(pid 7\)"):
         _launch(engine, LaunchOptions(listen=("tcp://:80",)))
 
     assert engine.calls == []
@@ -102,7 +102,7 @@ def test_second_launch_and_foreign_containers_are_refused(engine: FakeEngine) ->
 def test_nothing_is_left_of_one_that_dies(engine: FakeEngine) -> None:
     engine.on_start = lambda container: setattr(container, "status", "exited")
 
-    with pytest.raises(DockerProblem, match="weaveproxy died"):
+    with pytest.raises(DockerError, match="weaveproxy died"):
         _launch(engine)
 
     assert "weaveproxy" not in engine.containers

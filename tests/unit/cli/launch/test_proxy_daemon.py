@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import HostProblem, UsageProblem
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.proxy import choose_tls, find_usual_places
 from weave_cli.cli.launch.proxy_daemon import DaemonApi, interpret, read_daemon
@@ -112,14 +112,14 @@ def test_configuration_that_cannot_be_read_is_not_taken_for_no_tls(
     else:
         path.write_text(content)
 
-    with pytest.raises(HostProblem, match=f"cannot read {path}, which says how Docker protects"):
+    with pytest.raises(HostError, match=f"cannot read {path}, which says how Docker protects"):
         interpret(_server(f"--config-file={path}"))
 
 
 def test_configuration_newer_than_docker_is_not_believed(tmp_path: Path) -> None:
     (tmp_path / "daemon.json").write_text("{}")
 
-    with pytest.raises(HostProblem, match="was changed after Docker had started") as told:
+    with pytest.raises(HostError, match="was changed after Docker had started") as told:
         interpret(replace(_server(f"--config-file={tmp_path}/daemon.json"), age_s=60))
     assert "--tlsverify" in str(told.value.hint)
 
@@ -127,7 +127,7 @@ def test_configuration_newer_than_docker_is_not_believed(tmp_path: Path) -> None
 def test_another_process_is_not_taken_for_docker(tmp_path: Path) -> None:
     path = str(tmp_path / "docker.sock")
     settings = read_settings({"DOCKER_HOST": f"unix://{path}"})
-    with pytest.raises(HostProblem, match="a process that cannot be seen answers"):
+    with pytest.raises(HostError, match="a process that cannot be seen answers"):
         read_daemon(settings)
     with socket.socket(socket.AF_UNIX) as opened:
         opened.bind(path)
@@ -138,7 +138,7 @@ def test_another_process_is_not_taken_for_docker(tmp_path: Path) -> None:
         assert (found.pid, found.directory) == (os.getpid(), str(Path.cwd()))
         assert found.environment["PATH"] == os.environ["PATH"]
         assert 0 < found.age_s < time.clock_gettime(time.CLOCK_BOOTTIME)
-        with pytest.raises(HostProblem, match=rf"\(pid {os.getpid()}\) answers at {path}, not dockerd"):
+        with pytest.raises(HostError, match=rf"\(pid {os.getpid()}\) answers at {path}, not dockerd"):
             read_daemon(settings)
 
 
@@ -186,7 +186,7 @@ def test_certificates_alone_do_not_make_it_less_strict_than_docker(tmp_path: Pat
 def test_tls_fails_without_files(tmp_path: Path) -> None:
     settings = read_settings({"DOCKER_CERT_PATH": str(tmp_path)})
 
-    with pytest.raises(UsageProblem, match=r"no file .*/cert\.pem"):
+    with pytest.raises(UsageError, match=r"no file .*/cert\.pem"):
         choose_tls(LaunchOptions(tlsverify=True), settings)
 
 

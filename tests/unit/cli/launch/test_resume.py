@@ -8,7 +8,7 @@ import pytest
 
 from tests.fakes.docker_client import FakeEngine, FakeImage
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.plan import carry_out
 from weave_cli.base.settings import Settings, read_settings
@@ -124,6 +124,6 @@ def test_resumer_changes_nothing_if_an_image_was_removed(
 ) -> None:
     stop_all(engine, settings)
     engine.images.clear()
-    with pytest.raises(DockerProblem, match="its image was removed"):
+    with pytest.raises(DockerError, match="its image was removed"):
         start_resumer()
     assert list(engine.containers) == ["weave"]

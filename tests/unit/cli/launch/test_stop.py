@@ -15,7 +15,7 @@ from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import DockerProblem, RouterProblem
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL
 from weave_cli.base.plan import Step, carry_out, removal
 from weave_cli.base.settings import Settings, read_settings
@@ -233,7 +233,7 @@ def test_dry_run_of_reset_lists_everything(
     assert rehearse(plan_reset, engine, settings, force=False) == everything
     network.attached["1"] = "web"
     engine.add_container("db", status="exited", member_of=network.id)
-    with pytest.raises(DockerProblem, match="network weave: web, db "):
+    with pytest.raises(DockerError, match="network weave: web, db "):
         rehearse(plan_reset, engine, settings, force=False)
     assert rehearse(plan_reset, engine, settings, force=True) == [
         "remove container weaveplugin",
@@ -280,7 +280,7 @@ def test_reset_of_nothing_is_silent(engine: FakeEngine, settings: Settings, api:
 
 def test_reset_with_a_stopped_router_needs_force(engine: FakeEngine, settings: Settings) -> None:
     engine.add_ours("weave", status="exited")
-    with pytest.raises(RouterProblem, match="cannot leave"):
+    with pytest.raises(RouterError, match="cannot leave"):
         apply(plan_reset, engine, settings, force=False)
     assert engine.calls == []
     apply(plan_reset, engine, settings, force=True)
@@ -348,7 +348,7 @@ def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
     engine.add_network("weave", "weavemesh", {"abc": "web"})
     red = engine.add_network("red", "weave")
     engine.add_container("db", status="exited", member_of=red.id)
-    with pytest.raises(DockerProblem) as refused:
+    with pytest.raises(DockerError) as refused:
         apply(plan_reset, engine, settings, force=False)
     assert refused.value.code == Code.CONTAINERS_ATTACHED
     assert refused.value.message.splitlines()[1:] == ["  network weave: web", "  network red: db (stopped)"]
@@ -367,7 +367,7 @@ def test_reset_continues_after_a_docker_restart(
     engine.add_ours("weave")
     engine.add_ours("weaveplugin")
     engine.pings = iter([False, False, False])
-    failures = iter([DockerProblem("cannot stop container: connection refused")])
+    failures = iter([DockerError("cannot stop container: connection refused")])
     stop_container = own_containers.stop_container
 
     def stop(client: Docker, name: str) -> None:
@@ -386,9 +386,9 @@ def test_reset_fails_if_docker_stays_down(engine: FakeEngine) -> None:
     retry = DockerRetry(engine.client, FakeReporter(), limit_s=0.3)
 
     def fail() -> None:
-        raise DockerProblem("cannot remove volume: connection refused")
+        raise DockerError("cannot remove volume: connection refused")
 
-    with pytest.raises(DockerProblem, match="connection refused"):
+    with pytest.raises(DockerError, match="connection refused"):
         retry.run(fail)
 
 
@@ -401,10 +401,10 @@ def test_hanging_docker_uses_up_the_time_limit(engine: FakeEngine, monkeypatch: 
         return False
 
     def fail() -> None:
-        raise DockerProblem("cannot remove volume: Docker did not answer")
+        raise DockerError("cannot remove volume: Docker did not answer")
 
     monkeypatch.setattr(docker_retry, "is_reachable", hang)
     monkeypatch.setattr(docker_retry, "_POLL_S", 0)
-    with pytest.raises(DockerProblem, match="did not answer"):
+    with pytest.raises(DockerError, match="did not answer"):
         DockerRetry(engine.client, FakeReporter(), limit_s=0.05).run(fail)
     assert len(asked) == 2

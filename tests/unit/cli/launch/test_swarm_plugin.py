@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.docker_client import FakeEngine, FakePlugin
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.plan import carry_out
 from weave_cli.base.settings import Settings, read_settings
@@ -46,7 +46,7 @@ def launch(engine: FakeEngine, settings: Settings, log_level: str | None = None)
 
 def test_launch_without_swarm_is_refused(engine: FakeEngine, settings: Settings) -> None:
     engine.is_in_swarm = False
-    with pytest.raises(DockerProblem, match="not part of a swarm") as caught:
+    with pytest.raises(DockerError, match="not part of a swarm") as caught:
         launch(engine, settings)
     assert "docker swarm init" in (caught.value.hint or "")
     assert engine.calls == []
@@ -85,10 +85,10 @@ def test_plugin_that_cannot_be_enabled_is_removed(
     engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_: object) -> None:
-        raise DockerProblem("cannot enable plugin weave:swarm: dial unix")
+        raise DockerError("cannot enable plugin weave:swarm: dial unix")
 
     monkeypatch.setattr(operation, "enable_managed", refuse)
-    with pytest.raises(DockerProblem, match="dial unix") as caught:
+    with pytest.raises(DockerError, match="dial unix") as caught:
         launch(engine, settings)
     assert "weave launch-plugin --managed" in (caught.value.hint or "")
     assert engine.plugins == {}

@@ -14,7 +14,7 @@ from tests.fakes.router_http import FakeRouterApi
 from tests.vectors.load import load
 from weave_cli.attach import container as operation_attach
 from weave_cli.attach import dns
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root, setup
 from weave_cli.cli.commands import attach, expose
@@ -160,7 +160,7 @@ def test_status_without_router_tells_of_the_plugin(
     api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Written
 ) -> None:
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
-    monkeypatch.setattr("weave_cli.deploy.router_call.explain_unreachable", lambda *_: RouterProblem("gone"))
+    monkeypatch.setattr("weave_cli.deploy.router_call.explain_unreachable", lambda *_: RouterError("gone"))
     document = _answer(["status"], capsys, status=1)
     assert document["data"]["router"] is None and document["data"]["plugin"] == {
         "driver": "weave",

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.interrupts import Interrupted
 from weave_cli.cli import root
 from weave_cli.cli.commands import ps
@@ -31,7 +31,7 @@ def test_text_goes_out_at_once_and_as_it_is(capsys: Output_) -> None:
     output.show("line")
     output.tell("note")
     output.answer("Kind", {"never": "seen"}, text="no newline")
-    output.fail(RouterProblem("it failed", hint="Do this."))
+    output.fail(RouterError("it failed", hint="Do this."))
     assert capsys.readouterr() == ("line\nno newline", "note\nit failed\nDo this.\n")
     output.finish()
     assert capsys.readouterr() == ("", "")
@@ -43,7 +43,7 @@ def test_document_has_all_of_it_and_comes_at_the_end(capsys: Output_) -> None:
     output.tell("note")
     output.tell("waited", NoticeCode.WAITING)
     output.answer("Kind", {"letter": "ü"}, text="unseen")
-    output.fail(RouterProblem("it failed", hint="Do this.", code=Code.ROUTER_STOPPED))
+    output.fail(RouterError("it failed", hint="Do this.", code=Code.ROUTER_STOPPED))
     assert capsys.readouterr() == ("", "")
     output.finish()
     found = _document(capsys)

@@ -11,7 +11,7 @@ import pytest
 from docker.errors import ImageNotFound
 
 from tests.fakes.docker_client import refusal
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import image_name
 from weave_cli.deploy.image import builder, recipe
 from weave_cli.deploy.image.builder import build_image, find_image, parse_import_answer, quote, restore_image
@@ -118,7 +118,7 @@ def test_image_says_of_what_it_is_to_commands_in_it(
     monkeypatch.setattr(recipe, "CONTENT_FILE", str(tmp_path / "content"))
     (tmp_path / "content").write_text("c0ffee\n")
     assert recipe.content_id() == "c0ffee"
-    with pytest.raises(DockerProblem, match="was removed while"):
+    with pytest.raises(DockerError, match="was removed while"):
         build_image(engine.client, lambda text: None)
 
 
@@ -148,13 +148,13 @@ def test_image_before_goes_unless_somebody_has_it(
 def test_refusal_in_the_answer_is_an_error(engine: FakeImages) -> None:
     engine.add("of another installation")
     engine.error = "no space left on device"
-    with pytest.raises(DockerProblem, match="no space left on device"):
+    with pytest.raises(DockerError, match="no space left on device"):
         build_image(engine.client, lambda text: None)
     assert engine.removed == []
 
 
 def test_empty_answer_is_an_error() -> None:
-    with pytest.raises(DockerProblem, match="answered nothing"):
+    with pytest.raises(DockerError, match="answered nothing"):
         parse_import_answer("")
 
 
@@ -167,7 +167,7 @@ def test_empty_answer_is_an_error() -> None:
     ],
 )
 def test_error_in_the_answer_is_told_however_it_comes(line: str, reason: str) -> None:
-    with pytest.raises(DockerProblem, match=f"cannot import the image: .*{reason}"):
+    with pytest.raises(DockerError, match=f"cannot import the image: .*{reason}"):
         parse_import_answer(f'{{"status":"Importing"}}\n{line}\n')
 
 

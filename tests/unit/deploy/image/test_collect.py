@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import collect, installation
 from weave_cli.deploy.image.collect import FileTree, collect_tree
 from weave_cli.deploy.image.libraries import Found
@@ -72,7 +72,7 @@ def test_interpreter_without_its_library_is_refused(monkeypatch: pytest.MonkeyPa
     python = installation.find_interpreter().resolve()
     lacking = Found(paths=frozenset(), missing={"libnowhere.so.1": python})
     monkeypatch.setattr(collect, "find_libraries", lambda *_: lacking)
-    with pytest.raises(HostProblem, match=r"libnowhere\.so\.1"):
+    with pytest.raises(HostError, match=r"libnowhere\.so\.1"):
         collect_tree()
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import installation, recipe
 from weave_cli.deploy.image.installation import (
     find_distributions,
@@ -77,7 +77,7 @@ def test_older_packages_have_requirements_in_a_file_of_their_own(tmp_path: Path)
 
 def test_source_tree_without_installation_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "_OURSELVES", "weave-cli-that-nobody-installed")
-    with pytest.raises(HostProblem) as caught:
+    with pytest.raises(HostError) as caught:
         find_distributions()
     assert "pip install" in str(caught.value.hint)
 
@@ -129,13 +129,13 @@ def test_interpreter_behind_a_virtual_environment_is_found() -> None:
 
 def test_interpreter_that_went_away_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "_base_executable", "/nowhere/python3")
-    with pytest.raises(HostProblem, match="/nowhere/python3 is gone"):
+    with pytest.raises(HostError, match="/nowhere/python3 is gone"):
         find_interpreter()
 
 
 def test_other_systems_are_refused_with_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "platform", "darwin")
-    with pytest.raises(HostProblem, match="darwin") as caught:
+    with pytest.raises(HostError, match="darwin") as caught:
         find_interpreter()
     assert caught.value.hint == "Run weave with CPython on Linux."
 
@@ -148,7 +148,7 @@ def test_our_own_package_comes_first_on_the_path() -> None:
 
 def test_missing_iptables_is_said_with_the_command_that_helps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "_PROGRAM_PATH", "/nowhere")
-    with pytest.raises(HostProblem) as caught:
+    with pytest.raises(HostError) as caught:
         find_host_programs()
     assert "apt-get install iptables" in str(caught.value.hint)
 
@@ -159,7 +159,7 @@ def test_nft_goes_along_if_it_is_there(monkeypatch: pytest.MonkeyPatch, tmp_path
         (tmp_path / name).touch(0o755)
     assert [path.name for path in find_host_programs()] == ["iptables", "nft"]
     (tmp_path / "iptables").unlink()
-    with pytest.raises(HostProblem):
+    with pytest.raises(HostError):
         find_host_programs()
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.elf_files import make_elf
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.image.collect import FileTree
 from weave_cli.deploy.image.tarball import find_cached_code, tar_pieces
 
@@ -109,7 +109,7 @@ def test_file_that_vanishes_meanwhile_is_said(tmp_path: Path) -> None:
     file.write_text("")
     tree = _tree(file)
     file.unlink()
-    with pytest.raises(HostProblem, match="No such file") as caught:
+    with pytest.raises(HostError, match="No such file") as caught:
         _tar(tree)
     assert "weave setup" in str(caught.value.hint)
 

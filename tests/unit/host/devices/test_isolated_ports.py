@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pytest_mock import MockerFixture
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.cli.doctor.checks.host import check_kernel
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.netlink.messages import Link
@@ -15,7 +15,7 @@ def test_kernel_without_isolated_ports_is_refused_with_the_reason(mocker: Mocker
     """One before Linux 4.19 ignores the request, and does not know the attribute."""
     mocker.patch("weave_cli.host.devices.bridge_ports.changing")
     mocker.patch("weave_cli.host.devices.bridge_ports.get_link", return_value=_PORT)
-    with pytest.raises(HostProblem, match="this kernel has no isolated bridge ports") as caught:
+    with pytest.raises(HostError, match="this kernel has no isolated bridge ports") as caught:
         isolate_port(_PORT)
     assert caught.value.hint == "Use Linux 4.19 or newer."
     found = [*check_kernel("4.15.0-20-generic", {"vxlan": caught.value.message})][-1]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from pyroute2.netlink.exceptions import NetlinkError
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import format_peer_name
 from weave_cli.host.devices.fdb import FdbChange, PresentEntry, plan_changes
 from weave_cli.host.netlink.messages import explained
@@ -95,21 +95,19 @@ def test_host_without_identity_gets_a_random_name(tmp_path: Path) -> None:
 
 def test_empty_identity_files_are_an_error(tmp_path: Path) -> None:
     write(tmp_path, "etc/machine-id", "\n")
-    with pytest.raises(HostProblem, match=r"etc/machine-id is empty") as caught:
+    with pytest.raises(HostError, match=r"etc/machine-id is empty") as caught:
         choose_peer_name(random.Random(1), root=tmp_path)
     assert caught.value.hint is not None and "--name" in caught.value.hint
 
 
 def test_missing_program_is_reported_with_its_package() -> None:
-    with pytest.raises(HostProblem, match="program nosuch-restore not found") as caught:
+    with pytest.raises(HostError, match="program nosuch-restore not found") as caught:
         run_program(["nosuch-restore", "-w"])
     assert caught.value.hint == "Install the package nosuch on this host."
 
 
 def test_kernel_without_vxlan_is_reported_with_a_hint() -> None:
-    with pytest.raises(
-        HostProblem, match="cannot create the VXLAN device: Operation not supported"
-    ) as caught:
+    with pytest.raises(HostError, match="cannot create the VXLAN device: Operation not supported") as caught:
         with explained("create the VXLAN device"):
             raise NetlinkError(errno.EOPNOTSUPP, "Unknown device type")
     assert caught.value.hint is not None and "kernel" in caught.value.hint

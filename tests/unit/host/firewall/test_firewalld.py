@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.settings import HOST_ROOT
 from weave_cli.host.firewall import firewalld
 from weave_cli.host.firewall.firewalld import read_zones
@@ -70,7 +70,7 @@ def test_a_zone_that_the_operator_has_chosen_stays(root: Path) -> None:
 
 def test_a_zone_that_cannot_be_changed_is_told_with_what_to_do(root: Path) -> None:
     own(root, "docker").write_text("<zone>")
-    with pytest.raises(HostProblem, match="firewalld's zone docker") as caught:
+    with pytest.raises(HostError, match="firewalld's zone docker") as caught:
         firewalld.accept_bridges()
     assert caught.value.hint is not None
     assert "firewall-cmd --permanent --zone=docker --add-interface=weave " in caught.value.hint

@@ -5,7 +5,7 @@ import socket
 import pytest
 from pyroute2.netlink.exceptions import NetlinkDumpInterrupted
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.messages import dump, explained
 from weave_cli.host.netlink.netlink_socket import GETLINK, HEADER, dump_objects
 
@@ -26,7 +26,7 @@ def test_dump_fails_after_too_many_inconsistencies() -> None:
     def request() -> list[str]:
         raise NetlinkDumpInterrupted
 
-    with pytest.raises(HostProblem, match="cannot list devices"), explained("list devices"):
+    with pytest.raises(HostError, match="cannot list devices"), explained("list devices"):
         dump(request)
 
 
@@ -49,7 +49,7 @@ def test_a_list_of_devices_that_changed_meanwhile_is_asked_for_again() -> None:
 def test_a_list_that_keeps_changing_is_an_error_where_it_must_be_whole(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("weave_cli.host.netlink.netlink_socket.MOST_DUMPS", 1)
+    monkeypatch.setattr("weave_cli.host.netlink.netlink_socket.MAX_DUMPS", 1)
     ours, kernel = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     with ours, kernel, pytest.raises(OSError, match="keep changing"):
         kernel.send(HEADER.pack(HEADER.size + 4, 3, 0x12, 0, 0) + bytes(4))

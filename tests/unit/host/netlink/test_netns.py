@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import parse_cidr
 
@@ -33,7 +33,7 @@ def test_missing_permission_is_not_an_ended_process() -> None:
         raise PermissionError(errno.EACCES, "Permission denied")
 
     with (
-        pytest.raises(HostProblem, match="Permission denied") as caught,
+        pytest.raises(HostError, match="Permission denied") as caught,
         pytest.MonkeyPatch.context() as patch,
     ):
         patch.setattr(os, "stat", refuse)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.settings import HOST_ROOT
 from weave_cli.host.system import network_managers
 
@@ -64,6 +64,6 @@ def test_what_the_operator_wrote_stays_until_reset(root: Path) -> None:
 def test_a_file_that_cannot_be_written_is_told_with_what_to_do(root: Path) -> None:
     (root / "run/systemd/netif").mkdir(parents=True)
     (root / "etc").write_text("")
-    with pytest.raises(HostProblem, match=r"cannot keep .* away") as caught:
+    with pytest.raises(HostError, match=r"cannot keep .* away") as caught:
         network_managers.configure()
     assert caught.value.hint is not None and "networkctl reload" in caught.value.hint

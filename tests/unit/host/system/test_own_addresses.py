@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.system import own_addresses
 from weave_cli.host.system.own_addresses import has_moved, is_own_address
 from weave_cli.net.addresses import Cidr, parse_address
@@ -32,7 +32,7 @@ def test_device_and_loopback_addresses_are_own(
 
 def test_loopback_is_own_without_kernel_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse() -> None:
-        raise HostProblem("cannot list network devices")
+        raise HostError("cannot list network devices")
 
     monkeypatch.setattr(own_addresses, "dump_addresses", refuse)
     assert is_own_address("127.0.0.1") and not is_own_address("10.0.0.1")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import DockerProblem
+from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.plugin.ipam import locked
 from weave_cli.plugin.ipam.locked import find_locked
@@ -52,7 +52,7 @@ def test_engine_that_answers_nothing_has_no_locked_containers(tmp_path: Path) ->
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(path)
         listener.listen()
-        with pytest.raises(DockerProblem, match="did not respond"):
+        with pytest.raises(DockerError, match="did not respond"):
             find_locked(read_settings({"DOCKER_HOST": f"unix://{path}"}), ["one"], 0.1)
 
 
@@ -64,5 +64,5 @@ def test_failed_request_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
         return connection
 
     monkeypatch.setattr(locked, "open_connection", open_broken)
-    with pytest.raises(DockerProblem, match="Broken pipe"):
+    with pytest.raises(DockerError, match="Broken pipe"):
         find_locked(read_settings({}), ["one"], 0.1)

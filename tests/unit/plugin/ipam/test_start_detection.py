@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
-from weave_cli.base.errors import DockerProblem, UsageProblem
+from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.recovery import failed_without_plugin
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
@@ -31,7 +31,7 @@ class Detector(StartDetector):
 
     async def _find_locked(self, containers: Collection[str], limit_s: float) -> frozenset[str]:
         if self.is_busy:
-            raise DockerProblem("Docker did not respond")
+            raise DockerError("Docker did not respond")
         late = self.locked | (self.slow - self.asked)
         self.asked.update(self.names[one] for one in containers)
         if self.stopping.id in containers:
@@ -233,7 +233,7 @@ def test_address_follows_a_renamed_container_and_not_its_name(tmp_path: Path) ->
 
 
 def test_one_of_many_that_docker_starts_at_boot_is_left_for_us_to_start(tmp_path: Path) -> None:
-    with pytest.raises(UsageProblem) as refusal:
+    with pytest.raises(UsageError) as refusal:
         find(tmp_path, is_docker_starting=True, stopped_before=100)
     state = {"Status": "exited", "Error": f"IpamDriver.RequestAddress: {refusal.value.message}"}
     assert failed_without_plugin({"State": state, "HostConfig": {"RestartPolicy": {"Name": "always"}}})

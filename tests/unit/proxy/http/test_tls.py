@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_passage import passage
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.proxy.http import server
 from weave_cli.proxy.http.server import make_context
 from weave_cli.proxy.options import TlsOptions
@@ -122,7 +122,7 @@ async def test_strangers_are_turned_away(tmp_path: Path, certificates: Path, is_
 async def test_unfinished_handshakes_are_limited(
     tmp_path: Path, certificates: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(server, "_MOST_HANDSHAKES", 3)
+    monkeypatch.setattr(server, "_MAX_HANDSHAKES", 3)
     port = _free_port()
     async with passage(tmp_path, _after_the_end, tls=_server(certificates), port=port):
         opened = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
@@ -148,5 +148,5 @@ def test_bad_files_are_named(certificates: Path, files: tuple[str, str, str | No
     assert certificate is not None
     assert key is not None
 
-    with pytest.raises(UsageProblem, match=reason):
+    with pytest.raises(UsageError, match=reason):
         make_context(TlsOptions(certificate=certificate, key=key, ca=ca))

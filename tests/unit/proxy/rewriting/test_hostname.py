@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.proxy.rewriting.hostname import HostnameRule, fits
 
 _APP = r"^[^-]+-(?P<appname>[^-]*)-[^-]+$"
@@ -35,7 +35,7 @@ def test_680_a_name_is_replaced_as_go_does(pattern: str, replacement: str, name:
 
 @pytest.mark.parametrize("pattern", ["(", "[[:nothing:]]", "a{2,1}", "*"])
 def test_680_a_bad_pattern_is_refused(pattern: str) -> None:
-    with pytest.raises(UsageProblem, match="incorrect hostname match"):
+    with pytest.raises(UsageError, match="incorrect hostname match"):
         HostnameRule(pattern, "$1")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import AddressSpec, Fixed, FromSubnet, parse_cidr
 from weave_cli.proxy.rewriting.proxied import LeftAlone, Member, decide, is_of_driver
 
@@ -73,7 +73,7 @@ def test_660_an_empty_variable_asks_for_an_address_even_with_no_default_ipalloc(
     "text", ["10.2.1.1", "nonsense", "10.2.1.1/24 nonsense", "999.0.0.1/24", "net:10.2.1.1/24", "net:"]
 )
 def test_a_bad_variable_is_named(text: str) -> None:
-    with pytest.raises(UsageProblem, match="WEAVE_CIDR: invalid"):
+    with pytest.raises(UsageError, match="WEAVE_CIDR: invalid"):
         decide("", [f"WEAVE_CIDR={text}"], wants_default_ipalloc=True)
 
 

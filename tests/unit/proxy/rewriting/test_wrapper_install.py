@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.image.elf import parse_elf
 from weave_cli.proxy.wrapper import WRAPPERS, install_wrapper
 
@@ -21,7 +21,7 @@ def test_the_file_is_a_program_that_needs_nothing(name: str, machine: int) -> No
 
 def test_other_processors_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "uname", lambda: os.uname_result(("Linux", "", "", "", "riscv64")))
-    with pytest.raises(HostProblem, match="for riscv64 processors"):
+    with pytest.raises(HostError, match="for riscv64 processors"):
         install_wrapper(tmp_path)
 
 
@@ -31,5 +31,5 @@ def test_the_program_is_written_anew_without_leaving_anything(tmp_path: Path) ->
         install_wrapper(tmp_path)
     assert [path.name for path in tmp_path.iterdir()] == ["w"]
     assert (tmp_path / "w").stat().st_mode & 0o777 == 0o755
-    with pytest.raises(HostProblem, match="cannot write the entrypoint wrapper"):
+    with pytest.raises(HostError, match="cannot write the entrypoint wrapper"):
         install_wrapper(tmp_path / "absent")

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.networks import AUTOMATIC, SHARED_VNI, Network, derive_isolated_network, find_network
 
 
@@ -30,7 +30,7 @@ def test_other_bridges_are_of_no_network(name: str) -> None:
 
 @pytest.mark.parametrize("key", ["", "two words", "schön", "k" * 129, "a\n"])
 def test_keys_are_visible_ascii(key: str) -> None:
-    with pytest.raises(UsageProblem, match="does not name a network"):
+    with pytest.raises(UsageError, match="does not name a network"):
         derive_isolated_network(key)
 
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from tests.fakes.until import until
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.network import HostNetwork, HostNetworkConfig
 from weave_cli.net.addresses import parse_cidr
@@ -48,12 +48,12 @@ def test_sockets_that_could_not_be_opened_on_new_devices_are_tried_again(
     async def resume(network: HostNetwork) -> None:
         tries.append("try")
         if len(tries) == 1:
-            raise HostProblem("not yet")
+            raise HostError("not yet")
 
     async def look() -> None:
         upkeep = HostUpkeep(CONFIG)
         await upkeep.prepare()
-        with pytest.raises(HostProblem):
+        with pytest.raises(HostError):
             await upkeep.look_after(resume)
         await upkeep.look_after(resume)
         await upkeep.look_after(resume)

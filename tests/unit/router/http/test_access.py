@@ -14,7 +14,7 @@ from pytest_mock import MockerFixture
 from tests.fakes.api_router import US, ApiRouter, running
 from tests.fakes.until import until
 from weave_cli.base.control_socket import TcpChanges, control_socket
-from weave_cli.base.errors import HostProblem, RouterProblem
+from weave_cli.base.errors import HostError, RouterError
 from weave_cli.cli.doctor.checks.access import explain_refusal
 from weave_cli.host.system.tcp_owner import find_tcp_owner, find_tcp_program
 from weave_cli.router.http import connections
@@ -148,7 +148,7 @@ async def test_clients_change_it_through_its_socket(path: Path, monkeypatch: pyt
         place.unlink()
         for_root = ApiServer(router, str(place))
         async with AsyncRouterClient(address) as client:
-            with pytest.raises(RouterProblem, match="for root"):
+            with pytest.raises(RouterError, match="for root"):
                 await client.allocate()
             await for_root.start()
             assert stat.S_IMODE(place.stat().st_mode) == 0o600
@@ -173,7 +173,7 @@ def test_socket_belongs_to_the_address() -> None:
 
 async def test_socket_that_cannot_be_is_named(path: Path) -> None:
     async with read_only_router(path) as router:
-        with pytest.raises(HostProblem, match=f"cannot listen on {path}/x.sock"):
+        with pytest.raises(HostError, match=f"cannot listen on {path}/x.sock"):
             await ApiServer(router, f"{path}/x.sock").start()
 
 
@@ -190,7 +190,7 @@ async def read_status(router: ApiRouter) -> bytes:
 async def test_unfinished_requests_keep_nobody_out(
     path: Path, monkeypatch: pytest.MonkeyPatch, beginning: bytes
 ) -> None:
-    monkeypatch.setattr(connections, "MOST_CONNECTIONS", 30)
+    monkeypatch.setattr(connections, "MAX_CONNECTIONS", 30)
     async with read_only_router(path) as router:
         silent = [await asyncio.open_connection("127.0.0.1", router.server.port) for _ in range(60)]
         for _, writer in silent:
@@ -202,7 +202,7 @@ async def test_unfinished_requests_keep_nobody_out(
 
 
 async def test_user_with_most_connections_loses_them(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connections, "MOST_CONNECTIONS", 10)
+    monkeypatch.setattr(connections, "MAX_CONNECTIONS", 10)
     monkeypatch.setattr(connections, "find_user", lambda one: int(one.get_extra_info("peername")[0][-1]))
 
     async def ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

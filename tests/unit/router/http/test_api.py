@@ -12,7 +12,7 @@ import pytest
 
 from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.fakes.until import until
-from weave_cli.base.errors import HostProblem, StoreProblem
+from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.names import PeerName
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
@@ -118,7 +118,7 @@ async def test_address_that_cannot_be_remembered_is_not_given(
     async with running(router) as ask:
 
         def refuse(statements: object) -> None:
-            raise StoreProblem("cannot write weave.db: database or disk is full")
+            raise StoreError("cannot write weave.db: database or disk is full")
 
         with monkeypatch.context() as full:
             full.setattr(router.store, "_write", refuse)
@@ -255,7 +255,7 @@ async def test_refused_exposures_are_told_and_not_remembered(path: Path) -> None
     async with running(router) as ask:
         bad = await ask("POST", "/expose/10.3.0.1/16?skipNAT=maybe")
         assert (bad.status, await bad.text()) == (400, "unable to parse skipNAT option: maybe\n")
-        router.refusal = HostProblem("the kernel does not like it")
+        router.refusal = HostError("the kernel does not like it")
         refused = await ask("POST", "/expose/10.3.0.1/16")
         assert refused.status == 500
         assert await refused.text() == "unable to expose: the kernel does not like it\n"

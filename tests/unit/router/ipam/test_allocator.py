@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
-from weave_cli.base.errors import RemoteProtocolError, RouterProblem
+from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.router.ipam.allocator import InitialRing, SavedState
@@ -92,10 +92,10 @@ def test_cancelled_request_gets_nothing() -> None:
 def test_errors_name_address_and_owner() -> None:
     mesh, peer = one_peer()
     peer.allocate("c1")
-    with pytest.raises(RouterProblem, match=r"^Unable to free: Free: address 10\.33\.1\.9 not found for c1$"):
+    with pytest.raises(RouterError, match=r"^Unable to free: Free: address 10\.33\.1\.9 not found for c1$"):
         peer.allocator.free("c1", parse_address("10.33.1.9"), mesh.now)
     peer.allocator.delete("c1", mesh.now)
-    with pytest.raises(RouterProblem, match=r"^Delete: no addresses for c1$"):
+    with pytest.raises(RouterError, match=r"^Delete: no addresses for c1$"):
         peer.allocator.delete("c1", mesh.now)
 
 
@@ -169,15 +169,13 @@ def test_claim_at_an_unreachable_owner_fails_in_the_end_and_early_callers_hear_y
 
 def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
     mesh, one, two = two_peers()
-    with pytest.raises(
-        RouterProblem, match=r"^7a:00:00:00:00:01 \(host1\) is in the mesh, and its addresses"
-    ):
+    with pytest.raises(RouterError, match=r"^7a:00:00:00:00:01 \(host1\) is in the mesh, and its addresses"):
         two.take_over("host1")
     assert {entry.peer for entry in two.allocator.view().entries} == {one.name}
     # Whoever owns nothing loses nothing.
     assert one.take_over("host2") == 0
     mesh.cut([one], [two])
-    with pytest.raises(RouterProblem, match="runs, and its addresses may be in use"):
+    with pytest.raises(RouterError, match="runs, and its addresses may be in use"):
         two.allocator.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
     assert two.take_over("host1") == 64
 

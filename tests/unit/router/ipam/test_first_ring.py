@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName
 from weave_cli.net.ipam_init import IpamInit, choose_ipam_init, parse_ipam_init
 
@@ -48,7 +48,7 @@ def test_words_mean_what_they_mean_to_go_routers(text: str, meaning: IpamInit, c
     ],
 )
 def test_other_words_are_refused_with_the_reason(text: str, reason: str) -> None:
-    with pytest.raises(UsageProblem) as caught:
+    with pytest.raises(UsageError) as caught:
         parse_ipam_init(text)
     assert caught.value.message.startswith(f"Unable to parse --ipalloc-init: {reason}")
     assert caught.value.hint
@@ -57,5 +57,5 @@ def test_other_words_are_refused_with_the_reason(text: str, reason: str) -> None
 def test_both_spellings_say_the_same_but_not_at_once() -> None:
     assert choose_ipam_init(None, None) == IpamInit()
     assert choose_ipam_init(None, 5) == choose_ipam_init("consensus=5", None) == IpamInit(peer_count=5)
-    with pytest.raises(UsageProblem, match="exclude each other"):
+    with pytest.raises(UsageError, match="exclude each other"):
         choose_ipam_init("observer", 5)

@@ -132,8 +132,8 @@ def test_garbage_is_refused_with_a_reason(data: bytes, number: int, bit: int) ->
         for decode in (decode_state, decode_range):
             try:
                 decode(raw)
-            except RemoteProtocolError as problem:
-                assert str(problem)
+            except RemoteProtocolError as error:
+                assert str(error)
 
 
 def talking_peers() -> tuple[FakeAllocatorMesh, list[FakePeer], list[tuple[bool, bytes]]]:
@@ -177,8 +177,8 @@ def test_no_message_of_a_peer_ends_us_or_makes_us_mute(changes: list[tuple[int, 
                     peer.allocator.on_gossip(bytes(broken), mesh.now)
                 else:
                     peer.allocator.on_unicast(PeerName(9), bytes(broken), mesh.now)
-            except RemoteProtocolError as problem:
-                assert str(problem)
+            except RemoteProtocolError as error:
+                assert str(error)
             assert before.items() <= peer.allocator.owned().items()
     for peer in peers:
         mesh.now += 5

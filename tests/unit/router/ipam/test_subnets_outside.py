@@ -12,7 +12,7 @@ import pytest
 from tests.fakes.api_router import US as ROUTER
 from tests.fakes.api_router import ApiRouter
 from tests.unit.router.ipam.test_operations import BIG, US, WHOLE, Host
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.router.ipam.allocator import InitialRing
 from weave_cli.router.ipam.operations import Answered
@@ -79,7 +79,7 @@ def test_others_are_allocated_as_they_are(addresses: Addresses) -> None:
     assert addresses.allocate("10.32.9.0/24") == "10.32.9.1/24"
     addresses.claim("10.99.1.1/16")
     assert addresses.allocated() == {"10.32.9.1/24", "10.99.1.1/16"}
-    with pytest.raises(RouterProblem, match=r"10\.99\.0\.0/16 out of bounds"):
+    with pytest.raises(RouterError, match=r"10\.99\.0\.0/16 out of bounds"):
         addresses.allocate("10.99.0.0/16")
 
 
@@ -94,7 +94,7 @@ def test_an_address_outlives_its_network(addresses: Addresses) -> None:
 
 def test_an_address_that_another_container_has_is_refused_by_name(addresses: Addresses) -> None:
     addresses.claim("10.32.8.7/12")
-    with pytest.raises(RouterProblem) as refused:
+    with pytest.raises(RouterError) as refused:
         addresses.claim("10.48.8.7/24")
     assert refused.value.message == (
         "Unable to claim: address 10.48.8.7/24 already in use (allocated as 10.32.8.7)"

@@ -9,7 +9,7 @@ from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.local_peer import LocalPeer
-from weave_cli.router.mesh.peers import HIGHEST_VERSION, MOST_PEERS, Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import HIGHEST_VERSION, MAX_PEERS, Link, Peer, PeerTable
 from weave_cli.router.mesh.topology_codec import decode_peers
 
 VECTORS = load("topology-apply")["vectors"]
@@ -152,7 +152,7 @@ def test_oversized_update_is_refused() -> None:
         )
         return Peer(name=PeerName(2), uid=2, version=first, links=links)
 
-    table.apply([crowd(10, MOST_PEERS - 100)])
+    table.apply([crowd(10, MAX_PEERS - 100)])
     before = table.names
     with pytest.raises(RemoteProtocolError, match="topology update with 200 new peers"):
         table.apply([crowd(100_000, 200)])

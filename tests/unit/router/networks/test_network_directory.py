@@ -10,11 +10,11 @@ import pytest
 
 from tests.fakes.directory import FakeDirectory
 from tests.unit.router.networks.test_networks import US, A, Heard, news
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import MOST_NETWORKS, Definition, network_key
+from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, network_key
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.placement import SubnetSurvey
 
@@ -88,7 +88,7 @@ def test_the_only_free_subnet_is_found() -> None:
     router = Router(whole=parse_cidr("10.32.0.0/22"))
     for number in range(4):
         router.create(f"n{number}")
-    with pytest.raises(UsageProblem, match="no free subnet is left"):
+    with pytest.raises(UsageError, match="no free subnet is left"):
         router.create("fifth")
 
 
@@ -114,15 +114,15 @@ def test_a_subnet_is_chosen_outside_the_default_one_while_there_is_room() -> Non
 )
 def test_what_cannot_be_is_refused(router: Router, name: str, subnet: str, says: str) -> None:
     router.create("shop", "10.33.1.0/24")
-    with pytest.raises(UsageProblem, match=says):
+    with pytest.raises(UsageError, match=says):
         router.create(name, subnet)
     assert router.living() == [("shop", "10.33.1.0/24")]
 
 
 def test_without_allocator_or_room_there_are_none() -> None:
-    with pytest.raises(UsageProblem, match="switched off"):
+    with pytest.raises(UsageError, match="switched off"):
         Router(whole=None).create("shop")
-    with pytest.raises(UsageProblem, match="too small"):
+    with pytest.raises(UsageError, match="too small"):
         Router(whole=parse_cidr("10.32.0.0/24")).create("shop")
 
 
@@ -131,13 +131,13 @@ def test_a_network_with_containers_is_not_removed_and_the_hosts_are_named(router
     vni = derive_isolated_network(network_key("shop")).vni
     router.channel.set_ours([vni], 1000.0)
     router.channel.on_gossip(news(a=(1, {vni})), 1000.0)
-    with pytest.raises(UsageProblem, match="network shop has containers on host1, host2"):
+    with pytest.raises(UsageError, match="network shop has containers on host1, host2"):
         router.directory.remove("shop")
     router.channel.set_ours([], 1000.0)
     router.channel.on_gossip(news(a=(2, set())), 1000.0)
     router.directory.remove("shop")
     assert router.living() == []
-    with pytest.raises(UsageProblem, match="there is no network shop"):
+    with pytest.raises(UsageError, match="there is no network shop"):
         router.directory.remove("shop")
     router.create("shop")
     assert len(router.living()) == 1
@@ -156,8 +156,8 @@ def test_networks_and_tombstones_outlive_the_router() -> None:
 
 def test_network_without_room_is_refused_when_it_is_made(router: Router) -> None:
     gone = Definition(version=1_000_000, subnet="10.32.8.0/24", is_removed=True)
-    router.channel.restore({f"job-{number}": gone for number in range(MOST_NETWORKS)})
-    with pytest.raises(UsageProblem, match="cannot create network new: 1024 names are in use"):
+    router.channel.restore({f"job-{number}": gone for number in range(MAX_NETWORKS)})
+    with pytest.raises(UsageError, match="cannot create network new: 1024 names are in use"):
         router.create("new")
     router.create("job-7")
     assert [name for name, _ in router.living()] == ["job-7"]
@@ -187,7 +187,7 @@ def test_an_earlier_release_in_the_mesh_needs_subnets_in_the_range() -> None:
     router = Router(free=("10.48.0.0/12",), earlier=("host2", "host3"))
     assert "need that: upgrade host2, host3, then create shop again" in router.create("shop")
     assert parse_cidr(router.living()[0][1]).address in RANGE.network
-    with pytest.raises(UsageProblem, match=r"not inside the range .* earlier releases .*on host2, host3"):
+    with pytest.raises(UsageError, match=r"not inside the range .* earlier releases .*on host2, host3"):
         router.create("other", "10.99.0.0/16")
 
 
@@ -211,7 +211,7 @@ def test_a_chosen_subnet_may_be_outside_the_range() -> None:
         ("127.0.1.0/24", "is a loopback address"),
         ("224.1.0.0/16", "is a multicast address"),
     ):
-        with pytest.raises(UsageProblem, match=says):
+        with pytest.raises(UsageError, match=says):
             router.create("other", subnet)
 
 

@@ -12,7 +12,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import LARGEST_VERSION, MOST_NETWORKS, TOMBSTONE_S, Definition
+from weave_cli.router.networks.definitions import LARGEST_VERSION, MAX_NETWORKS, TOMBSTONE_S, Definition
 from weave_cli.router.networks.news import NetworkNews, Presence, decode_news
 
 US, A, B = (PeerName(0x7A0000000001 + number) for number in range(3))
@@ -242,15 +242,15 @@ def removed_ones(count: int, at: float) -> dict[str, Definition]:
 
 
 def test_no_message_has_more_networks_than_earlier_releases_take() -> None:
-    whole = NetworkNews({A: Presence(1, frozenset({1}))}, removed_ones(MOST_NETWORKS + 1, NOW))
+    whole = NetworkNews({A: Presence(1, frozenset({1}))}, removed_ones(MAX_NETWORKS + 1, NOW))
     parts = whole.split()
-    assert [len(part.networks) for part in parts] == [MOST_NETWORKS, 1]
+    assert [len(part.networks) for part in parts] == [MAX_NETWORKS, 1]
     assert parts[0].merge(parts[1]) == whole
 
 
 def test_neighbour_that_tells_too_many_networks_is_heard_as_far_as_there_is_room(node: Node) -> None:
     node.channel.define("ours", Definition(version=0, subnet="10.32.9.0/24"), NOW)
-    told = NetworkNews({A: Presence(1, frozenset({7}))}, removed_ones(MOST_NETWORKS, NOW))
+    told = NetworkNews({A: Presence(1, frozenset({7}))}, removed_ones(MAX_NETWORKS, NOW))
     passed_on = node.channel.on_gossip(told.encode(NOW), NOW)
     assert passed_on is not None and node.channel.members() == {7: {A}}
     assert set(node.channel.networks) == {"ours"}
@@ -260,7 +260,7 @@ def test_removed_names_expire_unless_a_host_is_away() -> None:
     away = [True]
     channel = NetworkChannel(US, FakeDirectory({US: "us"}), is_anybody_away=lambda: away[0])
     channel.channel = Heard()
-    removed = removed_ones(MOST_NETWORKS - 1, NOW)
+    removed = removed_ones(MAX_NETWORKS - 1, NOW)
     channel.restore(removed)
     channel.define("lives", Definition(version=0, subnet="10.32.9.0/24"), NOW)
     later = NOW + TOMBSTONE_S + 1
@@ -289,5 +289,5 @@ def test_networks_from_the_future_are_ignored(caplog: pytest.LogCaptureFixture) 
     assert not channel.networks
     assert caplog.text.count("check the hosts' clocks") == 2
     # An earlier release took them up.
-    channel.restore(removed_ones(MOST_NETWORKS, LARGEST_VERSION / 1000))
+    channel.restore(removed_ones(MAX_NETWORKS, LARGEST_VERSION / 1000))
     assert channel.has_room("new", NOW)

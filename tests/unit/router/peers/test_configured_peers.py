@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from tests.fakes.until import until
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 
@@ -74,7 +74,7 @@ def keeper(node: FakeNode, memory: FakeMemory, interval_s: float = 0.01) -> Conf
 
 def test_first_start_with_a_name_that_does_not_resolve_is_refused(resolver: dict[str, str]) -> None:
     node, memory = FakeNode(), FakeMemory()
-    with pytest.raises(UsageProblem, match="lookup nowhere: Temporary failure"):
+    with pytest.raises(UsageError, match="lookup nowhere: Temporary failure"):
         asyncio.run(keeper(node, memory).begin(["host1", "nowhere"]))
     assert (node.wanted, memory.saved) == ({}, None)
 

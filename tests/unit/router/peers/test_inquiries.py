@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.base.errors import HostProblem, RemoteProtocolError, UsageProblem
+from weave_cli.base.errors import HostError, RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.peers import inquiries
@@ -43,7 +43,7 @@ async def _facts() -> Mapping[str, Any]:
 
 
 async def _refusal() -> Mapping[str, Any]:
-    raise HostProblem("no bridge")
+    raise HostError("no bridge")
 
 
 def make_desks(
@@ -82,7 +82,7 @@ def test_those_that_are_silent_or_cannot_be_reached_are_listed_too(monkeypatch: 
 
 def test_nobody_can_be_asked_for_just_anything() -> None:
     us, _ = make_desks(_THEM)
-    with pytest.raises(UsageProblem, match="password"):
+    with pytest.raises(UsageError, match="password"):
         asyncio.run(us.ask_all("password"))
     told = asyncio.run(us.tell("password"))
     assert told == {"problem": "this router knows nothing of 'password'"}

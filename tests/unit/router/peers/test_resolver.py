@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.peers.configured_peers import has_name, resolve_target
 
@@ -63,19 +63,19 @@ def test_only_names_may_come_to_mean_something_else(text: str, expected: bool) -
     "text", ["", "a b", "http://x/", "x:", ":6783", "[::1]:", "[::1", "::1]:5", "g:h:i", "-x", "x\n"]
 )
 def test_text_that_is_no_target_is_named(text: str) -> None:
-    with pytest.raises(UsageProblem) as problem:
+    with pytest.raises(UsageError) as problem:
         asyncio.run(resolve_target(text))
     assert str(problem.value) == f'invalid peer name "{text}", should be host[:port]'
 
 
 @pytest.mark.parametrize("port", ["0", "65536", "99999999", "no-such-service", "٣"])
 def test_port_that_is_none_is_named(port: str) -> None:
-    with pytest.raises(UsageProblem) as problem:
+    with pytest.raises(UsageError) as problem:
         asyncio.run(resolve_target(f"host2:{port}"))
     assert f'invalid peer name "host2:{port}"' in str(problem.value)
 
 
 @pytest.mark.parametrize("host", ["nowhere.invalid", "999.999.999.999"])
 def test_name_that_does_not_resolve_is_named(host: str) -> None:
-    with pytest.raises(UsageProblem, match=f"^lookup {host}: Name or service not known$"):
+    with pytest.raises(UsageError, match=f"^lookup {host}: Name or service not known$"):
         asyncio.run(resolve_target(f"{host}:6783"))

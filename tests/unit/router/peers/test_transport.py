@@ -12,7 +12,7 @@ import pytest
 
 from tests.fakes.loopback_mesh import clock, connected_peers
 from tests.fakes.until import until
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
 from weave_cli.router.mesh.failure_detector import choose_idle_s
@@ -193,7 +193,7 @@ async def test_port_that_is_taken_is_named() -> None:
         other.bind(("0.0.0.0", 0))
         other.listen()
         port = other.getsockname()[1]
-        with pytest.raises(HostProblem, match=f"^cannot listen on TCP port {port} for peers: in use by "):
+        with pytest.raises(HostError, match=f"^cannot listen on TCP port {port} for peers: in use by "):
             await Transport(Owner(), US, clock, port).listen()
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakeJournal, FakePeer
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
@@ -192,7 +192,7 @@ def test_highest_version_still_fits_the_wire(store: Store, path: Path) -> None:
 def test_file_of_something_else_is_named(path: Path) -> None:
     path.parent.mkdir()
     path.write_bytes(b"certainly no database, " * 200)
-    with pytest.raises(StoreProblem, match=f"^cannot open {path}: file is not a database") as problem:
+    with pytest.raises(StoreError, match=f"^cannot open {path}: file is not a database") as problem:
         Store(path)
     assert (
         problem.value.hint
@@ -208,7 +208,7 @@ def test_damaged_file_is_named(store: Store, path: Path) -> None:
     data = bytearray(path.read_bytes())
     data[4096 * 3 : 4096 * 6] = b"\xa5" * (4096 * 3)
     path.write_bytes(data)
-    with pytest.raises(StoreProblem, match=f"^cannot open {path}: .*malformed") as problem:
+    with pytest.raises(StoreError, match=f"^cannot open {path}: .*malformed") as problem:
         Store(path)
     assert (
         problem.value.hint
@@ -220,7 +220,7 @@ def test_file_of_another_format_is_named(path: Path) -> None:
     path.parent.mkdir()
     with closing(sqlite3.connect(path)) as database:
         database.execute("PRAGMA user_version=99")
-    with pytest.raises(StoreProblem, match=r"another version of weave \(format 99, not 1\)") as problem:
+    with pytest.raises(StoreError, match=r"another version of weave \(format 99, not 1\)") as problem:
         Store(path)
     assert problem.value.hint == "Launch that version, or `weave reset` to start anew."
 
@@ -229,7 +229,7 @@ def test_database_without_our_tables_is_named(path: Path) -> None:
     path.parent.mkdir()
     with closing(sqlite3.connect(path)) as database:
         database.execute("PRAGMA user_version=1")
-    with closing(Store(path)) as store, pytest.raises(StoreProblem, match="no such table") as problem:
+    with closing(Store(path)) as store, pytest.raises(StoreError, match="no such table") as problem:
         store.peer_name()
     assert (
         problem.value.hint
@@ -241,14 +241,14 @@ def test_name_that_is_no_number_is_named(store: Store, path: Path) -> None:
     store.close()
     with closing(sqlite3.connect(path)) as database, database:
         database.execute("UPDATE meta SET value = 'seven'")
-    with closing(Store(path)) as store, pytest.raises(StoreProblem, match="'seven'"):
+    with closing(Store(path)) as store, pytest.raises(StoreError, match="'seven'"):
         store.peer_name()
 
 
 @pytest.mark.parametrize("place", ["/proc/sys/net/weave.db", "/proc/nowhere/weave.db", "/dev/null/weave.db"])
 def test_place_that_cannot_be_written_is_named(place: str) -> None:
     # Not a directory without write permission: root writes there all the same.
-    with pytest.raises(StoreProblem, match=f"^cannot open {place}: ") as problem:
+    with pytest.raises(StoreError, match=f"^cannot open {place}: ") as problem:
         Store(Path(place))
     assert problem.value.hint == "See that the directory is there and can be written."
 
@@ -257,7 +257,7 @@ def test_second_process_is_kept_out(store: Store, path: Path) -> None:
     program = "import sys, pathlib, weave_cli.router.store.database as s; s.Store(pathlib.Path(sys.argv[1]))"
     done = subprocess.run([sys.executable, "-c", program, path], capture_output=True, text=True, check=False)
     assert done.returncode != 0
-    assert f"StoreProblem: cannot open {path}: database is locked" in done.stderr
+    assert f"StoreError: cannot open {path}: database is locked" in done.stderr
     store.save_targets(["still ours"])
     store.commit()
 
@@ -271,7 +271,7 @@ def test_failed_commit_is_made_up_for(store: Store, path: Path) -> None:
         store.add_owned("x" * 300, parse_cidr(f"10.32.0.{number}/24"), True)
     store.save_ring(ring_of(Entry(token=WHOLE.start, peer=OTHER)))
     for _ in range(2):
-        with pytest.raises(StoreProblem, match=f"^cannot write {path}: .*full") as problem:
+        with pytest.raises(StoreError, match=f"^cannot write {path}: .*full") as problem:
             store.commit()
         assert problem.value.hint == "Free some space on the disk that Docker keeps volumes on."
     assert store.load() == SavedState(None, {})

@@ -279,8 +279,8 @@ def test_any_bytes_are_a_value_or_a_gob_error(data: bytes, pick: int, place: int
         for kind in (SAMPLE, MapOf(STRING, STRING), SliceOf(INNER), UINT, BYTES):
             try:
                 decode_stream(raw, kind)
-            except GobError as problem:
-                assert str(problem).startswith("gob: ")
+            except GobError as error:
+                assert str(error).startswith("gob: ")
 
 
 HUGE = b"\xf8" + b"\xff" * 8

@@ -132,7 +132,7 @@ def test_any_map_is_features_or_a_sentence(features: dict[str, str]) -> None:
     for candidate in (features, GOOD | features):
         try:
             parsed = Features.from_map(candidate)
-        except RemoteProtocolError as problem:
-            assert str(problem)
+        except RemoteProtocolError as error:
+            assert str(error)
         else:
             assert Features.decode(parsed.encode()) == parsed

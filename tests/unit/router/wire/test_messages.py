@@ -90,5 +90,5 @@ def test_garbage_is_refused_with_a_reason(data: bytes, pick: int, cut: int) -> N
         for decode in DECODERS:
             try:
                 decode(raw)
-            except RemoteProtocolError as problem:
-                assert str(problem)
+            except RemoteProtocolError as error:
+                assert str(error)

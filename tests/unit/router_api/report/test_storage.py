@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.until import until
-from weave_cli.base.errors import StoreProblem
+from weave_cli.base.errors import StoreError
 from weave_cli.cli.doctor.checks.daemons import check_storage
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.router import pump
@@ -70,7 +70,7 @@ async def test_router_tells_once_that_it_cannot_write(
         nonlocal tries
         tries += 1
         if tries < 5:
-            raise StoreProblem("cannot write weave.db: database or disk is full", hint="Free some space.")
+            raise StoreError("cannot write weave.db: database or disk is full", hint="Free some space.")
 
     running = Pump([_Sleeper()], lambda: 0.0, settle)
     running.run()

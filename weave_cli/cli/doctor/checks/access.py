@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.cli.doctor.context import Circumstances
 from weave_cli.cli.doctor.findings import Finding, ok, warning
 from weave_cli.host.system.tcp_owner import find_tcp_program
@@ -80,5 +80,5 @@ def _values(command: Sequence[str], option: str) -> list[str]:
 def _parse(text: str) -> Place | None:
     try:
         return parse_place(text)
-    except UsageProblem:
+    except UsageError:
         return None

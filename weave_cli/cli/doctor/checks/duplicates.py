@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
 
-from weave_cli.base.errors import RouterProblem
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import HOST_LINK_PREFIX
 from weave_cli.cli.doctor.context import Circumstances
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
@@ -36,7 +36,7 @@ def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[
     ]
     try:
         users = _find_other_users(context, entries)
-    except RouterProblem as error:  # the router is of an earlier release
+    except RouterError as error:  # the router is of an earlier release
         yield note("containers.duplicate", f"addresses were not compared with other hosts: {error.message}")
         return
     if not users:

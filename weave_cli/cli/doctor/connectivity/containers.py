@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from weave_cli.attach.container import AttachOptions, attach
-from weave_cli.base.errors import HostProblem, WeaveError
+from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import TEST_LABEL
 from weave_cli.base.reporter import Reporter
@@ -73,7 +73,7 @@ def two_containers(
         found = lookup.get_running(client, container_id)
         addresses = read_guest_addresses(found.pid)
         if not addresses:
-            raise HostProblem(f"container {name} got no address on the network")
+            raise HostError(f"container {name} got no address on the network")
         firsts = {type(cidr): format_address(cidr.address) for cidr in reversed(addresses)}
         return ProbeContainer(pid=found.pid, addresses=tuple(sorted(firsts.values(), key=is_ipv6)), fqdn=fqdn)
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import split_host_port
 from weave_cli.router_api.report.report_states import is_ourself
 from weave_cli.router_api.report.reports import Report
@@ -26,7 +26,7 @@ class Hosts:
 def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
     """Select hosts by nickname, peer name or address; all if none are given.
 
-    Naming only this host selects no others. Raises UsageProblem for unknown hosts.
+    Naming only this host selects no others. Raises UsageError for unknown hosts.
     """
     router = report["Router"]
     others = {peer["Name"]: peer["NickName"] for peer in router["Peers"] if peer["Name"] != router["Name"]}
@@ -56,7 +56,7 @@ def choose_hosts(report: Report, wanted: Sequence[str]) -> Hosts:
         addresses |= dialled
     if unknown:
         known = sorted(nickname or name for name, nickname in others.items()) + sorted(down)
-        raise UsageProblem(
+        raise UsageError(
             f"the mesh has no host {', '.join(unknown)}",
             hint=f"It has: {', '.join(known) or 'this host only'}.",
         )

@@ -105,8 +105,8 @@ class Prober:
                 opened.sendall(line)
                 if opened.recv(100) != line:
                     return ProbeResult(probe="tcp", passed=False, detail="something else came back")
-            except OSError as problem:
-                return ProbeResult(probe="tcp", passed=False, detail=problem.strerror or str(problem))
+            except OSError as error:
+                return ProbeResult(probe="tcp", passed=False, detail=error.strerror or str(error))
         return _passed("tcp", started)
 
     def multicast(self, expected: Sequence[str]) -> dict[str, ProbeResult]:
@@ -150,10 +150,10 @@ class Prober:
                     if not _is_readable(opened, time.monotonic() + _PATIENCE_S):
                         continue
                     found = read_addresses(opened.recv(2048), ident)
-                except OSError as problem:
-                    detail = problem.strerror or str(problem)
-                except BadAnswer as problem:
-                    detail = f"{server} is not understood: {problem}"
+                except OSError as error:
+                    detail = error.strerror or str(error)
+                except BadAnswer as error:
+                    detail = f"{server} is not understood: {error}"
                 else:
                     if address in found:
                         return _passed("name", started)
@@ -185,8 +185,8 @@ def _try(
                 received, (sender, *_) = opened.recvfrom(65_536)
                 if fits(received, sender, payload):
                     return _passed(probe, started)
-        except OSError as problem:
-            detail = problem.strerror or str(problem)
+        except OSError as error:
+            detail = error.strerror or str(error)
             time.sleep(0.1)
     return ProbeResult(probe=probe, passed=False, detail=detail)
 

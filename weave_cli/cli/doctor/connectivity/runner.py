@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterProblem, UsageProblem
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line, quote_word
 from weave_cli.base.lock import owner_lock
 from weave_cli.base.names import ROUTER_CONTAINER
@@ -56,13 +56,13 @@ def run_trial(
     """Test a container of this host, and other hosts.
 
     wanted selects hosts by nickname, name or address; empty means all, None means no others. Raises
-    RouterProblem if no router runs, UsageProblem for an unknown host.
+    RouterError if no router runs, UsageError for an unknown host.
     """
     report = read_report(settings)
     hosts = Hosts(names=frozenset(), down={}) if wanted is None else choose_hosts(report, wanted)
     router = lookup.find_our_container(client, ROUTER_CONTAINER)
     if router is None or not router.is_ours:
-        raise RouterProblem(
+        raise RouterError(
             "the router is in no container of ours, whose image the trial needs",
             hint="Launch it: weave launch",
         )
@@ -170,7 +170,7 @@ def _read_offers(answer: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
             except BadName:
                 fqdn = ""
             return [_Target(host=host, address=format_address(one.address), fqdn=fqdn) for one in cidrs]
-        except (KeyError, UsageProblem):
+        except (KeyError, UsageError):
             reason = (
                 f"the router of {host} cannot answer trials: {content.get('problem', 'it does not say why')}"
             )

@@ -10,7 +10,7 @@ from weave_cli.net.addresses import Cidr, is_in_subnets
 
 #: How long a decision counts: the host's own addresses may change.
 _MEMORY_S: Final = 10.0
-_MOST_REMEMBERED: Final = 1024
+_MAX_REMEMBERED: Final = 1024
 
 
 class ClearPackets:
@@ -25,7 +25,7 @@ class ClearPackets:
         self._expires_at = 0.0
 
     def accepts(self, ip: str, now: float) -> bool:
-        if now >= self._expires_at or len(self._accepted) >= _MOST_REMEMBERED:
+        if now >= self._expires_at or len(self._accepted) >= _MAX_REMEMBERED:
             self._accepted.clear()
             self._expires_at = now + _MEMORY_S
         accepted = self._accepted.get(ip)

@@ -134,11 +134,11 @@ class FrameForwarder:
         port = self.ports[descriptor]
         try:
             port.capture(now)
-        except OSError as problem:
+        except OSError as error:
             if port is self._automatic:
                 raise
             # the router makes it again and sends the new one
-            log.warning("the TAP device of isolated network %06x is gone: %s", port.vni, problem.strerror)
+            log.warning("the TAP device of isolated network %06x is gone: %s", port.vni, error.strerror)
             self._forget_network(port.vni)
 
     def receive(self, now: float) -> None:
@@ -149,8 +149,8 @@ class FrameForwarder:
                 received = self._packets.receive()
             except BlockingIOError:
                 break
-            except OSError as problem:
-                self._drops.count("an error of the network", now, problem.strerror or "")
+            except OSError as error:
+                self._drops.count("an error of the network", now, error.strerror or "")
                 break
             data, size = received.data, received.size or 1
             taken += max(1, len(data) // size)
@@ -160,8 +160,8 @@ class FrameForwarder:
         while self._written:
             try:
                 self._written.pop().tap.flush()
-            except OSError as problem:
-                self._drops.count("a frame that the TAP device refused", now, problem.strerror or "")
+            except OSError as error:
+                self._drops.count("a frame that the TAP device refused", now, error.strerror or "")
 
     def flush(self, now: float) -> None:
         self._neighbours.flush(now)
@@ -233,8 +233,8 @@ class FrameForwarder:
                 or not self._tap.extend_latest(frames, FRAME_HEADER_LEN)
             ):
                 self._take_frames(link, frames, origin, received.is_checked or link.is_sealed, now)
-        except RemoteProtocolError as problem:
-            self._drops.count("a malformed packet", now, f"{problem} from {origin[0]}")
+        except RemoteProtocolError as error:
+            self._drops.count("a malformed packet", now, f"{error} from {origin[0]}")
 
     def _take_frames(self, link: Link, frames: bytes, address: UdpAddress, is_sure: bool, now: float) -> None:
         """The frames of one packet; those before an error in the list count, as with Go routers."""

@@ -46,8 +46,8 @@ def decode_message(packet: bytes) -> Message:
         for name in _NAMES[number]:
             values[name], rest = _FORMS[name].take(rest)
         message: Message = _KINDS[number](**values)
-    except (ValueError, IndexError) as problem:
-        raise ValueError(f"no message between router and sleeve process: {packet[:32].hex()}") from problem
+    except (ValueError, IndexError) as error:
+        raise ValueError(f"no message between router and sleeve process: {packet[:32].hex()}") from error
     if rest:
         raise ValueError(f"no message between router and sleeve process ends with {rest[:32].hex()}")
     return message

@@ -27,10 +27,10 @@ from weave_cli.router.datapath.overlay.vni_header import mark_of
 
 #: Older decisions would hide that an address is still in use, or has moved.
 PLAN_LIFETIME_S: Final = 1.0
-_MOST_PLANS: Final = 16384
+_MAX_PLANS: Final = 16384
 #: After this time, the sender of a broadcast has repeated it.
 HOLD_S: Final = 2.0
-_MOST_HELD: Final = 256
+_MAX_HELD: Final = 256
 _EXPECTED: Final = frozenset({"carried by vxlan", "for a container of this host", "for the next bridge only"})
 
 
@@ -82,7 +82,7 @@ class NetworkPort:
         self.switch = FrameSwitch(us, relays=network.relays)
         #: What the bridge passes on; read again when plans expire, as the router can change it.
         self.bridge_mtu = tap.read_mtu()
-        self.held: deque[HeldBroadcast] = deque(maxlen=_MOST_HELD)
+        self.held: deque[HeldBroadcast] = deque(maxlen=_MAX_HELD)
         #: By neighbour, source and destination peer, and MAC addresses.
         self.received_plans: dict[bytes, Plan] = {}
         #: By MAC addresses.
@@ -182,7 +182,7 @@ class NetworkPort:
         return Plan(verdict, sends, to_neighbour, is_unfinished)
 
     def _keep(self, plans: dict[bytes, Plan], key: bytes, plan: Plan, now: float) -> Plan:
-        if len(plans) >= _MOST_PLANS:
+        if len(plans) >= _MAX_PLANS:
             plans.clear()
         plans[key] = plan
         if self.plans_expire_at is None:
@@ -265,8 +265,8 @@ class NetworkPort:
                 self.tap.write_joined(frame, is_unfinished=is_unfinished)
             else:
                 self.tap.write(frame)
-        except OSError as problem:
-            self._drops.count("a frame that the TAP device refused", now, problem.strerror or "")
+        except OSError as error:
+            self._drops.count("a frame that the TAP device refused", now, error.strerror or "")
 
     def inject_too_large(self, frame: bytes, peers: bytes, plan: Plan, now: float) -> None:
         """Do what the bridge does not: it drops frames above its MTU without a word.

@@ -10,7 +10,7 @@ from weave_cli.router.datapath.forwarder.message_codec import encode_message
 from weave_cli.router.datapath.forwarder.messages import MacForgotten, MacLearned, ToRouter
 
 #: Heartbeats, path MTUs and questions. They are repeated later, so losing some is harmless.
-_MOST_WAITING: Final = 1000
+_MAX_WAITING: Final = 1000
 
 
 class Outbox:
@@ -21,7 +21,7 @@ class Outbox:
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
-        self._waiting: deque[bytes] = deque(maxlen=_MOST_WAITING)
+        self._waiting: deque[bytes] = deque(maxlen=_MAX_WAITING)
         self._macs: dict[tuple[int, bytes], bytes] = {}
 
     def put(self, message: ToRouter) -> None:

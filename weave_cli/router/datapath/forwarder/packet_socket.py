@@ -38,12 +38,12 @@ _UDP_GRO: Final = 104
 _SO_SNDBUFFORCE: Final = 32
 _SO_RCVBUFFORCE: Final = 33
 
-_MOST_ADDRESSES: Final = 1024
+_MAX_ADDRESSES: Final = 1024
 _BUFFER_BYTES: Final = 8 << 20
 #: The kernel joins at most this much on receiving: an IP packet.
 _LARGEST_RECEIVED: Final = 65536
 #: Limits of one call that the kernel splits into packets: their number, and bytes in all.
-_MOST_SEGMENTS: Final = 64
+_MAX_SEGMENTS: Final = 64
 _LARGEST_RUN: Final = 65000
 #: Errors of kernels that cannot split: no such option; no checksum offload, or IPsec on the path.
 _CANNOT_JOIN: Final = (errno.EINVAL, errno.EIO)
@@ -80,7 +80,7 @@ class PacketSocket:
         self._udp = udp
         udp.setblocking(False)
         is_dual = udp.family == socket.AF_INET6
-        self._target = lru_cache(_MOST_ADDRESSES)(partial(_make_target, is_dual=is_dual))
+        self._target = lru_cache(_MAX_ADDRESSES)(partial(_make_target, is_dual=is_dual))
         for family in ("0.0.0.0", "::") if is_dual else ("0.0.0.0",):
             set_fragmentation(udp, family, PMTUDISC_DO)
         _enlarge(udp, _SO_RCVBUFFORCE, socket.SO_RCVBUF)
@@ -135,7 +135,7 @@ class PacketSocket:
         while start < count:
             size = total = len(packets[start])
             end = start + 1
-            limit = min(count, start + _MOST_SEGMENTS) if self._joins else end
+            limit = min(count, start + _MAX_SEGMENTS) if self._joins else end
             while end < limit and len(packets[end]) == size and total + size <= _LARGEST_RUN:
                 total += size
                 end += 1
@@ -155,13 +155,13 @@ class PacketSocket:
         except BlockingIOError:
             self._writable.poll(_FULL_PATIENCE_MS)
             return self._send_singly(run, address)
-        except OSError as problem:
-            if problem.errno == errno.EMSGSIZE:
-                return self._explain(problem, address)
+        except OSError as error:
+            if error.errno == errno.EMSGSIZE:
+                return self._explain(error, address)
             refusal = self._send_singly(run, address)
-            if refusal is None and problem.errno in _CANNOT_JOIN:
+            if refusal is None and error.errno in _CANNOT_JOIN:
                 # each went out by itself, so it is the joining that this kernel or device cannot do
-                log.info("packets are sent one by one from now on: %s", problem.strerror)
+                log.info("packets are sent one by one from now on: %s", error.strerror)
                 self._joins = False
             return refusal
         return None
@@ -179,10 +179,10 @@ class PacketSocket:
             self._writable.poll(_FULL_PATIENCE_MS)
             try:
                 self._udp.sendto(packet, self._target(address))
-            except OSError as problem:
-                return self._explain(problem, address)
-        except OSError as problem:
-            return self._explain(problem, address)
+            except OSError as error:
+                return self._explain(error, address)
+        except OSError as error:
+            return self._explain(error, address)
         return None
 
     def _explain(self, problem: OSError, address: tuple[str, int]) -> Refusal:
@@ -197,8 +197,8 @@ def _path_mtu(address: tuple[str, int]) -> int | None:
             set_fragmentation(probe, address[0], PMTUDISC_DO)
             probe.connect(make_socket_address(*address))
             return read_path_mtu(probe)
-    except OSError as problem:
-        log.debug("no path MTU to %s: %s", address[0], problem)
+    except OSError as error:
+        log.debug("no path MTU to %s: %s", address[0], error)
         return None
 
 
@@ -208,7 +208,7 @@ def _make_target(address: tuple[str, int], *, is_dual: bool) -> tuple[Any, ...]:
     return make_socket_address(MAPPED_PREFIX + ip if is_dual and not is_ipv6(ip) else ip, port)
 
 
-@lru_cache(_MOST_ADDRESSES)
+@lru_cache(_MAX_ADDRESSES)
 def _read_source(socket_address: tuple[Any, ...]) -> tuple[str, int]:
     return read_ip(socket_address), socket_address[1]
 

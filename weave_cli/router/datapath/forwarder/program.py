@@ -91,10 +91,10 @@ def main(arguments: Sequence[str]) -> int:
         _run(forwarder, control=control, outbox=outbox, udp=packets.fileno())
     except (BrokenPipeError, ConnectionResetError):
         log.debug("the router closed its end")
-    except OSError as problem:
-        if problem.errno not in _TAP_GONE:
+    except OSError as error:
+        if error.errno not in _TAP_GONE:
             raise
-        log.warning("the TAP device is gone (%s): the sleeve process ends", problem.strerror)
+        log.warning("the TAP device is gone (%s): the sleeve process ends", error.strerror)
         return 1
     return 0
 
@@ -110,8 +110,8 @@ def _give_up_root() -> None:
         os.setgroups(())
         os.setresgid(_USER, _USER, _USER)
         os.setresuid(_USER, _USER, _USER)
-    except OSError as problem:
-        log.warning("the sleeve process goes on as root: %s", problem.strerror)
+    except OSError as error:
+        log.warning("the sleeve process goes on as root: %s", error.strerror)
 
 
 def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, udp: int) -> None:

@@ -59,8 +59,8 @@ class Tap:
         """Whether the kernel leaves checksums, and the cutting of large TCP segments, to us."""
         try:
             fcntl.ioctl(self.fd, _TUNSETOFFLOAD, _TUN_F_CSUM | _TUN_F_TSO4 if is_on else 0)
-        except OSError as problem:
-            log.info("the TAP device goes on without offloads: %s", problem.strerror)
+        except OSError as error:
+            log.info("the TAP device goes on without offloads: %s", error.strerror)
 
     def read_mtu(self) -> int:
         """The MTU of the bridge: the device may take larger packets. Raises OSError if the device is gone."""

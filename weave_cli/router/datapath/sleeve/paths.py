@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.host.netlink.ip_sockets import family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import find_listener
@@ -93,24 +93,24 @@ class SleevePaths(Paths[SleeveConnection]):
         self.taps = TapPorts(self.process)
 
     async def prepare(self) -> None:
-        """Bind the UDP port and make the TAP device. Raises HostProblem that names what is in the way."""
+        """Bind the UDP port and make the TAP device. Raises HostError that names what is in the way."""
         self._udp = _bind_udp(*self._udp_address)
         await self.taps.automatic.open()
 
     def keep_to_ipv4(self) -> None:
-        """Between `prepare` and `open`: take no packets of IPv6. Raises HostProblem."""
+        """Between `prepare` and `open`: take no packets of IPv6. Raises HostError."""
         if self._udp is not None and self._udp_address[0] == "::":
             self._udp.close()
             self._udp = _bind_udp("0.0.0.0", self._udp_address[1])
 
     async def open(self, mtu: int) -> None:
-        """Add the TAP device to the bridge and start the process. Raises HostProblem."""
+        """Add the TAP device to the bridge and start the process. Raises HostError."""
         assert self._udp is not None and self.taps.automatic.descriptor is not None, "prepare comes first"
         await self.taps.automatic.attach(mtu)
         await self.process.start(self.taps.automatic.descriptor, self._udp)
 
     async def resume(self, mtu: int, *, has_tap: bool) -> None:
-        """The host's devices were made anew, and the TAP device too unless `has_tap`. Raises HostProblem."""
+        """The host's devices were made anew, and the TAP device too unless `has_tap`. Raises HostError."""
         if has_tap:
             await self.taps.automatic.attach(mtu)
             return
@@ -249,7 +249,7 @@ def _bind_udp(host: str, port: int) -> socket.socket:
     except OSError as error:
         made.close()
         owner = find_listener("udp", port)
-        raise HostProblem(
+        raise HostError(
             f"cannot listen on UDP port {port} for overlay sleeve: "
             + (f"in use by {owner}" if owner else str(error.strerror)),
             hint="Stop that program, or choose another port, the same on all hosts, with WEAVE_PORT.",

@@ -32,7 +32,7 @@ _GRACE_S: Final = 2.0
 #: Messages read before other work gets its turn.
 _BATCH: Final = 64
 #: Most queued messages; if there are more, the process hangs.
-_MOST_WAITING: Final = 20_000
+_MAX_WAITING: Final = 20_000
 
 
 class SleeveProcess:
@@ -102,7 +102,7 @@ class SleeveProcess:
         self._waiting.append((packet, None if descriptor is None else os.dup(descriptor)))
         if len(self._waiting) == 1:
             asyncio.get_running_loop().add_writer(self._control, self._on_writable)
-        elif len(self._waiting) > _MOST_WAITING and self._process is not None:
+        elif len(self._waiting) > _MAX_WAITING and self._process is not None:
             log.error("the sleeve process does not read what it is told: killing it")
             self._hang_up()
             with suppress(ProcessLookupError):
@@ -156,8 +156,8 @@ class SleeveProcess:
             pause_s, born_at = min(2 * pause_s, _LONGEST_PAUSE_S), loop.time()
             try:
                 await self._spawn(tap, udp)
-            except OSError as problem:
-                log.error("cannot start the sleeve process: %s", problem)
+            except OSError as error:
+                log.error("cannot start the sleeve process: %s", error)
 
     def _on_readable(self) -> None:
         for _ in range(_BATCH):
@@ -175,8 +175,8 @@ class SleeveProcess:
                 return
             try:
                 self._on_message(decode_message(packet))
-            except ValueError as problem:
-                log.error("%s", problem)
+            except ValueError as error:
+                log.error("%s", error)
 
     def _on_writable(self) -> None:
         assert self._control is not None
@@ -197,9 +197,9 @@ class SleeveProcess:
                 socket.send_fds(self._control, [packet], [descriptor])
         except BlockingIOError:
             return False
-        except OSError as problem:
+        except OSError as error:
             # It has exited, and its successor gets everything; or the message is too large for one packet.
-            log.warning("the sleeve process was not told %d bytes: %s", len(packet), problem)
+            log.warning("the sleeve process was not told %d bytes: %s", len(packet), error)
         return True
 
     def _hang_up(self) -> None:

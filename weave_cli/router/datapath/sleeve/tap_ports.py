@@ -8,7 +8,7 @@ import os
 import time
 from collections.abc import Collection, Container, Mapping
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.bridge_ports import find_port_mtu
 from weave_cli.host.devices.fdb import TapEntries
@@ -39,12 +39,12 @@ class TapPort:
         self._entries: TapEntries | None = None
 
     async def open(self) -> None:
-        """Make the device, again if somebody removed it. Raises HostProblem."""
+        """Make the device, again if somebody removed it. Raises HostError."""
         self.close()
         self.descriptor = await asyncio.to_thread(open_tap, name=self.network.tap)
 
     async def attach(self, mtu: int) -> None:
-        """Add it to the bridge; entries of an earlier port are gone. Raises HostProblem."""
+        """Add it to the bridge; entries of an earlier port are gone. Raises HostError."""
         index = await asyncio.to_thread(self._ensure_port, mtu)
         if self._entries is not None:
             self._entries.close()
@@ -56,7 +56,7 @@ class TapPort:
         ensure_sysctls(self.network)
         port = ensure_tap_port(find_port_mtu(bridge, mtu), name=name, bridge=bridge)
         if port is None:
-            raise HostProblem(f"the TAP device {name} was removed while it was being set up")
+            raise HostError(f"the TAP device {name} was removed while it was being set up")
         return port.index
 
     def apply(self, change: MacChange) -> None:
@@ -66,9 +66,9 @@ class TapPort:
         try:
             self._entries.drop(change.drop)
             self._entries.put(change.put)
-        except (HostProblem, OSError) as problem:
+        except (HostError, OSError) as error:
             # The bridge or the device is gone; when it is made again, so are all entries.
-            log.warning("%s", problem)
+            log.warning("%s", error)
 
     def close(self) -> None:
         """The device is gone once the sleeve process has closed it too."""
@@ -91,7 +91,7 @@ class TapPorts:
         self._by_vxlan: set[PeerName] = set()
 
     async def set_networks(self, isolated: Collection[Network], mtu: int) -> None:
-        """Set this host's networks, whose bridges exist already. Raises HostProblem."""
+        """Set this host's networks, whose bridges exist already. Raises HostError."""
         for vni in self._ports.keys() - {network.vni for network in (AUTOMATIC, *isolated)}:
             self._ports.pop(vni).close()
             self._process.send(ForgetIsolatedNetwork(vni=vni))
@@ -153,7 +153,7 @@ class TapPorts:
         try:
             await port.open()
             await port.attach(mtu)
-        except HostProblem:
+        except HostError:
             port.close()
             raise
         for name in self._by_vxlan:  # a port that is being opened was not told

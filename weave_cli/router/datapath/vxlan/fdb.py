@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.fdb import extend_fdb, forget_hosts, forget_learned, read_fdb, reconcile_fdb
@@ -40,7 +40,7 @@ _TRUSTED_S: Final = 30.0
 
 
 class VxlanFdb:
-    """Methods raise HostProblem or OSError if the kernel refuses; failures of later steps are logged."""
+    """Methods raise HostError or OSError if the kernel refuses; failures of later steps are logged."""
 
     def __init__(
         self,
@@ -238,11 +238,11 @@ class VxlanFdb:
                 wanted = self._plan.wanted(network)
                 for device in self._list_devices(network):
                     await self._update_device(device, wanted.in_family(ipv6=device == network.vxlan6))
-            except (HostProblem, OSError) as problem:
+            except (HostError, OSError) as error:
                 if network.is_automatic:  # without its entries there are no heartbeats
                     raise
                 # A device that somebody removed must not block the others; it is made again elsewhere.
-                log.warning("%s", problem)
+                log.warning("%s", error)
         for conn_id, vxlan_mode in self.modes().items() - self._told.items():
             # later changes have an update of their own
             self._tell_if_new(conn_id, min(vxlan_mode, aim.get(conn_id, VxlanMode.NOTHING)))

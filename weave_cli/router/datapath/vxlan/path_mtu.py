@@ -21,7 +21,7 @@ from typing import Final
 from weave_cli.router.datapath.vxlan.heartbeat import HeartbeatKind
 
 #: This many losses in a row are no coincidence.
-MOST_LOST: Final = 5
+MAX_LOST: Final = 5
 #: How long large heartbeats have to arrive before a path that lost them is trusted again. Doubled with each
 #: relapse, until the path has worked for STABLE_S.
 FIRST_TRIAL_S: Final = 6.0
@@ -81,9 +81,9 @@ class PathMtuMonitor:
 
     def on_small_arrival(self, now: float) -> None:
         """A small heartbeat got through, so large ones should have as well."""
-        if self._unanswered[HeartbeatKind.FULL_SIZE] > MOST_LOST:
+        if self._unanswered[HeartbeatKind.FULL_SIZE] > MAX_LOST:
             self.has_lower_mtu = True
-        if self._unanswered[HeartbeatKind.LARGE] > MOST_LOST and not self.loses_large:
+        if self._unanswered[HeartbeatKind.LARGE] > MAX_LOST and not self.loses_large:
             self._distrust(now)
 
     def on_path_mtu(self, *, has_lower_mtu: bool) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, PeerName
 from weave_cli.host.netlink.ip_sockets import (
     PMTUDISC_PROBE,
@@ -76,7 +76,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         self.source = ""
 
     def open(self) -> None:
-        """Listen for heartbeats, on new devices if they were made anew. Raises HostProblem."""
+        """Listen for heartbeats, on new devices if they were made anew. Raises HostError."""
         self._close_socket()
         self._socket = HeartbeatSocket()
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
@@ -87,7 +87,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._close_socket()
 
     def connect(self, connection: Connection, mtu: int) -> None:
-        """Prepare a connection, which starts later. Raises HostProblem if there is no route."""
+        """Prepare a connection, which starts later. Raises HostError if there is no route."""
         end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else self.source
         self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
@@ -213,11 +213,11 @@ class HeartbeatSocket:
     """
 
     def __init__(self) -> None:
-        """Raises HostProblem if the devices do not exist or packet sockets are not allowed."""
+        """Raises HostError if the devices do not exist or packet sockets are not allowed."""
         self._sender = _packet_socket()
         try:
             self._receiver = _packet_socket()
-        except HostProblem:
+        except HostError:
             self._sender.close()
             raise
         try:
@@ -226,7 +226,7 @@ class HeartbeatSocket:
                 self._receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
         except OSError as error:
             self.close()
-            raise HostProblem(f"cannot listen for heartbeats on {BRIDGE}: {error.strerror}") from error
+            raise HostError(f"cannot listen for heartbeats on {BRIDGE}: {error.strerror}") from error
 
     def fileno(self) -> int:
         return self._receiver.fileno()
@@ -272,7 +272,7 @@ class PathProbe:
     """Sends frames to a neighbour's VXLAN port that must not be fragmented, and reports the path MTU."""
 
     def __init__(self, address: str, udp_port: int, *, source: str = "") -> None:
-        """`source`: the address of this host to send from. Raises HostProblem if there is no route."""
+        """`source`: the address of this host to send from. Raises HostError if there is no route."""
         #: The VXLAN device that sends there.
         self.device = AUTOMATIC.vxlan_to(address)
         self._overhead = IPV6_OVERHEAD * is_ipv6(address)
@@ -283,7 +283,7 @@ class PathProbe:
             self._socket.connect(make_socket_address(address, udp_port))
         except OSError as error:
             self._socket.close()
-            raise HostProblem(f"cannot reach {address}: {error.strerror}") from error
+            raise HostError(f"cannot reach {address}: {error.strerror}") from error
 
     def send(self, frame: bytes) -> ProbeOutcome:
         """Send a frame; reports errors that came back for earlier ones, or from this host."""
@@ -314,7 +314,7 @@ def _packet_socket() -> socket.socket:
     try:
         return socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
     except PermissionError as error:
-        raise HostProblem(
+        raise HostError(
             "cannot open a packet socket: not permitted",
             hint="The router needs the capability NET_RAW in the host's network.",
         ) from error

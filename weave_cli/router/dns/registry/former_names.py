@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 _KEY: Final = "former name entries"
 _RUNNING: Final = "running"
 #: Older names may be those of others by now.
-_MOST_AGE_S: Final = 60.0
+_MAX_AGE_S: Final = 60.0
 #: Writing more would hold up the end of the router.
-_MOST: Final = 20_000
+_MAX: Final = 20_000
 
 
 def take_former_names(store: Store, now: float) -> list[Identity] | None:
@@ -34,7 +34,7 @@ def take_former_names(store: Store, now: float) -> list[Identity] | None:
     if text == _RUNNING:
         return None
     saved = json.loads(text)
-    if not 0 <= now - saved["time"] <= _MOST_AGE_S:
+    if not 0 <= now - saved["time"] <= _MAX_AGE_S:
         return []
     # After a reboot the containers have other addresses.
     if saved["boot"] != read_boot_id():
@@ -51,5 +51,5 @@ def save_former_names(
     """Host names first, as reverse look-ups have them. missing: what is not back yet from the run before."""
     living = sorted((entry for entry in entries if entry.is_alive), key=lambda entry: not entry.is_hostname)
     names = [*dict.fromkeys([*(entry.identity for entry in living), *missing])]
-    if len(names) <= _MOST:
+    if len(names) <= _MAX:
         store.save_text(_KEY, json.dumps({"time": now, "boot": read_boot_id(), "names": names}))

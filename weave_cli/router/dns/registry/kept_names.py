@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.net.addresses import Cidr, parse_any_cidr
@@ -116,7 +116,7 @@ def _decode(text: str) -> list[KeptName]:
         names = [KeptName(**row) for row in json.loads(text)]
         for name in names:
             _ = name.subnet
-    except (TypeError, ValueError, UsageProblem) as problem:
-        log.error("names from 'weave dns-add' are lost: %s", problem)
+    except (TypeError, ValueError, UsageError) as error:
+        log.error("names from 'weave dns-add' are lost: %s", error)
         return []
     return names

@@ -9,7 +9,7 @@ import hashlib
 from typing import Final
 
 #: So many digests are remembered, for states of at least this size.
-_MOST: Final = 64
+_MAX: Final = 64
 SHORTEST: Final = 256
 
 
@@ -25,7 +25,7 @@ class KnownStates:
     def add(self, state: bytes, generation: int) -> None:
         """Remember that this state has no news until an entry changes."""
         self._held = {known: at for known, at in self._held.items() if at == generation}
-        if len(self._held) < _MOST:
+        if len(self._held) < _MAX:
             self._held[_digest(state)] = generation
 
 

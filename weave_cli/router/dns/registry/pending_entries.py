@@ -20,7 +20,7 @@ from weave_cli.router.dns.registry.entries import Entry, Identity
 KEPT_S: Final = 10.0
 KEPT_AFTER_LEAVING_S: Final = 30.0
 _LOOK_AGAIN_S: Final = 0.5
-_MOST: Final = 1 << 14
+_MAX: Final = 1 << 14
 
 
 class PendingEntries:
@@ -35,7 +35,7 @@ class PendingEntries:
         """Keep entries for at least this long, each in its newest state."""
         for entry in entries:
             known = self._entries.get(entry.identity)
-            if known is None and len(self._entries) >= _MOST:
+            if known is None and len(self._entries) >= _MAX:
                 return
             if known is None or known.is_overruled_by(entry):
                 self._entries[entry.identity] = entry

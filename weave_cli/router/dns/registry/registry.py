@@ -44,7 +44,7 @@ CHANNEL6: Final = "nameserver6"
 TOMBSTONE_LIFE_S: Final = 30 * 60.0
 
 #: Most entries of the mesh. The complete state of fewer entries already takes several messages.
-MOST_ENTRIES: Final = 1 << 18
+MAX_ENTRIES: Final = 1 << 18
 
 #: Changes are announced again after this time: a peer that did not know us yet dropped the first
 #: announcement, and the periodic gossip may be 30 s away.
@@ -326,7 +326,7 @@ class NameRegistry(Gossiper):
     def _take_in(self, received: Iterable[Entry], now: float) -> list[Entry]:
         """Store what is new, and return it."""
         news = [entry for entry in find_news(self._entries, received) if not self._is_swept(entry, now)]
-        if len(self._entries) + len(news) > MOST_ENTRIES:
+        if len(self._entries) + len(news) > MAX_ENTRIES:
             raise RemoteProtocolError(f"nameserver gossip with {len(news)} new names, too many to keep")
         self._store(news, now)
         return news
@@ -336,8 +336,8 @@ class NameRegistry(Gossiper):
         met = self._pending.take(self._directory.is_known, now)
         try:
             news = self._take_in(met, now)
-        except RemoteProtocolError as problem:
-            _log.warning("%s", problem)
+        except RemoteProtocolError as error:
+            _log.warning("%s", error)
             return
         for gossiper, entries in zip((self, self.ipv6), _split_families(news), strict=True):
             if entries:

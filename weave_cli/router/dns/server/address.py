@@ -12,7 +12,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.netlink.interfaces import find_dns_address
 
@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 _KEY: Final = "dns addresses"
 _BETWEEN_LOOKS_S: Final = 2.0
 #: Containers that are older than so many changes have to be created again.
-_MOST_FORMER: Final = 8
+_MAX_FORMER: Final = 8
 
 
 class DnsAddressFollower:
@@ -54,7 +54,7 @@ class DnsAddressFollower:
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Serve, and follow from now on. Raises HostProblem when weaveDNS cannot listen."""
+        """Serve, and follow from now on. Raises HostError when weaveDNS cannot listen."""
         await self._serve(self._find_address(self._bridge) or self._server.listen_address)
         self._task = asyncio.create_task(self._follow())
 
@@ -75,17 +75,17 @@ class DnsAddressFollower:
                 self._is_serving = False
                 await self._serve(address)
                 self._problem = ""
-            except HostProblem as problem:
-                if str(problem) != self._problem:
-                    log.error("%s", problem)
-                self._problem = str(problem)
+            except HostError as error:
+                if str(error) != self._problem:
+                    log.error("%s", error)
+                self._problem = str(error)
 
     async def _serve(self, address: str) -> None:
         self._server.listen_address = address
         await asyncio.to_thread(self._server.start)
         self._is_serving = True
         known = (self._store.find_text(_KEY) or "").split()
-        former = [one for one in known if one != address][-_MOST_FORMER:]
+        former = [one for one in known if one != address][-_MAX_FORMER:]
         if known != [*former, address]:
             self._store.save_text(_KEY, " ".join([*former, address]))
         # A container may mean the name server that the host itself uses.

@@ -15,7 +15,7 @@ from ipaddress import ip_address
 from itertools import repeat
 from typing import Final, Protocol
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import is_address6, parse_address
 from weave_cli.router.dns.registry.reachability import Subnets
 from weave_cli.router.dns.server.edns import Edns, append_opt, encode_opt
@@ -233,7 +233,7 @@ def _select(addresses: Sequence[int], record_type: int) -> list[int]:
 def _read_reverse(labels: Sequence[bytes]) -> int | None:
     try:
         return parse_address(".".join(map(_label_text, reversed(labels[: -len(_REVERSE)]))))
-    except UsageProblem:
+    except UsageError:
         return None
 
 

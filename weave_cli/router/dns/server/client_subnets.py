@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.host.devices import container_links
 from weave_cli.host.devices.container_links import ContainerLink
 from weave_cli.net.addresses import Cidr, parse_address
@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 _FRESH_S: Final = 0.05
 #: Who was not found is looked for again after this time.
 _UNKNOWN_S: Final = 2.0
-_MOST: Final = 4096
+_MAX: Final = 4096
 
 
 class ContainerLinks(Protocol):
@@ -71,10 +71,10 @@ class ClientSubnets:
         with self._lock:
             try:
                 known = self._look(parse_address(client), known)
-            except (OSError, UsageProblem) as problem:  # an old kernel, or IPv6
-                log.debug("cannot tell which container has address %s: %s", client, problem)
+            except (OSError, UsageError) as error:  # an old kernel, or IPv6
+                log.debug("cannot tell which container has address %s: %s", client, error)
                 known = self._unknown()
-            if len(self._clients) >= _MOST:
+            if len(self._clients) >= _MAX:
                 self._clients.clear()
             self._clients[client] = known
         return known.subnets

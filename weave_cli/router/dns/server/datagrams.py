@@ -75,9 +75,9 @@ class DatagramLoop:
         while not self._stopping.is_set():
             try:
                 self._serve()
-            except OSError as problem:
+            except OSError as error:
                 if not self._stopping.is_set():
-                    log.warning("weaveDNS cannot receive: %s", problem)
+                    log.warning("weaveDNS cannot receive: %s", error)
                     self._stopping.wait(_PAUSE_S)
             except Exception:
                 # A defect of ours; the packet that showed it is gone, and the names must stay served.
@@ -101,8 +101,8 @@ class DatagramLoop:
                     send(answer, client)
                 elif self._stopping.is_set():
                     return
-            except OSError as problem:
-                log.debug("cannot answer %s: %s", client, problem)
+            except OSError as error:
+                log.debug("cannot answer %s: %s", client, error)
 
     def _answer(self, packet: bytes, client: Any) -> bytes | None:
         """Answer a question that is not among the ready ones; None when there is nothing to send now."""

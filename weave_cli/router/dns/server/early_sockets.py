@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import DOCKER_BRIDGE
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.router.dns.server.sockets import open_sockets
@@ -33,7 +33,7 @@ def hold_sockets(arguments: Sequence[str]) -> None:
         address = find_dns_address(_find(arguments, "--docker-bridge") or DOCKER_BRIDGE) or address
     try:
         _held[address, int(port)] = open_sockets(address, int(port))
-    except (HostProblem, OSError, OverflowError):
+    except (HostError, OSError, OverflowError):
         return
 
 

@@ -98,8 +98,8 @@ def parse_query(packet: bytes) -> Query:
             if at > len(packet):
                 raise MalformedQuery("question cut short")
         found = _find_opts(packet, at, answers + authorities + additionals)
-    except (IndexError, struct.error) as problem:
-        raise MalformedQuery("packet cut short") from problem
+    except (IndexError, struct.error) as error:
+        raise MalformedQuery("packet cut short") from error
     return Query(
         question=question,
         labels=labels,

@@ -74,7 +74,7 @@ class DnsServer:
         self._serving: _Serving | None = None
 
     def start(self) -> None:
-        """Listen and serve. Raises HostProblem that names the address and who is in the way."""
+        """Listen and serve. Raises HostError that names the address and who is in the way."""
         assert self._serving is None, "started twice"
         upstream = Upstream(
             self._resolv_conf.servers, port=self._upstream_port, answer_within_s=self._answer_within_s
@@ -180,5 +180,5 @@ class _Serving:
         try:
             if answer is not None:
                 self._datagrams.sendto(answer, client)
-        except OSError as problem:
-            log.debug("cannot answer %s: %s", client, problem)
+        except OSError as error:
+            log.debug("cannot answer %s: %s", client, error)

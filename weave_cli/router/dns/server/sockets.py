@@ -9,7 +9,7 @@ import struct
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.host.system.listeners import find_listener
 
 #: The address that means every address of this host.
@@ -59,7 +59,7 @@ def open_sockets(address: str, port: int, *, may_come: bool = False) -> tuple[so
     """A UDP and a TCP socket on the same port, any free one for port 0.
 
     may_come: the host need not have the address yet; queries come once it has.
-    Raises HostProblem that names the address, and the program that is in the way.
+    Raises HostError that names the address, and the program that is in the way.
     """
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     tcp = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
@@ -75,10 +75,10 @@ def open_sockets(address: str, port: int, *, may_come: bool = False) -> tuple[so
         protocol, port = "udp", tcp.getsockname()[1]
         udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER)
         udp.bind((address, port))
-    except OSError as problem:
+    except OSError as error:
         udp.close()
         tcp.close()
-        raise _explain(problem, protocol, address, port) from problem
+        raise _explain(error, protocol, address, port) from error
     return udp, tcp
 
 
@@ -88,25 +88,25 @@ def wake_reader(udp: socket.socket) -> None:
         udp.shutdown(socket.SHUT_RDWR)
 
 
-def _explain(problem: OSError, protocol: str, address: str, port: int) -> HostProblem:
+def _explain(problem: OSError, protocol: str, address: str, port: int) -> HostError:
     what = f"cannot serve weaveDNS on {address}:{port}/{protocol}"
     match problem.errno:
         case errno.EADDRINUSE:
             owner = find_listener("udp" if protocol == "udp" else "tcp", port, address) or "another program"
-            return HostProblem(
+            return HostError(
                 f"{what}: the port is in use by {owner}",
                 hint="Stop that program or let it listen on other addresses only, "
                 "or give another address with --dns-listen-address, or launch with --no-dns.",
             )
         case errno.EADDRNOTAVAIL:
-            return HostProblem(
+            return HostError(
                 f"{what}: this host has no such address",
                 hint="The address of Docker's bridge is there once Docker runs; "
                 "another one can be given with --dns-listen-address.",
             )
         case errno.EACCES | errno.EPERM:
-            return HostProblem(
+            return HostError(
                 f"{what}: not permitted",
                 hint="Ports below 1024 need root or the capability NET_BIND_SERVICE.",
             )
-    return HostProblem(f"{what}: {os.strerror(problem.errno or 0)}")
+    return HostError(f"{what}: {os.strerror(problem.errno or 0)}")

@@ -55,8 +55,8 @@ class StreamService:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             await self._answer_all(reader, writer)
-        except (OSError, EOFError) as problem:  # TimeoutError is an OSError, a connection's end an EOFError
-            log.debug("end of a TCP client: %r", problem)
+        except (OSError, EOFError) as error:  # TimeoutError is an OSError, a connection's end an EOFError
+            log.debug("end of a TCP client: %r", error)
         except Exception:
             log.exception("weaveDNS failed on a query by TCP")
         finally:

@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 #: cannot pile up sockets without end.
 LIMIT: Final = 256
 #: Late servers that are listened to after another one has answered, and tests.
-_MOST_LATE: Final = 256
+_MAX_LATE: Final = 256
 
 #: Seconds until the client has an answer, if only that there is none.
 ANSWER_WITHIN_S: Final = 3.6
@@ -130,7 +130,7 @@ class Upstream:
     def _await_late(self, running: Iterable[asyncio.Task[bytes]]) -> None:
         """Nobody waits for these any more; but that a server answers is worth knowing."""
         for task in running:
-            if len(self._late) >= _MOST_LATE:
+            if len(self._late) >= _MAX_LATE:
                 task.cancel()
             self._late.add(task)
             task.add_done_callback(self._forget)
@@ -150,8 +150,8 @@ class Upstream:
                 answer = await exchange(address, asked)
                 if (simpler := simplify_query(asked, answer)) is not None:
                     answer = await exchange(address, simpler)
-        except (OSError, EOFError) as problem:  # TimeoutError is an OSError
-            log.debug("no answer from %s: %r", server, problem)
+        except (OSError, EOFError) as error:  # TimeoutError is an OSError
+            log.debug("no answer from %s: %r", server, error)
             self._order.was_silent(server, time.monotonic())
             raise
         self._order.answered(server)
@@ -167,10 +167,10 @@ class Upstream:
     async def _test_one(self, server: str) -> None:
         try:
             await self._exchange(server, _TEST_QUERY, over_tcp=False)
-        except (OSError, EOFError) as problem:
+        except (OSError, EOFError) as error:
             if server not in self._told:
                 self._told.add(server)
-                reason = describe_error(problem)
+                reason = describe_error(error)
                 log.warning("name server %s does not answer (%s); others are asked first", server, reason)
             return
         if server in self._told:

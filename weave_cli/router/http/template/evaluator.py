@@ -197,8 +197,8 @@ class _Run:
             return arguments[0]
         try:
             return _FUNCTIONS[call.function](*arguments)
-        except (TypeError, ValueError, LookupError) as problem:
-            raise TemplateRunError(f"error calling {call.function}: {problem}") from problem
+        except (TypeError, ValueError, LookupError) as error:
+            raise TemplateRunError(f"error calling {call.function}: {error}") from error
 
     def _operand(self, operand: Operand) -> Any:
         match operand:

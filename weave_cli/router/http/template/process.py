@@ -19,9 +19,9 @@ from weave_cli.router.http.template.evaluator import TemplateRunError, render_te
 from weave_cli.router.http.template.syntax import TemplateSyntaxError
 
 #: Far above what the report of a large mesh takes.
-_MOST_CPU_S: Final = 5
-_MOST_MEMORY: Final = 768 << 20
-_MOST_TEXT: Final = 16 << 20
+_MAX_CPU_S: Final = 5
+_MAX_MEMORY: Final = 768 << 20
+_MAX_TEXT: Final = 16 << 20
 #: How much less important it is than the router.
 _NICENESS: Final = 10
 _MALFORMED: Final = 2
@@ -51,17 +51,17 @@ async def render_apart(source: str, data: Mapping[str, Any]) -> str:
 
 def _main() -> int:
     os.nice(_NICENESS)
-    resource.setrlimit(resource.RLIMIT_CPU, (_MOST_CPU_S, _MOST_CPU_S))
-    resource.setrlimit(resource.RLIMIT_AS, (_MOST_MEMORY, _MOST_MEMORY))
+    resource.setrlimit(resource.RLIMIT_CPU, (_MAX_CPU_S, _MAX_CPU_S))
+    resource.setrlimit(resource.RLIMIT_AS, (_MAX_MEMORY, _MAX_MEMORY))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     source, data = json.load(sys.stdin.buffer)
     try:
         text, status = render_template(source, data), 0
-    except TemplateSyntaxError as problem:
-        text, status = str(problem), _MALFORMED
+    except TemplateSyntaxError as error:
+        text, status = str(error), _MALFORMED
     except (TemplateRunError, MemoryError):
         return 1
-    if len(text) > _MOST_TEXT:
+    if len(text) > _MAX_TEXT:
         return 1
     sys.stdout.buffer.write(text.encode("utf-8", "replace"))
     return status

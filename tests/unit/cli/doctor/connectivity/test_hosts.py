@@ -5,7 +5,7 @@ from typing import Any
 import click
 import pytest
 
-from weave_cli.base.errors import UsageProblem
+from weave_cli.base.errors import UsageError
 from weave_cli.cli.doctor.connectivity.command import connectivity
 from weave_cli.cli.doctor.connectivity.hosts import choose_hosts
 
@@ -53,7 +53,7 @@ def test_hosts_are_named_by_nickname_name_or_address(wanted: str, names: set[str
 
 
 def test_whoever_is_not_there_is_named_with_those_who_are() -> None:
-    with pytest.raises(UsageProblem) as refused:
+    with pytest.raises(UsageError) as refused:
         choose_hosts(_report(), ["host2", "host7", "10.0.0.9"])
     assert refused.value.message == "the mesh has no host host7, 10.0.0.9"
     assert refused.value.hint == "It has: host2, host3, 10.0.0.4:6783."

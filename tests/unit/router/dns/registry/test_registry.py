@@ -473,7 +473,7 @@ def test_spellings_of_another_peer_are_all_looked_up_and_never_sent_together(tes
 
 
 def test_more_names_than_can_be_kept_end_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(registry_room, "MOST_ENTRIES", 30)
+    monkeypatch.setattr(registry_room, "MAX_ENTRIES", 30)
     tested = bench()
     tested.gossip(*many())
     with pytest.raises(RemoteProtocolError, match="nameserver gossip with 20 new names"):

@@ -4,7 +4,7 @@ import asyncio
 from typing import Any, cast
 
 from tests.fakes.until import until
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.router.dns.server.address import DnsAddressFollower
 
 
@@ -16,7 +16,7 @@ class FakeServer:
 
     def start(self) -> None:
         if self.listen_address == self.refused:
-            raise HostProblem("the port is in use")
+            raise HostError("the port is in use")
         self.log.append(self.listen_address)
 
     def stop(self) -> None:

@@ -22,7 +22,7 @@ import pytest
 
 from tests.fakes.dns_upstream import Behaviour, fake_upstream
 from tests.fakes.names import FakeNames
-from weave_cli.base.errors import HostProblem
+from weave_cli.base.errors import HostError
 from weave_cli.router.dns.registry.reachability import Subnets
 from weave_cli.router.dns.server import streams as dns_streams
 from weave_cli.router.dns.server import upstream as dns_upstream
@@ -386,7 +386,7 @@ def test_a_used_port_is_explained_with_its_owner_and_nothing_is_left_open(protoc
             taken.listen()
         port = taken.getsockname()[1]
         server = DnsServer("127.0.0.1", port, names(), domain="weave.local.")
-        with pytest.raises(HostProblem) as caught:
+        with pytest.raises(HostError) as caught:
             server.start()
         expected = f"cannot serve weaveDNS on 127.0.0.1:{port}/{protocol}: the port is in use by {ourselves}"
         assert caught.value.message == expected
@@ -396,7 +396,7 @@ def test_a_used_port_is_explained_with_its_owner_and_nothing_is_left_open(protoc
 
 
 def test_a_missing_address_is_explained() -> None:
-    with pytest.raises(HostProblem, match=r"192\.0\.2\.77:5353/tcp: this host has no such address"):
+    with pytest.raises(HostError, match=r"192\.0\.2\.77:5353/tcp: this host has no such address"):
         DnsServer("192.0.2.77", 5353, names(), domain="weave.local.").start()
 
 
