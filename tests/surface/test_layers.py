@@ -30,9 +30,13 @@ LAYERS = (
 #: The same for the folders below weave_cli/router.
 ROUTER_LAYERS = (
     ("wire",),
-    ("mesh", "options", "store", "pump"),
-    ("datapath", "ipam", "dns", "echo"),
-    ("networks", "peers"),
+    ("mesh", "options", "pump"),
+    ("store",),
+    ("datapath", "dns"),
+    ("peers",),
+    ("networks",),
+    ("ipam",),
+    ("echo",),
     ("reporting",),
     ("http",),
     ("weave_cli.router",),
@@ -41,7 +45,7 @@ ROUTER_LAYERS = (
 #: Importers, what they must not import although it is in a lower layer, and why.
 BANS = (
     ("router", "engine deploy attach", "the router does not use Docker"),
-    ("deploy.image", "host router_api", "building the image needs only Docker"),
+    ("deploy.image", "router_api", "the image is built before a router runs"),
     ("router.datapath.forwarder", "router.wire router.mesh", "a separate process that must start quickly"),
 )
 

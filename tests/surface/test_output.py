@@ -95,7 +95,7 @@ def test_exit_statuses_have_names() -> None:
 
 def _kinds_in_code() -> set[str]:
     found = {"Done", "Error"}
-    for _, node in _nodes("commands", "output"):
+    for _, node in _nodes("cli"):
         match node:
             case ast.Call(func=ast.Attribute(attr="answer"), args=[ast.Constant(value=str(kind)), *_]):
                 found.add(kind)

@@ -13,10 +13,10 @@ from contextlib import contextmanager
 
 from weave_cli.attach.address_use import list_attached, list_exposed, list_given_by_docker, warn_of_conflicts
 from weave_cli.attach.dns import add_container_names
+from weave_cli.attach.name_transfer import restore_names
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
-from weave_cli.cli.launch.name_transfer import restore_names
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.router_api.allocation_pause import pause_allocation

@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.attach.name_transfer import save_names
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, RouterError
 from weave_cli.base.host_files import on_host
@@ -24,7 +25,6 @@ from weave_cli.base.password_file import read_password, read_password_file
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, is_older
-from weave_cli.cli.launch.name_transfer import save_names
 from weave_cli.cli.launch.stop import find_component
 from weave_cli.cli.launch.supervisors import SENTINEL, Containers, Services, save_password
 from weave_cli.deploy import own_containers, services

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import sys
 
+from weave_cli.attach.name_transfer import discard_names
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch.name_transfer import discard_names
 from weave_cli.cli.launch.swarm_plugin import enable_managed_plugin
 from weave_cli.cli.output.console import tell_problem
 from weave_cli.cli.output.progress import Progress

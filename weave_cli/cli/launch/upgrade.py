@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from weave_cli.attach.name_transfer import save_names
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.names import PROXY_CONTAINER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.launch.name_transfer import save_names
 from weave_cli.cli.launch.stop import find_component
 from weave_cli.cli.launch.supervisors import ensure_image
 from weave_cli.engine.client import Docker
