@@ -1,4 +1,4 @@
-"""Which tests of the lab run on more than one engine."""
+"""Runs a lab test on more than one Docker engine."""
 
 from __future__ import annotations
 
@@ -8,4 +8,11 @@ import pytest
 
 from tests.lab.engines import VERSIONS
 
-every_engine: Final = pytest.mark.parametrize("engine", VERSIONS, indirect=True)
+
+def on_engines(*versions: str, night: tuple[str, ...] = ()) -> pytest.MarkDecorator:
+    """Run the test on `versions` in `make test`, and on those in `night` in `make night`."""
+    extra = [pytest.param(version, marks=pytest.mark.night) for version in night]
+    return pytest.mark.parametrize("engine", [*versions, *extra], indirect=True)
+
+
+every_engine: Final = on_engines(VERSIONS[-1], night=VERSIONS[:-1])
