@@ -10,6 +10,8 @@ from __future__ import annotations
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.escaping import redact_passwords
 
+REPORT_BUG_HINT = "Please report it in the issue tracker of the repository that weave was installed from."
+
 
 class WeaveError(Exception):
     """Root of all errors that we raise on purpose; carries the exit status of the command line."""

@@ -14,6 +14,8 @@ from typing import ClassVar, Final, NewType
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
+from weave_cli.base.host_port import join_host_port as join_host_port
+from weave_cli.base.host_port import split_host_port as split_host_port
 
 Address = NewType("Address", int)
 
@@ -163,20 +165,6 @@ def normalize_ip(text: str) -> str:
             code=Code.BAD_ADDRESS,
         )
     return f"{format_address6(address)}%{device}"
-
-
-def join_host_port(host: str, port: int | str | None) -> str:
-    """`host:port`, with brackets around an IPv6 address, also without a port."""
-    return (f"[{host}]" if is_ipv6(host) else host) + (f":{port}" if port else "")
-
-
-def split_host_port(text: str) -> tuple[str, str]:
-    """The host without brackets, and the port; empty if there is none, as after a bare IPv6 address."""
-    if text.startswith("["):
-        host, _, rest = text[1:].partition("]")
-        return host, rest.removeprefix(":")
-    host, _, port = text.partition(":")
-    return (text, "") if ":" in port else (host, port)
 
 
 def parse_any_cidr(text: str) -> Cidr:

@@ -1,0 +1,45 @@
+"""Parse and format `host:port`. An IPv6 address is written in brackets: `[2001:db8::1]:6783`. No I/O."""
+
+from __future__ import annotations
+
+from weave_cli.base.errors import UsageError
+
+_MAX_PORT = 65535
+
+
+def join_host_port(host: str, port: int | str | None) -> str:
+    """Format `host:port`. An IPv6 address gets brackets, even without a port."""
+    return (f"[{host}]" if ":" in host else host) + (f":{port}" if port else "")
+
+
+def split_host_port(text: str) -> tuple[str, str]:
+    """Split `host[:port]` into the host, without brackets, and the port, which is empty if absent.
+
+    Validates nothing. An IPv6 address without brackets has no port.
+    """
+    if text.startswith("["):
+        host, _, rest = text[1:].partition("]")
+        return host, rest.removeprefix(":")
+    host, _, port = text.partition(":")
+    return (text, "") if ":" in port else (host, port)
+
+
+def host_of(text: str) -> str:
+    """Return the host of `host[:port]`, without brackets."""
+    return split_host_port(text)[0]
+
+
+def parse_host_port(text: str, *, default_port: int | None = None) -> tuple[str, int]:
+    """Parse `host:port` into the host, without brackets and possibly empty, and a port from 0 to 65535.
+
+    Without `default_port` the port is required, so `::1:53` is unambiguous and accepted.
+    Raises UsageError if the port is missing or invalid.
+    """
+    host, port = split_host_port(text)
+    if not port and default_port is not None:
+        return host, default_port
+    if host == text and ":" in text:
+        host, _, port = text.rpartition(":")
+    if not (port.isascii() and port.isdigit() and int(port) <= _MAX_PORT):
+        raise UsageError(f"invalid address {text!r}: expected HOST:PORT with a port up to {_MAX_PORT}")
+    return host, int(port)
