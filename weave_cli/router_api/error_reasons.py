@@ -1,0 +1,62 @@
+"""Machine-readable reasons for the errors of the router's HTTP API.
+
+Status and body of an error response are Weave Net's, for scripts. Our clients read this header instead:
+
+    X-Weave-Error: reason=address-in-use&owner=weave%3Aexpose
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+from urllib.parse import parse_qsl, urlencode
+
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import RouterError
+
+ERROR_HEADER: Final = "X-Weave-Error"
+#: HTTP clients reject long headers. Container IDs have 64 characters.
+_MAX_OWNER_LENGTH: Final = 256
+
+
+class Reason(StrEnum):
+    """Why the router refused a request. The values are part of the API."""
+
+    OTHER = "other"
+    """No specific reason, or one that this version does not know."""
+    SUBNET_OUT_OF_RANGE = "subnet-out-of-range"
+    """The subnet does not overlap the allocation range."""
+    OWNED_BY_PEER = "owned-by-peer"
+    """The claimed address belongs to another peer."""
+    ADDRESS_IN_USE = "address-in-use"
+    """The claimed address is inside the allocation range, and in use on this host."""
+    ADDRESS_IN_USE_OUTSIDE_RANGE = "address-in-use-outside-range"
+    """The claimed address is outside the allocation range, and in use on this host."""
+    NETWORK_IN_USE = "network-in-use"
+    """The network cannot be removed because it has containers."""
+    TEMPLATE_FAILED = "template-failed"
+    """The report template is valid, but its execution failed."""
+
+
+class RequestRefused(RouterError):
+    """Raised by the router's services, and again by the client that receives the error response."""
+
+    def __init__(self, message: str, reason: Reason, *, owner: str = "", code: Code | None = None) -> None:
+        """owner: of an address that is in use on this host; empty for an anonymous one within the range."""
+        super().__init__(message, code=code)
+        self.reason = reason
+        self.owner = owner
+
+
+def format_error_header(reason: Reason, owner: str = "") -> str:
+    fields = {"reason": reason, "owner": owner[:_MAX_OWNER_LENGTH]} if owner else {"reason": reason}
+    return urlencode(fields, errors="replace")
+
+
+def parse_error_header(value: str) -> tuple[Reason, str]:
+    """Return the reason and the owner."""
+    fields = dict(parse_qsl(value))
+    try:
+        return Reason(fields.get("reason", "")), fields.get("owner", "")
+    except ValueError:
+        return Reason.OTHER, ""
