@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.fakes.gossip import FakeWordChannel
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
@@ -303,7 +304,9 @@ class FakeNetwork:
                 if address in (f"{s.ip}:{PORT}", f"{s.public_ip}:{PORT}") and s.is_up
             ]
             if not called or address in self.blocked or not self._can_reach(station, called[0]):
-                station.node.dial_failed(address, "connection refused", self.now)
+                station.node.dial_failed(
+                    address, Failure("connection refused", FailureCode.CONNECTION_REFUSED), self.now
+                )
                 self.drain(station)
                 return
             self._join(station, called[0], address)
@@ -343,7 +346,7 @@ class FakeNetwork:
             except RemoteProtocolError as error:
                 self._close(end, str(error), tell_node=False)
                 if end.outbound:
-                    end.node.dial_failed(end.address, str(error), self.now)
+                    end.node.dial_failed(end.address, Failure.from_error(error), self.now)
                 self.drain(end.station)
                 return
             end.is_added = True
@@ -401,16 +404,16 @@ class FakeNetwork:
         del end.station.ends[end.conn_id]
         self._later(self.delay_s, self._lose(end.other, f"closed by the other end: {reason}"))
         if tell_node:
-            self._tell_ended(end, reason)
+            self._tell_ended(end, Failure(reason))
 
     def _lose(self, end: End, reason: str) -> Callable[[], None]:
         return lambda: self._close(end, reason, tell_node=True)
 
     def _tell_ended(self, end: End, reason: str) -> None:
         if end.is_added:
-            end.node.connection_ended(end.conn_id, reason, self.now)
+            end.node.connection_ended(end.conn_id, Failure(reason), self.now)
         elif end.outbound:
-            end.node.dial_failed(end.address, reason, self.now)
+            end.node.dial_failed(end.address, Failure(reason), self.now)
         self.drain(end.station)
 
     def _open_ends(self) -> list[End]:

@@ -12,12 +12,12 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from weave_cli.base.connection_failures import SELF_CONNECTION, Failure
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets, TargetStatus
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
-from weave_cli.router_api.report.report_states import OURSELF
 
 #: Evaluating all connections of all peers is expensive, so there are at least this many seconds between two
 #: rounds.
@@ -96,31 +96,31 @@ class ConnectionMaker:
         """Did the user name this address? Then any peer may answer there."""
         return address in self._direct_addresses()
 
-    def give_up(self, address: str, remote: PeerName | None, reason: str) -> None:
+    def give_up(self, address: str, remote: PeerName | None, failure: Failure) -> None:
         """The address leads to ourselves (remote) or to another peer with our name: do not dial it again
         unless asked.
         """
-        self._targets.give_up(address, remote, reason)
+        self._targets.give_up(address, remote, failure)
 
     def dial_answered(self, address: str, round_trip_s: float) -> None:
         self._targets.answered(address, round_trip_s)
 
-    def dial_failed(self, address: str, reason: str, now: float) -> None:
+    def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """An attempt failed before the peer introduced itself."""
-        self._targets.failed(address, reason, now)
+        self._targets.failed(address, failure, now)
         self.refresh(now)
 
-    def refused(self, address: str, remote: PeerName, reason: str, now: float) -> None:
+    def refused(self, address: str, remote: PeerName, failure: Failure, now: float) -> None:
         """An attempt led to this peer, but the connection was refused."""
-        self._targets.refused(address, remote, reason, now)
+        self._targets.refused(address, remote, failure, now)
         self.refresh(now)
 
     def connected(self, address: str, remote: PeerName, now: float) -> None:
         self._targets.connected(address, remote, now)
 
-    def ended(self, address: str, reason: str, now: float, *, was_established: bool) -> None:
+    def ended(self, address: str, failure: Failure, now: float, *, was_established: bool) -> None:
         """A connection that we dialled has ended."""
-        self._targets.ended(address, reason, now, was_established=was_established)
+        self._targets.ended(address, failure, now, was_established=was_established)
         self.refresh(now)
 
     def refresh(self, now: float) -> None:
@@ -173,7 +173,7 @@ class ConnectionMaker:
         if problem is None:
             return due
         for address in due:
-            self._targets.failed(address, problem, now)
+            self._targets.failed(address, Failure(problem), now)
         return []
 
     def _find_named_peers(self, direct: Iterable[str]) -> dict[str, Peer]:
@@ -263,7 +263,7 @@ class ConnectionMaker:
             return
         links = (link for peer in self._peers for link in peer.links if link.outbound)
         for address in {link.address for link in links if link.remote == self._local_peer.name} & silent:
-            self._targets.give_up(address, self._local_peer.name, OURSELF)
+            self._targets.give_up(address, self._local_peer.name, SELF_CONNECTION)
 
     def _identify(self, target: DirectTarget) -> PeerName | str:
         """The name of the peer found at a direct target, or its address if that is unknown."""

@@ -19,6 +19,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.base.connection_failures import DIAL_FAILURES, PASSWORD_FAILURES, Failure
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_pace import DialPace
 
@@ -88,9 +89,13 @@ class TargetStatus:
 
     address: str
     state: str
-    last_error: str | None
+    failure: Failure | None
     next_try: float | None
     since: float = field(default=0.0, compare=False)
+
+    @property
+    def last_error(self) -> str | None:
+        return None if self.failure is None else self.failure.message
 
 
 class _State(enum.Enum):
@@ -111,7 +116,7 @@ class _Target:
     interval_s: float = FIRST_INTERVAL_S
     tried_at: float = 0.0
     lost_at: float | None = None
-    error: str | None = None
+    error: Failure | None = None
     given_up: bool = False
     #: Known once the host has accepted the current attempt.
     round_trip_s: float | None = None
@@ -270,14 +275,14 @@ class Targets:
         if target is not None and target.is_idle and not target.given_up:
             target.next_try = now
 
-    def give_up(self, address: str, remote: PeerName | None, reason: str) -> None:
+    def give_up(self, address: str, remote: PeerName | None, failure: Failure) -> None:
         """The address leads to ourselves or to another peer with our name: do not dial it again unless asked.
 
         remote: ourselves; None for another peer with our name.
         """
         if target := self._targets.get(address):
             target.given_up = True
-            target.error = reason
+            target.error = failure
             target.remote = remote
             target.next_try = None
 
@@ -293,13 +298,13 @@ class Targets:
         target = self._targets.get(address)
         return None if target is None else target.remote
 
-    def failed(self, address: str, reason: str, now: float) -> None:
+    def failed(self, address: str, failure: Failure, now: float) -> None:
         """An attempt failed; the interval grows."""
         if target := self._targets.get(address):
             if target.error is not None:
                 target.round_trip_s = None  # a host that accepts and hangs must not prolong pauses for ever
             self._measure(target, now)
-            self._back_off(target, reason, now)
+            self._back_off(target, failure, now)
 
     def connected(self, address: str, remote: PeerName, now: float) -> None:
         """The attempt became a connection to this peer."""
@@ -310,13 +315,13 @@ class Targets:
             target.given_up = False
             target.remote = remote
 
-    def refused(self, address: str, remote: PeerName, reason: str, now: float) -> None:
+    def refused(self, address: str, remote: PeerName, failure: Failure, now: float) -> None:
         """The attempt led to this peer, but the connection was refused."""
         if target := self._targets.get(address):
             target.remote = remote
-            self._back_off(target, reason, now)
+            self._back_off(target, failure, now)
 
-    def ended(self, address: str, reason: str, now: float, *, was_established: bool = True) -> None:
+    def ended(self, address: str, failure: Failure, now: float, *, was_established: bool = True) -> None:
         """A connection has ended. It is dialled again at once if it was stable."""
         target = self._targets.get(address)
         if target is None:
@@ -326,11 +331,11 @@ class Targets:
         target.is_unusable = was_stable and not was_established
         if was_stable and not target.given_up:
             target.state = _State.WAITING
-            target.error = reason
+            target.error = failure
             target.next_try = target.lost_at = now
             target.interval_s = FIRST_INTERVAL_S
         else:
-            self._back_off(target, reason, now)
+            self._back_off(target, failure, now)
 
     def _measure(self, target: _Target, now: float) -> None:
         if target.round_trip_s is None:
@@ -338,16 +343,17 @@ class Targets:
         else:
             self.pace.answered(now - target.tried_at, target.round_trip_s, now)
 
-    def _back_off(self, target: _Target, reason: str, now: float) -> None:
+    def _back_off(self, target: _Target, failure: Failure, now: float) -> None:
         target.state = _State.WAITING
-        target.error = reason
+        target.error = failure
         if target.given_up:
             target.next_try = None
             return
         target.next_try = now + target.interval_s / 2 + self._rng.uniform(0, target.interval_s)
         if target.lost_at is None or now - target.lost_at > RETURN_S:
-            # Every reason that has to do with passwords says so, on both sides.
-            longest_s = LONGEST_PASSWORD_INTERVAL_S if "password" in reason else LONGEST_INTERVAL_S
+            longest_s = (
+                LONGEST_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else LONGEST_INTERVAL_S
+            )
             target.interval_s = min(target.interval_s * INTERVAL_GROWTH, longest_s)
 
     def set_back(self, by_s: float) -> None:
@@ -368,7 +374,7 @@ class Targets:
             TargetStatus(
                 address=target.address,
                 state=_describe_state(target),
-                last_error=target.error,
+                failure=target.error,
                 since=target.since,
                 next_try=target.next_try if target.state is _State.WAITING else None,
             )
@@ -376,7 +382,9 @@ class Targets:
             if target.state in (_State.WAITING, _State.ATTEMPTING)
             and not target.is_replacement
             # One host is listed once, unless a router answered at its second address.
-            and not (target in self._fallbacks and (target.error or "dial ").startswith("dial "))
+            and not (
+                target in self._fallbacks and (target.error is None or target.error.code in DIAL_FAILURES)
+            )
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from weave_cli.base.connection_failures import Failure
 from weave_cli.base.names import PeerName
 
 
@@ -26,7 +27,11 @@ class CloseConnection:
     """Close the connection. The node has forgotten it already, and ignores a later connection_ended."""
 
     conn_id: int
-    reason: str
+    failure: Failure
+
+    @property
+    def reason(self) -> str:
+        return self.failure.message
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,14 @@ import re
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 
+from weave_cli.base.connection_failures import (
+    CLOCK_SKEW_LIMIT_S,
+    INCOMPATIBILITIES,
+    SELF_CONNECTION,
+    Failure,
+    FailureCode,
+    PeerRejectedError,
+)
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import split_host_port
@@ -43,9 +51,6 @@ from weave_cli.router.mesh.topology import (
     topology_features,
 )
 from weave_cli.router.wire.intro import Features
-from weave_cli.router_api.report.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
-from weave_cli.router_api.report.connection_advice import is_incompatibility
-from weave_cli.router_api.report.report_states import OURSELF
 
 _log = logging.getLogger(__name__)
 
@@ -144,14 +149,16 @@ class MeshNode:
         """Raise RemoteProtocolError for a peer that must be refused (docs/protocol/mesh.md#features)."""
         ours = self._local_peer.peer
         if features.name == ours.name:
-            text = OURSELF
+            failure = SELF_CONNECTION
             is_ourself = features.uid == ours.uid
             if not is_ourself:
                 remote = f"{format_peer_name(features.name)}({features.nickname})"
-                text = f'local "{ours}" and remote "{remote}" peer names collision'
+                failure = Failure(
+                    f'local "{ours}" and remote "{remote}" peer names collision', FailureCode.NAME_CONFLICT
+                )
             if outbound:
-                self._maker.give_up(address, ours.name if is_ourself else None, text)
-            raise RemoteProtocolError(text)
+                self._maker.give_up(address, ours.name if is_ourself else None, failure)
+            raise PeerRejectedError(failure)
         if features.name == UNKNOWN_PEER:
             raise RemoteProtocolError(f"{format_peer_name(UNKNOWN_PEER)} cannot be the name of a peer")
         if outbound and features.name not in self._peers and not self._maker.is_direct(address):
@@ -197,9 +204,10 @@ class MeshNode:
             self.check_introduction(features, address, outbound)
             self._admit(candidate, features, now, is_old_silent=is_old_silent)
         except RemoteProtocolError as error:
-            self._events.append(CloseConnection(conn_id, error.message))
+            failure = Failure.from_error(error)
+            self._events.append(CloseConnection(conn_id, failure))
             if outbound:
-                self._maker.refused(address, features.name, error.message, now)
+                self._maker.refused(address, features.name, failure, now)
         self._do_due_work(now)
 
     def _admit(
@@ -211,7 +219,7 @@ class MeshNode:
         decision = self._local_peer.decide(candidate, described, is_old_silent=is_old_silent)
         if decision.loser is not None:
             problem = f"Multiple connections to {described} added to {self._local_peer.peer}"
-            self._close(decision.loser, problem, now)
+            self._close(decision.loser, Failure(problem), now)
         if decision.refusal is not None:
             if decision.loser is not None:
                 self._collect(now)
@@ -260,33 +268,34 @@ class MeshNode:
             self._channels.receive(tag, payload, now)
         except RemoteProtocolError as error:
             _log.warning("Bad message from %s: %s", format_peer_name(connection.remote), error)
-            self._close(connection, error.message, now)
+            self._close(connection, Failure.from_error(error), now)
             self._collect(now)
         self._do_due_work(now)
 
-    def connection_ended(self, conn_id: int, reason: str, now: float) -> None:
+    def connection_ended(self, conn_id: int, failure: Failure | str, now: float) -> None:
         """The connection has ended or has to be closed; unknown ones are ignored."""
+        failure = Failure.from_legacy_text(failure) if isinstance(failure, str) else failure
         connection = self._local_peer.connection(conn_id)
         if connection is not None:
             # Only the side that receives DNS entries checks the clocks, and it closes without a reason.
             is_brief = now - connection.introduced_at < rejections.PROBATION_S
             if is_brief and abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
-                reason = format_skew_error(connection.clock_skew_s)
-            self._remove(connection, reason, now)
+                failure = Failure.clock_skew(connection.clock_skew_s)
+            self._remove(connection, failure, now)
             self._collect(now)
         self._do_due_work(now)
 
-    def _close(self, connection: LocalConnection, reason: str, now: float) -> None:
-        self._events.append(CloseConnection(connection.conn_id, reason))
-        self._remove(connection, reason, now)
+    def _close(self, connection: LocalConnection, failure: Failure, now: float) -> None:
+        self._events.append(CloseConnection(connection.conn_id, failure))
+        self._remove(connection, failure, now)
 
-    def _remove(self, connection: LocalConnection, reason: str, now: float) -> None:
+    def _remove(self, connection: LocalConnection, failure: Failure, now: float) -> None:
         self._local_peer.remove(connection)
         if connection.outbound:
-            self._maker.ended(connection.address, reason, now, was_established=connection.established)
+            self._maker.ended(connection.address, failure, now, was_established=connection.established)
         self._topology_changed(now)
-        if is_incompatibility(reason):
-            self.rejections.add(connection.remote, split_host_port(connection.address)[0], reason, now)
+        if failure.code in INCOMPATIBILITIES:
+            self.rejections.add(connection.remote, split_host_port(connection.address)[0], failure, now)
         self._topology.announce_loss(now)
 
     def send_pending(self, conn_id: int, now: float) -> list[tuple[int, bytes]]:
@@ -326,9 +335,10 @@ class MeshNode:
         """The TCP connection of a Dial is open."""
         self._maker.dial_answered(address, round_trip_s)
 
-    def dial_failed(self, address: str, reason: str, now: float) -> None:
+    def dial_failed(self, address: str, failure: Failure | str, now: float) -> None:
         """A Dial failed before `add_connection`."""
-        self._maker.dial_failed(address, reason, now)
+        failure = Failure.from_legacy_text(failure) if isinstance(failure, str) else failure
+        self._maker.dial_failed(address, failure, now)
         self._do_due_work(now)
 
     # Time and events

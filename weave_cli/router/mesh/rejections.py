@@ -1,90 +1,105 @@
 """Gossip channel `rejections` (docs/protocol/mesh.md#rejections): peers that run but cannot stay connected.
 
-Only the hosts that such a peer talks to see why. To all others it would look stopped, and they would offer to
-take over addresses that its containers still use. No I/O.
+Only the direct neighbours of such a peer see the reason. Without this channel, all other hosts would consider
+it stopped and offer to take over addresses that its containers still use.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Self
 
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import Gossiper
 
 CHANNEL: Final = "rejections"
 
-#: A rejection expires after this time; a peer that still runs tries again within 90 s.
+#: A rejection expires after this time; a peer that is still running reconnects within 90 s.
 _LIFETIME_S: Final = 180.0
-#: An incompatible peer is dropped sooner, as the first gossip on a connection shows the problem.
+#: An incompatible peer is dropped within this time, because its first gossip reveals the problem.
 PROBATION_S: Final = 5.0
 _MAX_PEERS: Final = 200
-_MAX_REASON_LENGTH: Final = 300
+_MAX_MESSAGE_LENGTH: Final = 300
 
 
 @dataclass(slots=True)
 class Rejection:
-    """ip: empty if only other routers saw the peer. known_at: since when it is in the mesh, if it is."""
+    """Why a peer was dropped, and when that happened first and last."""
 
-    reason: str
+    failure: Failure
+    #: Empty if only other routers saw the peer.
     ip: str
     first_at: float
     last_at: float
+    #: When the peer entered the topology; None while it is not in it.
     known_at: float | None = None
+
+    @property
+    def reason(self) -> str:
+        return self.failure.message
 
 
 @dataclass(frozen=True, slots=True)
-class _Message:
+class _Update:
     """Implements GossipData."""
 
-    reasons: Mapping[PeerName, str]
+    failures: Mapping[PeerName, Failure]
 
     def merge(self, other: Self) -> Self:
-        return type(self)(dict([*self.reasons.items(), *other.reasons.items()][-_MAX_PEERS:]))
+        return type(self)(dict([*self.failures.items(), *other.failures.items()][-_MAX_PEERS:]))
 
     def split(self) -> Sequence[Self]:
         return (self,)
 
     def encode(self, now: float) -> bytes:
-        reasons = {format_peer_name(name): reason for name, reason in self.reasons.items()}
-        return json.dumps({"peers": reasons}).encode()
+        peers = {
+            format_peer_name(name): {"code": failure.code, "message": failure.message, "skew": failure.skew_s}
+            for name, failure in self.failures.items()
+        }
+        return json.dumps({"peers": peers}).encode()
 
 
-def _decode(data: bytes) -> _Message:
+def _decode(data: bytes) -> _Update:
     """Raises RemoteProtocolError for a malformed message. Unknown keys are ignored."""
     try:
         match json.loads(data):
             case {"peers": dict(peers)} if len(peers) <= _MAX_PEERS:
-                if all(isinstance(reason, str) for reason in peers.values()):
-                    return _Message(
-                        {parse_peer_name(name): text[:_MAX_REASON_LENGTH] for name, text in peers.items()}
-                    )
+                return _Update({parse_peer_name(name): _decode_failure(row) for name, row in peers.items()})
     except (ValueError, RecursionError, UsageError):
         pass
     raise RemoteProtocolError("malformed list of rejected peers")
 
 
+def _decode_failure(row: object) -> Failure:
+    match row:
+        case {"code": str(code), "message": str(message), "skew": int() | None as skew_s}:
+            if abs(skew_s or 0) < 1 << 64:
+                return Failure(message[:_MAX_MESSAGE_LENGTH], FailureCode(code), skew_s)
+    raise ValueError("malformed failure")
+
+
 class Rejections(Gossiper):
-    """`is_known`: whether a peer is in the mesh."""
+    """Recent rejections by any router. `is_known` returns whether a peer is in the topology."""
 
     def __init__(self, is_known: Callable[[PeerName], bool]) -> None:
         self._is_known = is_known
         self._rejections: dict[PeerName, Rejection] = {}
 
-    def add(self, name: PeerName, ip: str, reason: str, now: float) -> None:
-        """Our connection to this peer ended because the two are incompatible."""
-        reason = reason[:_MAX_REASON_LENGTH]
-        self._record(name, ip, reason, now)
-        self.channel.broadcast(_Message({name: reason}))
+    def add(self, name: PeerName, ip: str, failure: Failure, now: float) -> None:
+        """Record and broadcast that our connection to this peer ended because of an incompatibility."""
+        failure = replace(failure, message=failure.message[:_MAX_MESSAGE_LENGTH])
+        self._record(name, ip, failure, now)
+        self.channel.broadcast(_Update({name: failure}))
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _Message:
-        message = _decode(data)
-        for name, reason in message.reasons.items():
-            self._record(name, "", reason, now)
-        return message
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _Update:
+        update = _decode(data)
+        for name, failure in update.failures.items():
+            self._record(name, "", failure, now)
+        return update
 
     def current(self, now: float) -> dict[PeerName, Rejection]:
         """Recent rejections of peers that are not in the mesh."""
@@ -100,7 +115,7 @@ class Rejections(Gossiper):
                 rejection.known_at = now
 
     def peers_forgotten(self, names: Iterable[PeerName], now: float) -> None:
-        """A peer that stayed in the mesh for a while after its rejection has left for another reason."""
+        """Drop the rejections of peers that outlasted the probation: they left for another reason."""
         for name in names:
             rejection = self._rejections.get(name)
             if rejection is None or rejection.known_at is None:
@@ -116,10 +131,10 @@ class Rejections(Gossiper):
             if rejection.known_at is not None:
                 rejection.known_at -= by_s
 
-    def _record(self, name: PeerName, ip: str, reason: str, now: float) -> None:
+    def _record(self, name: PeerName, ip: str, failure: Failure, now: float) -> None:
         first_at = now
-        if (before := self._rejections.pop(name, None)) and now - before.last_at < _LIFETIME_S:
-            first_at, ip = before.first_at, ip or before.ip
-        self._rejections[name] = Rejection(reason, ip, first_at, now, now if self._is_known(name) else None)
+        if (previous := self._rejections.pop(name, None)) and now - previous.last_at < _LIFETIME_S:
+            first_at, ip = previous.first_at, ip or previous.ip
+        self._rejections[name] = Rejection(failure, ip, first_at, now, now if self._is_known(name) else None)
         if len(self._rejections) > _MAX_PEERS:
             del self._rejections[next(iter(self._rejections))]

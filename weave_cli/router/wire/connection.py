@@ -17,7 +17,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.errors import LocalProtocolError, PasswordMismatch, RemoteProtocolError
+from weave_cli.base.connection_failures import PASSWORD_MISMATCHES, Failure, FailureCode
+from weave_cli.base.errors import LocalProtocolError, RemoteProtocolError
 from weave_cli.router.wire.frames import MAX_FEATURES, MAX_MESSAGE, MAX_PROOF, ReceiveBuffer, frame_message
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -74,10 +75,19 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Closed:
-    """The connection has ended; no further events. has_password: False if the peer does not have ours."""
+    """The connection has ended; no further events follow."""
 
     reason: str
-    has_password: bool = True
+    code: FailureCode = FailureCode.OTHER
+
+    @property
+    def failure(self) -> Failure:
+        return Failure(self.reason, self.code)
+
+    @property
+    def has_password(self) -> bool:
+        """False if the peer is known not to have our password."""
+        return self.code not in PASSWORD_MISMATCHES
 
 
 WireEvent = Introduced | Received | Closed
@@ -136,11 +146,21 @@ class WireConnection:
             while self._advance(now):
                 pass
         except RemoteProtocolError as error:
-            self._close(str(error), has_password=not isinstance(error, PasswordMismatch))
+            self._close(error.message, Failure.from_error(error).code)
 
     def receive_eof(self, now: float) -> None:
         """The remote has closed or reset the connection."""
-        self._close(f"connection closed by peer{self._what_was_awaited()}")
+        reason, code = "connection closed by peer", FailureCode.OTHER
+        if self._stage is not _Stage.MESSAGES:
+            reason += f" while waiting for the {self._stage.value}"
+        # A Go router that disagrees about encryption may close before it has sent its own part.
+        if self._stage is _Stage.FLAG:
+            reason += "; were both launched with a password, or both without?"
+            code = FailureCode.SUSPECTED_MISSING_PASSWORD
+        elif self._stage in (_Stage.KEY, _Stage.FEATURES, _Stage.PROOF) and self._secret is not None:
+            reason += "; does it have our password?"
+            code = FailureCode.SUSPECTED_WRONG_PASSWORD
+        self._close(reason, code)
 
     def send(self, tag: int, payload: bytes, now: float) -> None:
         """Queue a message. Raises LocalProtocolError before the introduction, and if it is not safe."""
@@ -175,7 +195,9 @@ class WireConnection:
         if self._stage is _Stage.CLOSED:
             return
         if now >= self._read_by:
-            self._close(f"timeout: nothing received while waiting for the {self._stage.value}")
+            self._close(
+                f"timeout: nothing received while waiting for the {self._stage.value}", FailureCode.TIMEOUT
+            )
         elif self._heartbeat_at is not None and now >= self._heartbeat_at:
             self.send(Tag.HEARTBEAT, b"", now)
 
@@ -321,20 +343,7 @@ class WireConnection:
                 self._put(self._delayed)
                 self._delayed = None
 
-    def _what_was_awaited(self) -> str:
-        """Go routers that cannot agree on encryption may close before they have sent their own part."""
-        match self._stage:
-            case _Stage.MESSAGES:
-                return ""
-            case _Stage.FLAG:
-                guess = "; were both launched with a password, or both without?"
-            case _Stage.KEY | _Stage.FEATURES | _Stage.PROOF if self._secret is not None:
-                guess = "; does it have our password?"
-            case _:
-                guess = ""
-        return f" while waiting for the {self._stage.value}{guess}"
-
-    def _close(self, reason: str, *, has_password: bool = True) -> None:
+    def _close(self, reason: str, code: FailureCode) -> None:
         if self._stage is not _Stage.CLOSED:
             self._stage = _Stage.CLOSED
-            self._events.append(Closed(reason, has_password))
+            self._events.append(Closed(reason, code))

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.base.errors import PasswordMismatch, RemoteProtocolError, UsageError
+from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
+from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -140,17 +141,19 @@ def has_two_passwords(header: bytes) -> bool:
 
 
 def check_encryption(*, ours: bool, theirs: bool) -> None:
-    """Raises PasswordMismatch if only one side has a password."""
+    """Raise PeerRejectedError if only one side has a password."""
     if ours and not theirs:
-        raise PasswordMismatch(
+        message = (
             "password specified, but peer requested an unencrypted connection: "
             "it was launched without password"
         )
+        raise PeerRejectedError(Failure(message, FailureCode.PEER_HAS_NO_PASSWORD))
     if theirs and not ours:
-        raise PasswordMismatch(
+        message = (
             "no password specified, but peer requested an encrypted connection: "
             "it was launched with a password"
         )
+        raise PeerRejectedError(Failure(message, FailureCode.PEER_REQUIRES_PASSWORD))
 
 
 def _parse_public_key(text: str) -> bytes:

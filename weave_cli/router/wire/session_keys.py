@@ -14,7 +14,8 @@ from typing import Final
 from nacl import bindings
 from nacl.exceptions import CryptoError
 
-from weave_cli.base.errors import PasswordMismatch, RemoteProtocolError
+from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
+from weave_cli.base.errors import RemoteProtocolError
 
 #: Size of private, public and session keys.
 KEY_SIZE: Final = bindings.crypto_scalarmult_SCALARBYTES
@@ -22,7 +23,10 @@ KEY_SIZE: Final = bindings.crypto_scalarmult_SCALARBYTES
 _FROM_INITIATOR: Final = 0xC0
 _FROM_ACCEPTOR: Final = 0x40
 
-_MISMATCH: Final = "Unable to decrypt TCP msg: the password of the peer is not ours"
+_MISMATCH: Final = Failure(
+    "Unable to decrypt TCP msg: the password of the peer is not ours", FailureCode.WRONG_PASSWORD
+)
+_DAMAGED: Final = Failure("Unable to decrypt TCP msg", FailureCode.DECRYPTION_FAILED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,12 +103,12 @@ class ConnectionCipher:
         half = len(sealed) // 2
         for offer in (sealed[:half], sealed[half:]) if self._gets_both else (sealed,):
             for seal in self._seals:
-                with suppress(PasswordMismatch):
+                with suppress(PeerRejectedError):
                     message = seal.open(offer)
                     self._chosen = seal
                     return message
         self._chosen = self._seals[0]
-        raise PasswordMismatch(_MISMATCH)
+        raise PeerRejectedError(_MISMATCH)
 
     @property
     def _seal(self) -> Seal:
@@ -136,9 +140,7 @@ class Seal:
             )
         except CryptoError as error:
             # The first message shows whether the passwords are equal; later ones can only be damaged.
-            if self._opened:
-                raise RemoteProtocolError("Unable to decrypt TCP msg") from error
-            raise PasswordMismatch(_MISMATCH) from error
+            raise PeerRejectedError(_DAMAGED if self._opened else _MISMATCH) from error
         self._opened += 1
         return message
 

@@ -5,6 +5,7 @@ from collections.abc import Collection
 
 import pytest
 
+from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.connection_maker import Discovery, find_unconnected
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
@@ -14,6 +15,7 @@ from weave_cli.router.mesh.peers import Link, Peer, PeerTable
 
 A = "10.0.0.1:6783"
 B = "10.0.0.2:6783"
+REFUSED = Failure("refused", FailureCode.CONNECTION_REFUSED)
 NOBODY = frozenset[PeerName]()
 
 
@@ -62,7 +64,13 @@ def test_host_with_another_password_is_dialled_every_few_seconds(targets: Target
     now = 0.0
     for _ in range(20):
         assert due(targets, now) == [A]
-        targets.failed(A, "Unable to decrypt TCP msg: the password of the peer is not ours", now)
+        targets.failed(
+            A,
+            Failure(
+                "Unable to decrypt TCP msg: the password of the peer is not ours", FailureCode.WRONG_PASSWORD
+            ),
+            now,
+        )
         assert due(targets, now) == []
         wait = (targets.next_try or 0) - now
         assert wait <= 15
@@ -73,7 +81,7 @@ def test_retry_interval_grows_to_a_minute(targets: Targets) -> None:
     now, interval = 0.0, 2.0
     for _ in range(20):
         assert due(targets, now) == [A]
-        targets.failed(A, "refused", now)
+        targets.failed(A, REFUSED, now)
         assert due(targets, now) == []
         wait = (targets.next_try or 0) - now
         assert interval / 2 <= wait <= interval * 1.5
@@ -84,7 +92,7 @@ def test_retry_interval_grows_to_a_minute(targets: Targets) -> None:
 
 def test_status_has_state_error_and_next_try(targets: Targets) -> None:
     due(targets, 0)
-    targets.failed(A, "refused", 0)
+    targets.failed(A, REFUSED, 0)
     due(targets, 0)
     (view,) = targets.views()
     assert (view.address, view.state, view.last_error) == (A, "failed", "refused")
@@ -98,12 +106,12 @@ def test_status_has_state_error_and_next_try(targets: Targets) -> None:
 
 def test_stable_connection_is_redialled_at_once(targets: Targets) -> None:
     due(targets, 0)
-    targets.failed(A, "refused", 0)
+    targets.failed(A, REFUSED, 0)
     due(targets, 10)
     targets.connected(A, PeerName(2), 0.0)
-    targets.ended(A, "reset", 31)
+    targets.ended(A, Failure("reset"), 31)
     assert due(targets, 31) == [A]
-    targets.failed(A, "refused", 31)
+    targets.failed(A, REFUSED, 31)
     due(targets, 31)
     assert (targets.next_try or 0) <= 31 + 3
 
@@ -111,11 +119,11 @@ def test_stable_connection_is_redialled_at_once(targets: Targets) -> None:
 def test_host_that_was_connected_is_dialled_often_for_a_minute(targets: Targets) -> None:
     due(targets, 0)
     targets.connected(A, PeerName(2), 0.0)
-    targets.ended(A, "reset", 100)
+    targets.ended(A, Failure("reset"), 100)
     now, waits = 100.0, dict[float, float]()
     while now < 300:
         assert due(targets, now) == [A]
-        targets.failed(A, "refused", now)
+        targets.failed(A, REFUSED, now)
         due(targets, now)
         waits[now] = (targets.next_try or 0) - now
         now += waits[now]
@@ -126,7 +134,7 @@ def test_host_that_was_connected_is_dialled_often_for_a_minute(targets: Targets)
 def test_short_connection_counts_as_a_failure(targets: Targets) -> None:
     due(targets, 0)
     targets.connected(A, PeerName(2), 0.0)
-    targets.ended(A, "reset", 20)
+    targets.ended(A, Failure("reset"), 20)
     assert due(targets, 20) == []
     assert 21 <= (targets.next_try or 0) <= 23
 
@@ -134,7 +142,7 @@ def test_short_connection_counts_as_a_failure(targets: Targets) -> None:
 def test_unwanted_target_is_forgotten_unless_direct(targets: Targets) -> None:
     due(targets, 0, (A, B))
     for address in (A, B):
-        targets.failed(address, "refused", 0)
+        targets.failed(address, REFUSED, 0)
     due(targets, 0, (), direct=(A,))
     assert targets.views() == ()
     assert due(targets, 0.5, (A, B), direct=(A,)) == [B]
@@ -145,21 +153,21 @@ def test_running_attempt_of_an_unwanted_target_is_kept(targets: Targets) -> None
     due(targets, 0)
     assert due(targets, 1, ()) == []
     assert len(targets.views()) == 1
-    targets.failed(A, "refused", 2)
+    targets.failed(A, REFUSED, 2)
     due(targets, 2, ())
     assert targets.views() == ()
 
 
 def test_given_up_target_is_retried_only_on_request(targets: Targets) -> None:
     due(targets, 0)
-    targets.give_up(A, None, "cannot connect to ourself")
-    targets.failed(A, "cannot connect to ourself", 0)
+    targets.give_up(A, None, SELF_CONNECTION)
+    targets.failed(A, SELF_CONNECTION, 0)
     assert due(targets, 1e9) == []
     (view,) = targets.views()
     assert (view.state, view.last_error, view.next_try) == ("failed", "cannot connect to ourself", None)
     targets.try_now([A], 1e9)
     assert due(targets, 1e9) == [A]
-    targets.failed(A, "refused", 1e9)
+    targets.failed(A, REFUSED, 1e9)
     due(targets, 1e9)
     assert targets.next_try is not None
 
@@ -172,18 +180,18 @@ def test_try_now_keeps_a_running_attempt(targets: Targets) -> None:
 
 def test_target_of_a_connected_peer_is_suspended(targets: Targets) -> None:
     due(targets, 0)
-    targets.refused(A, PeerName(2), "Multiple connections", 0)
+    targets.refused(A, PeerName(2), Failure("Multiple connections"), 0)
     assert due(targets, 100, connected={PeerName(2)}) == []
     assert targets.views() == ()
     assert due(targets, 101) == [A]
 
 
 def test_results_for_unknown_addresses_are_ignored(targets: Targets) -> None:
-    targets.failed(A, "refused", 0)
+    targets.failed(A, REFUSED, 0)
     targets.connected(A, PeerName(2), 0.0)
-    targets.ended(A, "reset", 0)
-    targets.refused(A, PeerName(2), "limit", 0)
-    targets.give_up(A, None, "ourself")
+    targets.ended(A, Failure("reset"), 0)
+    targets.refused(A, PeerName(2), Failure("limit"), 0)
+    targets.give_up(A, None, SELF_CONNECTION)
     assert targets.views() == ()
 
 
@@ -278,7 +286,7 @@ def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bo
             if delay_s is not None:
                 targets.answered(address, 0.0)
             if delay_s is None or fails:
-                targets.failed(address, "timeout", now)
+                targets.failed(address, Failure("timeout"), now)
             else:
                 targets.connected(address, PeerName(len(left) + 2), now)
     return now
@@ -302,7 +310,7 @@ def test_pauses_end_although_a_host_always_accepts_and_hangs(targets: Targets) -
     for now in range(0, 1500, 100):
         if targets.due([A], (), NOBODY.__contains__, now, missing=19_900):
             targets.answered(A, 0.0)
-            targets.failed(A, "timeout", now + 10)
+            targets.failed(A, Failure("timeout"), now + 10)
     assert not targets.pace.pause_s
 
 

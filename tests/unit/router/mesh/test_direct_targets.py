@@ -5,6 +5,7 @@ from contextlib import suppress
 import pytest
 
 from tests.fakes.network import features_of, make_node
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
@@ -52,7 +53,7 @@ def lead_to_our_name(node: MeshNode, address: str, uid: int) -> None:
     """An attempt at the address ends with a router of our own name."""
     with suppress(RemoteProtocolError):
         node.check_introduction(features_of(US, uid), address, True)
-    node.dial_failed(address, "as the introduction said", 0)
+    node.dial_failed(address, Failure("as the introduction said"), 0)
 
 
 def test_count_hosts_excludes_ourselves(node: MeshNode) -> None:
@@ -101,7 +102,7 @@ def test_forgotten_targets_still_count(node: MeshNode) -> None:
 def test_own_public_address_behind_nat_is_learned_from_peers(node: MeshNode) -> None:
     connect(node, DirectTarget("us", "192.0.2.1"), DirectTarget("host2", "192.0.2.2"))
     dials(node)
-    node.dial_failed("192.0.2.1:6783", "i/o timeout", 0)
+    node.dial_failed("192.0.2.1:6783", Failure("i/o timeout", FailureCode.DIAL_TIMEOUT), 0)
     assert node.count_hosts(["us", "host2"]) == 2
     meet(node, 1, "192.0.2.2:40000", outbound=False)
     to_us = Link(remote=US, address="192.0.2.1:6783", outbound=True, established=True)
@@ -116,10 +117,10 @@ def test_own_public_address_behind_nat_is_learned_from_peers(node: MeshNode) -> 
 def test_all_addresses_of_a_name_are_tried(node: MeshNode) -> None:
     connect(node, DirectTarget("h", "10.0.0.2", ("10.0.1.2",)))
     assert dials(node) == ["10.0.0.2:6783"], "the first one should do"
-    node.dial_failed("10.0.0.2:6783", "refused", 0)
+    node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 0)
     assert set(dials(node, 4.5)) == {"10.0.0.2:6783", "10.0.1.2:6783"}
     meet(node, 1, "10.0.1.2:6783")
-    node.dial_failed("10.0.0.2:6783", "refused", 5)
+    node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 5)
     assert dials(node, 200) == []
     assert node.unconnected_targets() == () and node.targets() == ()
 
@@ -133,7 +134,7 @@ def test_host_connected_from_any_of_its_addresses_is_not_dialled(node: MeshNode)
 def test_newly_resolved_address_is_dialled(node: MeshNode) -> None:
     connect(node, DirectTarget("h", "10.0.0.2"))
     dials(node)
-    node.dial_failed("10.0.0.2:6783", "no route to host", 0)
+    node.dial_failed("10.0.0.2:6783", Failure("no route to host", FailureCode.UNREACHABLE), 0)
     node.update_addresses([DirectTarget("h", "10.0.0.7"), DirectTarget("nobody", "10.0.0.8")], 1)
     assert dials(node, 1) == ["10.0.0.7:6783"]
     assert dials(node, 200) == [], "neither the old address, nor the new one twice"
@@ -145,7 +146,7 @@ def test_newly_resolved_address_is_dialled(node: MeshNode) -> None:
 def test_reordered_addresses_are_no_change(node: MeshNode) -> None:
     connect(node, DirectTarget("h", "10.0.0.2", ("10.0.1.2",)))
     dials(node)
-    node.dial_failed("10.0.0.2:6783", "refused", 0)
+    node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 0)
     before = node.targets()
     node.update_addresses([DirectTarget("h", "10.0.1.2", ("10.0.0.2",))], 0)
     assert node.targets() == before
@@ -162,7 +163,7 @@ def test_ipv6_address_of_a_name_is_dialled_shortly_after_its_ipv4_address(node: 
 def test_ipv6_address_of_a_name_is_dialled_sooner_when_ipv4_fails(node: MeshNode) -> None:
     node.connect([DirectTarget("host2", "10.0.0.2", others=("[2001:db8::2]",))], replace=False, now=1)
     dials(node, 1)
-    node.dial_failed("10.0.0.2:6783", "no route to host", 1)
+    node.dial_failed("10.0.0.2:6783", Failure("no route to host", FailureCode.UNREACHABLE), 1)
     assert dials(node, 1.4) == ["[2001:db8::2]:6783"]
 
 

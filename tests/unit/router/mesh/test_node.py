@@ -8,6 +8,7 @@ import pytest
 
 from tests.fakes.gossip import FakeWordChannel, words
 from tests.fakes.network import features_of, make_node
+from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget
@@ -128,7 +129,7 @@ def test_own_address_is_never_retried(node: MeshNode) -> None:
     node.connect([DirectTarget("me", "10.0.0.1")], replace=False, now=0)
     with pytest.raises(RemoteProtocolError):
         node.check_introduction(features_of(US, UID), "10.0.0.1:6783", True)
-    node.dial_failed("10.0.0.1:6783", "cannot connect to ourself", 0)
+    node.dial_failed("10.0.0.1:6783", SELF_CONNECTION, 0)
     (view,) = node.targets()
     assert (view.state, view.last_error, view.next_try) == ("failed", "cannot connect to ourself", None)
 
@@ -136,7 +137,7 @@ def test_own_address_is_never_retried(node: MeshNode) -> None:
 def test_refused_introduction_closes_the_connection(node: MeshNode) -> None:
     add(node, 1, 2, outbound=True)
     assert events(node) == [
-        CloseConnection(1, "Found unknown remote name: 00:00:00:00:00:02 at 10.0.0.2:40000")
+        CloseConnection(1, Failure("Found unknown remote name: 00:00:00:00:00:02 at 10.0.0.2:40000"))
     ]
     assert node.connections() == () and not node.is_known(PeerName(2))
 
@@ -153,8 +154,8 @@ def test_every_change_raises_our_version(node: MeshNode) -> None:
     node.connection_established(1, 0)
     node.connection_established(1, 0)
     assert our_version(node) == 2
-    node.connection_ended(1, "reset", 0)
-    node.connection_ended(1, "reset", 0)
+    node.connection_ended(1, Failure("reset"), 0)
+    node.connection_ended(1, Failure("reset"), 0)
     assert our_version(node) == 3
 
 
@@ -177,7 +178,7 @@ def test_lowest_connection_uid_wins(
     reason = "Multiple connections to 00:00:00:00:00:02(n2) added to 00:00:00:00:00:0a(us)"
     told = events(node)
     closes = [event for event in told if isinstance(event, CloseConnection)]
-    assert closes == [CloseConnection(conn_id, reason) for conn_id in closed]
+    assert closes == [CloseConnection(conn_id, Failure(reason)) for conn_id in closed]
     assert [view.conn_id for view in node.connections()] == stays
     assert node.is_known(PeerName(2)) == bool(stays)
     assert any(isinstance(event, PeersForgotten) for event in told) == (not stays)
@@ -200,7 +201,7 @@ def test_connections_beyond_the_limit_are_refused() -> None:
     node = new_node(connection_limit=1)
     add(node, 1, 2)
     add(node, 2, 3)
-    assert CloseConnection(2, "Connection limit reached (1)") in events(node)
+    assert CloseConnection(2, Failure("Connection limit reached (1)")) in events(node)
     add(node, 3, 2, connection_uid=40)
     assert [view.conn_id for view in node.connections()] == [3]
 
@@ -393,7 +394,7 @@ def test_unreachable_peers_are_forgotten(node: MeshNode) -> None:
     add(node, 1, 2)
     node.receive(1, Tag.GOSSIP, topology_message(2, described(2, 10, 3)), 0)
     events(node)
-    node.connection_ended(1, "reset", 1)
+    node.connection_ended(1, Failure("reset"), 1)
     assert PeersForgotten(frozenset({PeerName(2), PeerName(3)})) in events(node)
     assert [peer.name for peer in node.peers()] == [US]
 
@@ -442,7 +443,7 @@ def test_invalid_message_closes_its_connection_and_is_not_relayed(
     assert [view.conn_id for view in node.connections()] == [2]
     node.on_wake(2)
     assert [decode_gossip(payload).channel for _, payload in node.send_pending(2, 2)] == ["topology"]
-    node.connection_ended(1, "closed", 3)
+    node.connection_ended(1, Failure("closed"), 3)
     node.receive(1, tag, payload, 3)
     assert node.send_pending(1, 3) == []
 
@@ -473,8 +474,8 @@ def test_forget_and_replace_update_direct_targets(node: MeshNode) -> None:
     assert node.direct_targets() == ("b",)
     node.connect([DirectTarget("c", "10.0.0.7")], replace=True, now=2)
     assert node.direct_targets() == ("c",)
-    node.dial_failed("10.0.0.8:6783", "refused", 3)
-    node.dial_failed("10.0.0.9:6783", "refused", 3.2)
+    node.dial_failed("10.0.0.8:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 3)
+    node.dial_failed("10.0.0.9:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 3.2)
     node.on_wake(3.4)
     assert [view.address for view in node.targets()] == ["10.0.0.7:6783"]
 
@@ -567,7 +568,7 @@ def test_a_large_mesh_hears_of_further_connections_seldom_and_of_lost_ones_at_on
     assert US not in sent_topology(node, 2, 19)
     node.on_wake(121)
     assert 6 in sent_topology(node, 2, 121)[US].linked
-    node.connection_ended(6, "gone", 123)
+    node.connection_ended(6, Failure("gone"), 123)
     assert 6 not in sent_topology(node, 2, 123)[US].linked
     add_with_connections(node, 6, 4, 124)
     node.on_wake(130)
@@ -581,7 +582,7 @@ def test_with_many_neighbours_lost_connections_are_announced_together() -> None:
     node.on_wake(31)
     node.send_pending(199, 31)
     for remote, now in ((100, 32.0), (101, 32.5), (102, 33.0)):
-        node.connection_ended(remote, "gone", now)
+        node.connection_ended(remote, Failure("gone"), now)
         assert US not in sent_topology(node, 199, now)
     node.on_wake(34)
     assert sent_topology(node, 199, 34)[US].linked == set(range(103, 200))

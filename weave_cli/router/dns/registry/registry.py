@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S, Failure, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, is_address6
@@ -31,7 +32,6 @@ from weave_cli.router.dns.registry.local_names import LocalNames
 from weave_cli.router.dns.registry.pending_entries import KEPT_AFTER_LEAVING_S, PendingEntries
 from weave_cli.router.dns.registry.reachability import Subnets, without_unreachable
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
-from weave_cli.router_api.report.clock_skew import CLOCK_SKEW_LIMIT_S, format_skew_error
 
 _log = logging.getLogger(__name__)
 
@@ -437,7 +437,7 @@ def _check_clock(timestamp: int, now: float) -> None:
     """Raise RemoteProtocolError, in the words of Go routers, if the sender's clock differs too much."""
     skew_s = timestamp - int(now)
     if abs(skew_s) > CLOCK_SKEW_LIMIT_S:
-        raise RemoteProtocolError(format_skew_error(skew_s))
+        raise PeerRejectedError(Failure.clock_skew(skew_s))
 
 
 def _is_outlived(entry: Entry, now: float) -> bool:

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.network import features_of, make_node
+from weave_cli.base.connection_failures import Failure
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
@@ -57,7 +58,7 @@ def host() -> Host:
 def test_clocks_that_are_apart_end_the_connection_and_the_status_says_why(host: Host) -> None:
     host.hear(NOW - 901, NOW)
     reason = "host clock skew of -901s exceeds 900s limit"
-    assert CloseConnection(1, reason) in host.events()
+    assert CloseConnection(1, Failure(reason)) in host.events()
     assert host.registry.lookup("db.weave.local.") == []
     (target,) = host.node.targets()
     assert (target.address, target.state, target.last_error) == (ADDRESS, "failed", reason)

@@ -1,0 +1,154 @@
+"""Why a connection between two routers failed or ended: a code for programs and a message for people."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final, Self
+
+from weave_cli.base.errors import RemoteProtocolError
+
+#: With a larger difference, routers reject each other's DNS entries and close the connection.
+CLOCK_SKEW_LIMIT_S: Final = 900
+
+
+class FailureCode(StrEnum):
+    """The values appear in the router's report and on the gossip channel `rejections`."""
+
+    OTHER = "other"
+    LOOKUP_FAILED = "lookup-failed"
+
+    # No TCP connection was made.
+    CONNECTION_REFUSED = "connection-refused"
+    UNREACHABLE = "unreachable"
+    DIAL_TIMEOUT = "dial-timeout"
+    NO_IPV4 = "no-ipv4"
+    NO_IPV6 = "no-ipv6"
+    DIAL_FAILED = "dial-failed"
+
+    # The handshake showed that the passwords differ.
+    PEER_HAS_NO_PASSWORD = "peer-has-no-password"
+    PEER_REQUIRES_PASSWORD = "peer-requires-password"
+    WRONG_PASSWORD = "wrong-password"
+    # The peer closed the connection at a stage that suggests a password problem.
+    SUSPECTED_MISSING_PASSWORD = "suspected-missing-password"
+    SUSPECTED_WRONG_PASSWORD = "suspected-wrong-password"
+    #: A message after the handshake, or any message if a Go router reports it.
+    DECRYPTION_FAILED = "decryption-failed"
+
+    SELF_CONNECTION = "self-connection"
+    NAME_CONFLICT = "name-conflict"
+
+    # The peer was dropped at its first gossip.
+    CLOCK_SKEW = "clock-skew"
+    RANGE_MISMATCH = "range-mismatch"
+    SEED_MISMATCH = "seed-mismatch"
+    ADDRESS_CONFLICT = "address-conflict"
+
+    #: An open TCP connection timed out.
+    TIMEOUT = "timeout"
+    #: TCP works, but no overlay does.
+    NO_OVERLAY = "no-overlay"
+
+    @classmethod
+    def _missing_(cls, value: object) -> FailureCode:
+        """A newer router may send codes that this version does not know."""
+        return cls.OTHER
+
+
+DIAL_FAILURES: Final = frozenset(
+    {
+        FailureCode.CONNECTION_REFUSED,
+        FailureCode.UNREACHABLE,
+        FailureCode.DIAL_TIMEOUT,
+        FailureCode.NO_IPV4,
+        FailureCode.NO_IPV6,
+        FailureCode.DIAL_FAILED,
+    }
+)
+#: The peer is known not to have our password.
+PASSWORD_MISMATCHES: Final = frozenset(
+    {FailureCode.PEER_HAS_NO_PASSWORD, FailureCode.PEER_REQUIRES_PASSWORD, FailureCode.WRONG_PASSWORD}
+)
+PASSWORD_FAILURES: Final = PASSWORD_MISMATCHES | {
+    FailureCode.SUSPECTED_MISSING_PASSWORD,
+    FailureCode.SUSPECTED_WRONG_PASSWORD,
+}
+#: The peer is running, and every further connection to it will end the same way.
+INCOMPATIBILITIES: Final = frozenset(
+    {
+        FailureCode.CLOCK_SKEW,
+        FailureCode.RANGE_MISMATCH,
+        FailureCode.SEED_MISMATCH,
+        FailureCode.ADDRESS_CONFLICT,
+    }
+)
+
+# The only place that matches on the messages: Go routers and weave 0.2.0 and older report no codes.
+# Their commands also search a newer router's report for these phrases, so messages must keep them.
+_LEGACY_SKEW: Final = r"clock skew of (-?[0-9]{1,20})s"
+_LEGACY_PHRASES: Final = (
+    ("^cannot connect to ourself", FailureCode.SELF_CONNECTION),
+    ("it was launched without password|requested an unencrypted", FailureCode.PEER_HAS_NO_PASSWORD),
+    ("it was launched with a password|requested an encrypted", FailureCode.PEER_REQUIRES_PASSWORD),
+    ("both launched with a password, or both without", FailureCode.SUSPECTED_MISSING_PASSWORD),
+    ("password of the peer is not ours", FailureCode.WRONG_PASSWORD),
+    ("our password", FailureCode.SUSPECTED_WRONG_PASSWORD),
+    ("decrypt", FailureCode.DECRYPTION_FAILED),
+    ("names? collision|same peer name|is a copy of", FailureCode.NAME_CONFLICT),
+    ("IP range I own|which I think I own|where addresses are in use", FailureCode.ADDRESS_CONFLICT),
+    ("Incompatible IP allocation range", FailureCode.RANGE_MISMATCH),
+    ("seeded by different", FailureCode.SEED_MISMATCH),
+    ("this host has no IPv4", FailureCode.NO_IPV4),
+    ("this host has no IPv6", FailureCode.NO_IPV6),
+    ("no working forwarders", FailureCode.NO_OVERLAY),
+    ("refused", FailureCode.CONNECTION_REFUSED),
+    ("no route|unreachable", FailureCode.UNREACHABLE),
+    ("^dial .*timed? ?out", FailureCode.DIAL_TIMEOUT),
+    ("timed? ?out", FailureCode.TIMEOUT),
+    ("no such host|resolve|Name or service", FailureCode.LOOKUP_FAILED),
+    ("^dial ", FailureCode.DIAL_FAILED),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """The reason for a failed or ended connection; `str()` gives the message."""
+
+    message: str
+    code: FailureCode = FailureCode.OTHER
+    #: With CLOCK_SKEW: the peer's clock minus ours, in seconds.
+    skew_s: int | None = None
+
+    def __str__(self) -> str:
+        return self.message
+
+    @classmethod
+    def clock_skew(cls, skew_s: int) -> Self:
+        """The message is the one that Go routers use."""
+        message = f"host clock skew of {skew_s}s exceeds {CLOCK_SKEW_LIMIT_S}s limit"
+        return cls(message, FailureCode.CLOCK_SKEW, skew_s)
+
+    @classmethod
+    def from_error(cls, error: RemoteProtocolError) -> Failure:
+        return error.failure if isinstance(error, PeerRejectedError) else cls.from_legacy_text(error.message)
+
+    @classmethod
+    def from_legacy_text(cls, message: str) -> Self:
+        """Derive the code from the message of a router that reports no codes."""
+        if match := re.search(_LEGACY_SKEW, message):
+            return cls(message, FailureCode.CLOCK_SKEW, int(match[1]))
+        codes = (code for phrase, code in _LEGACY_PHRASES if re.search(phrase, message, re.IGNORECASE))
+        return cls(message, next(codes, FailureCode.OTHER))
+
+
+SELF_CONNECTION: Final = Failure("cannot connect to ourself", FailureCode.SELF_CONNECTION)
+
+
+class PeerRejectedError(RemoteProtocolError):
+    """A RemoteProtocolError whose cause has a FailureCode."""
+
+    def __init__(self, failure: Failure) -> None:
+        super().__init__(failure.message)
+        self.failure = Failure(self.message, failure.code, failure.skew_s)  # the message is redacted
