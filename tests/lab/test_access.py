@@ -7,12 +7,11 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
-import pytest
-
 from tests.lab.asking import meets, report
 from tests.lab.checks import until
 from tests.lab.dns_client import ask
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 
 _TCP: Final = "http://127.0.0.1:6784"
 _SOCKET: Final = "--unix-socket /run/weave/router.sock http://localhost"
@@ -102,7 +101,7 @@ def test_requests_that_are_never_finished_stop_nobody(host: LabHost) -> None:
     assert host.run(f"curl -m 5 {_STATUS} -G --data-urlencode 'format={deep}' {_TCP}/report") == "200"
 
 
-@pytest.mark.parametrize("engine", ["20.10", "28.5"], indirect=True)
+@on_engines("28.5", night=("20.10",))
 def test_containers_reach_no_port_of_the_mesh(two_hosts: tuple[LabHost, LabHost]) -> None:
     one, two = two_hosts
     one.run("docker network create before; (timeout 180 python3 -m http.server 7070 >/dev/null 2>&1 &)")

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.lab.asking import at_once, established, report, start
 from tests.lab.checks import until
 from tests.lab.engines import VERSIONS
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 from tests.lab.shell import CommandFailed
 
 Two = tuple[LabHost, LabHost]
 
-oldest_and_newest = pytest.mark.parametrize("engine", (VERSIONS[0], VERSIONS[-1]), indirect=True)
+oldest_and_newest = on_engines(VERSIONS[-1], night=(VERSIONS[0],))
 
 
 @oldest_and_newest

@@ -9,6 +9,7 @@ import pytest
 from tests.lab.checks import pings
 from tests.lab.firewalls import firewalls_on, start_firewalld, stop_firewalld
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 
 #: Seconds until the network works again after a reload. The router looks after its rules every 20 s anyway.
 _SOON: float = 6
@@ -39,7 +40,7 @@ def find_zones(host: LabHost) -> str:
     return host.run("cd /etc/firewalld/zones && grep -l weave *.xml || true")
 
 
-@pytest.mark.parametrize("engine", ["20.10", "28.5"], indirect=True)
+@on_engines("28.5", night=("20.10",))
 def test_containers_reach_each_other(guarded: LabHost) -> None:
     host = guarded
     start_firewalld(host)

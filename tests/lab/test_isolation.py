@@ -6,8 +6,6 @@ import re
 from pathlib import Path
 from typing import Final
 
-import pytest
-
 from tests.lab.asking import start
 from tests.lab.checks import ping, pings, until
 from tests.lab.hosts import Lab, LabHost
@@ -18,12 +16,13 @@ from tests.lab.isolation_probes import (
     probe_router_advertisement,
     probe_vxlan_from_container,
 )
+from tests.lab.matrix import on_engines
 
 _SECURITY_DOC: Final = Path(__file__).parents[2] / "docs" / "security.md"
 _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 
 
-@pytest.mark.parametrize("engine", ["20.10", "28.5"], indirect=True)
+@on_engines("20.10", "28.5")
 def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     one, two = two_hosts
     lab.set_families(one, 4, 6)  # so that docker_gwbridge gets IPv6, where Docker manages ip6tables

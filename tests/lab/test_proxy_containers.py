@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from tests.lab.asking import address, report
 from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 from tests.lab.shell import Result
 
 _DOOR = "docker -H unix:///var/run/weave/weave.sock"
 _RANGE = "10.32.0.0/16"
 
-two_engines = pytest.mark.parametrize("engine", ("20.10", "28.5"), indirect=True)
+two_engines = on_engines("28.5", night=("20.10",))
 
 
 def through(host: LabHost, words: str) -> str:

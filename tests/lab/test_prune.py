@@ -5,11 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-import pytest
-
 from tests.lab.asking import launch_joined, start
 from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 
 Two = tuple[LabHost, LabHost]
 
@@ -47,7 +46,7 @@ def test_pruned_networks_come_back_with_their_containers(two_hosts: Two) -> None
     until(lambda: networks(one) == before, 20, "both networks are there again")
 
 
-@pytest.mark.parametrize("engine", ["20.10", "28.5"], indirect=True)
+@on_engines("28.5", night=("20.10",))
 def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> None:
     """The log names the one that cannot start any more."""
     has_priority = engine == "28.5"

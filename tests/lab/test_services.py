@@ -9,6 +9,7 @@ import pytest
 
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 from tests.lab.systemd import bring_systemd
 
 _LIMIT_S = 60.0
@@ -42,7 +43,7 @@ def comes_up(host: LabHost) -> None:
     assert host.sh("docker exec always ip -o address").stdout.count(f" {own}/") == 1
 
 
-@pytest.mark.parametrize("engine", ["20.10", "28.5"], indirect=True)
+@on_engines("28.5", night=("20.10",))
 def test_no_container_is_left_down(booting: LabHost) -> None:
     host = booting
     # Containers of ours: Docker is up before they are.

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import json
 
-import pytest
-
 from tests.lab.asking import launch_joined, meets, networks, start
 from tests.lab.checks import ping, pings, until
 from tests.lab.hosts import Lab
+from tests.lab.matrix import on_engines
 
-pytestmark = pytest.mark.parametrize("engine", ["26.1", "28.5"], indirect=True)
+pytestmark = on_engines("26.1", night=("28.5",))
 
 
 def test_a_network_is_the_same_on_all_hosts_and_isolated(lab: Lab) -> None:
