@@ -1,4 +1,4 @@
-"""Docker's HTTP API on a socket, for those who ask it a few questions: answers are put in by path."""
+"""Serves a `FakeEngine` over HTTP on a Unix socket."""
 
 from __future__ import annotations
 
@@ -13,28 +13,26 @@ from pathlib import Path
 from socketserver import ThreadingMixIn, UnixStreamServer
 from typing import Any, Final
 
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.settings import Settings, read_settings
 
 
 @dataclass(slots=True)
 class FakeDockerApi:
-    """What GET answers, by path with or without its query, with status 200 unless said; all else is 404.
-    Bytes are sent as they are.
-
-    All that was asked is written down.
-    """
+    """A running server. It serves GET requests from `responses`, then from `engine`; others get 404."""
 
     path: Path
-    answers: dict[str, Any] = field(default_factory=dict)
-    asked: list[str] = field(default_factory=list)
+    engine: FakeEngine = field(default_factory=FakeEngine)
+    responses: dict[str, Any] = field(default_factory=dict)
+    """Canned bodies by path, with or without API version or query. Bytes are sent unchanged."""
     statuses: dict[str, int] = field(default_factory=dict)
-    """Of answers that are not 200, by path."""
-    versions: tuple[str, str] | None = None
-    """The lowest and the highest version of the API that it takes, others it refuses in Docker's words; then
-    answers are put in by the path without version. None: paths are as they are asked for."""
-
+    """The status of canned responses, if not 200."""
+    requests: list[str] = field(default_factory=list)
+    """Every request received, as `METHOD PATH`."""
+    versions: tuple[str, str] = ("1.12", "1.52")
+    """The lowest and highest accepted API version."""
     keeps_connections: bool = False
-    """Whether a connection takes more than one request, as with a real engine."""
+    """Whether a connection serves more than one request, as with a real engine."""
 
     def settings(self, **variables: str) -> Settings:
         return read_settings({"DOCKER_HOST": f"unix://{self.path}", **variables})
@@ -43,19 +41,33 @@ class FakeDockerApi:
 _VERSIONED: Final = re.compile(r"/v(\d+\.\d+)(/.*)")
 
 
-def _refusal(version: str, lowest: str, highest: str) -> str | None:
-    if _number(version) < _number(lowest):
+def _version_error(version: str, lowest: str, highest: str) -> str | None:
+    if _parse_version(version) < _parse_version(lowest):
         return (
             f"client version {version} is too old. Minimum supported API version is {lowest},"
             " please upgrade your client to a newer version"
         )
-    if _number(version) > _number(highest):
+    if _parse_version(version) > _parse_version(highest):
         return f"client version {version} is too new. Maximum supported API version is {highest}"
     return None
 
 
-def _number(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")))
+
+
+def _route(api: FakeDockerApi, method: str, target: str) -> tuple[int, Any]:
+    path = target
+    if match := _VERSIONED.fullmatch(path):
+        path = match[2]
+        if error := _version_error(match[1], *api.versions):
+            return 400, {"message": error}
+    if method != "GET":
+        return 404, {"message": "page not found"}
+    for key in (target, path, path.partition("?")[0]):
+        if key in api.responses:
+            return api.statuses.get(key, 200), api.responses[key]
+    return api.engine.get(path)
 
 
 class _Server(ThreadingMixIn, UnixStreamServer):
@@ -65,37 +77,25 @@ class _Server(ThreadingMixIn, UnixStreamServer):
 
 @contextmanager
 def running_docker(directory: Path) -> Iterator[FakeDockerApi]:
-    """Serves below the directory until the end of the block."""
+    """Serve on a socket in `directory` until the block ends."""
     api = FakeDockerApi(directory / "docker.sock")
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_HEAD(self) -> None:
-            self._answer()
+            self._respond()
 
         def do_GET(self) -> None:
-            self._answer()
+            self._respond()
 
         def do_POST(self) -> None:
-            self._answer()
+            self._respond()
 
-        def _answer(self) -> None:
-            api.asked.append(f"{self.command} {self.path}")
-            path, refusal = self.path, None
-            answer: Any
-            if api.versions is not None and (match := _VERSIONED.fullmatch(path)):
-                path, refusal = match[2], _refusal(match[1], *api.versions)
-            found = None
-            if self.command == "GET":
-                found = api.answers.get(path, api.answers.get(path.partition("?")[0]))
-            if refusal is not None:
-                status, answer = 400, {"message": refusal}
-            elif found is None:
-                status, answer = 404, {"message": "no such thing"}
-            else:
-                status, answer = api.statuses.get(path, 200), found
-            body = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
+        def _respond(self) -> None:
+            api.requests.append(f"{self.command} {self.path}")
+            status, document = _route(api, self.command, self.path)
+            body = document if isinstance(document, bytes) else json.dumps(document).encode()
             self.send_response(status)
             self.send_header("Content-Length", str(len(body)))
             if not api.keeps_connections:

@@ -1,4 +1,4 @@
-"""A proxy on a socket of its own before a Docker that says what a test lets it say."""
+"""Runs the real proxy in front of a connection handler that the test supplies in place of Docker."""
 
 from __future__ import annotations
 
@@ -9,10 +9,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from weave_cli.proxy.http.upstream import open_listener
+
 from weave_cli.net.proxy_listeners import Place
 from weave_cli.proxy.http.connection import ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
-from weave_cli.proxy.http.listening import open_listener
 from weave_cli.proxy.http.server import ProxyServer
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -31,21 +32,21 @@ class Passage:
         return await asyncio.open_unix_connection(self.place.path, limit=2**20)
 
     async def ask(self, data: bytes) -> bytes:
-        """All that comes back for these bytes until the other side ends."""
+        """Send `data`, and read until the proxy closes the connection."""
         reader, writer = await self.connect()
         writer.write(data)
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
-        return answer
+        return response
 
     async def exchange(self, data: bytes) -> bytes:
-        """All that comes back for these bytes, behind which this side ends."""
+        """Send `data`, half-close the connection, and read until the proxy closes it."""
         reader, writer = await self.connect()
         writer.write(data)
         writer.write_eof()
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
-        return answer
+        return response
 
 
 @asynccontextmanager
@@ -58,15 +59,15 @@ async def passage(
     tls: ssl.SSLContext | None = None,
     port: int | None = None,
 ) -> AsyncIterator[Passage]:
-    """`docker` None: nobody listens there."""
-    behind = str(directory / "docker.sock")
-    listening = None if docker is None else await asyncio.start_unix_server(docker, behind, limit=2**20)
+    """With `docker=None`, nothing listens on Docker's socket."""
+    docker_socket = str(directory / "docker.sock")
+    upstream = None if docker is None else await asyncio.start_unix_server(docker, docker_socket, limit=2**20)
     place = (
         Place(path=str(directory / "weave.sock")) if port is None else Place(address="127.0.0.1", port=port)
     )
     server = ProxyServer(
-        [open_listener(place, like=behind)],
-        behind,
+        [open_listener(place, like=docker_socket)],
+        docker_socket,
         Rewriter() if rewriter is None else rewriter,
         timeouts=timeouts,
         tls=tls,
@@ -76,5 +77,5 @@ async def passage(
         yield Passage(place=place, server=server)
     finally:
         await server.stop()
-        if listening is not None:
-            listening.close()
+        if upstream is not None:
+            upstream.close()

@@ -1,4 +1,4 @@
-"""Containers' interfaces in memory, in place of the kernel's, as far as operations attach and detach."""
+"""In-memory container interfaces that replace the kernel's in attach and detach tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from weave_cli.net.addresses import Cidr
 
 @dataclass
 class FakeGuests:
-    """`attached` maps the pid of a container to the addresses of its interface; absent: it has none."""
+    """`attached` maps a container's PID to the addresses of its weave interface, if it has one."""
 
     attached: dict[int, tuple[Cidr, ...]] = field(default_factory=dict)
     of_docker: dict[int, tuple[Cidr, ...]] = field(default_factory=dict)
@@ -21,7 +21,7 @@ class FakeGuests:
     in_our_namespace: set[int] = field(default_factory=set)
     dead: set[int] = field(default_factory=set)
     on_attach: Callable[[], None] | None = None
-    """What happens in the middle of attaching."""
+    """Called in the middle of an attach."""
 
     def read(self, pid: int) -> tuple[Cidr, ...] | None:
         self._check_alive(pid)
@@ -39,10 +39,10 @@ class FakeGuests:
 
     def detach(self, pid: int, cidrs: Iterable[Cidr]) -> None:
         self._check_alive(pid)
-        gone = set(cidrs)
-        left = tuple(cidr for cidr in self.attached.pop(pid, ()) if cidr not in gone)
-        if left:
-            self.attached[pid] = left
+        removed = set(cidrs)
+        remaining = tuple(cidr for cidr in self.attached.pop(pid, ()) if cidr not in removed)
+        if remaining:
+            self.attached[pid] = remaining
 
     def restore(self, pid: int, before: tuple[Cidr, ...] | None) -> None:
         self.attached.pop(pid, None)
@@ -65,8 +65,8 @@ class FakeGuests:
             raise ProcessLookupError(pid)
 
 
-def install(monkeypatch: pytest.MonkeyPatch, room: object) -> FakeGuests:
-    """Put it in the place of the kernel's door, as far as that room has it."""
+def install(monkeypatch: pytest.MonkeyPatch, module: object) -> FakeGuests:
+    """Replace those kernel-facing functions that `module` imports with a new fake."""
     guests = FakeGuests()
     for name, function in (
         ("read_guest", guests.read),
@@ -79,6 +79,6 @@ def install(monkeypatch: pytest.MonkeyPatch, room: object) -> FakeGuests:
         ("read_interfaces", guests.interfaces),
         ("ensure_bridge", lambda *_: None),
     ):
-        if hasattr(room, name):
-            monkeypatch.setattr(room, name, function)
+        if hasattr(module, name):
+            monkeypatch.setattr(module, name, function)
     return guests

@@ -57,9 +57,9 @@ class Waiting:
             },
             "HostConfig": {"NetworkMode": "default"},
         }
-        docker.answers[f"/containers/{_ID}/json"] = self.facts
+        docker.responses[f"/containers/{_ID}/json"] = self.facts
         for path in ("/version", "/v1.41/version"):
-            docker.answers[path] = {"ApiVersion": "1.41", "Version": "24.0.0"}
+            docker.responses[path] = {"ApiVersion": "1.41", "Version": "24.0.0"}
 
     def has_ended(self) -> bool:
         return self.process.poll() is not None
@@ -132,11 +132,11 @@ def test_695_without_a_router_a_clients_start_fails_at_once(waiting: Waiting) ->
 
     _with_attacher(waiting, use, has_router=False)
     assert not waiting.has_ended(), "Docker is asked to end it"
-    assert f"POST /v1.41/containers/{_ID}/kill" in waiting.docker.asked
+    assert f"POST /v1.41/containers/{_ID}/kill" in waiting.docker.requests
 
 
 def test_what_docker_does_not_end_ends_all_the_same(waiting: Waiting) -> None:
-    del waiting.docker.answers["/version"]
+    del waiting.docker.responses["/version"]
 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await _start(attacher, waiting)
@@ -149,7 +149,7 @@ def test_a_missing_program_is_named_after_docker_removed_its_container(waiting: 
     """`docker run --rm` removes it at once; the client's exit status 127 follows from this text."""
     container = read_proxied(waiting.facts)
     assert container is not None
-    del waiting.docker.answers[f"/containers/{_ID}/json"]
+    del waiting.docker.responses[f"/containers/{_ID}/json"]
 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with attacher.awaited(container) as before, pytest.raises(NotAttached) as problem:
@@ -186,7 +186,7 @@ def test_a_start_succeeds_when_somebody_restarts_the_container_at_once(waiting: 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         with attacher.awaited(container) as before:
             attacher.on_start(_ID)
-            await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.asked)
+            await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.requests)
             waiting.facts["State"] = running
             attacher.on_end(_ID, 137)
             attacher.on_start(_ID)
@@ -206,7 +206,7 @@ def test_640_without_a_router_nobody_ends_what_docker_restarted(waiting: Waiting
 
 
 def test_what_is_executed_beside_a_program_that_waits_is_refused_in_the_end(waiting: Waiting) -> None:
-    waiting.docker.answers["/containers/web/json"] = waiting.facts
+    waiting.docker.responses["/containers/web/json"] = waiting.facts
     request = Request(
         method="POST", target=parse_target("/containers/web/exec"), headers=Headers(()), body=b""
     )
@@ -257,23 +257,23 @@ def test_what_can_never_be_attached_ends_so_that_its_policy_goes_on(waiting: Wai
 
 def test_640_a_container_found_running_is_never_ended(waiting: Waiting) -> None:
     waiting.facts["Config"]["Env"] = ["WEAVE_CIDR=nonsense"]
-    waiting.docker.answers["/containers/json"] = [
+    waiting.docker.responses["/containers/json"] = [
         {"Id": _ID, "Command": "/w/w sleep"},
         {"Id": "e" * 64, "Command": "sleep"},
     ]
 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         await attacher.look_at_all()
-        await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.asked)
+        await until(lambda: f"GET /containers/{_ID}/json" in waiting.docker.requests)
         await asyncio.sleep(0.3)
         assert not waiting.has_ended()
-        assert f"GET /containers/{'e' * 64}/json" not in waiting.docker.asked
+        assert f"GET /containers/{'e' * 64}/json" not in waiting.docker.requests
 
     _with_attacher(waiting, use)
 
 
 def test_640_a_life_that_nobody_told_of_is_found(waiting: Waiting, underlay: Underlay) -> None:
-    waiting.docker.answers["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
+    waiting.docker.responses["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
     assert release_entrypoint(waiting.process.pid)
 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
@@ -307,8 +307,8 @@ def test_640_names_are_given_again_to_a_router_that_was_started_again(
         underlay.run_in(waiting.namespace, command)
     assert release_entrypoint(waiting.process.pid)
 
-    waiting.docker.answers["/v1.41/containers/json"] = [{"Id": _ID}]
-    waiting.docker.answers[f"/v1.41/containers/{_ID}/json"] = waiting.facts
+    waiting.docker.responses["/v1.41/containers/json"] = [{"Id": _ID}]
+    waiting.docker.responses[f"/v1.41/containers/{_ID}/json"] = waiting.facts
 
     async def use(attacher: Attacher, router: FakeRouterApi, registrar: ProxyRegistrar) -> None:
         await attacher.settle(_ID)  # by an earlier proxy
@@ -350,7 +350,7 @@ def test_what_docker_cannot_tell_of_for_a_while_is_asked_for_again(waiting: Wait
 
     async def use(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
         attacher.on_start(_ID)
-        await until(lambda: f"GET {path}" in waiting.docker.asked)
+        await until(lambda: f"GET {path}" in waiting.docker.requests)
         del waiting.docker.statuses[path]
         await until(lambda: is_entrypoint_released(waiting.process.pid))
 

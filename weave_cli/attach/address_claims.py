@@ -17,7 +17,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import preflight
 from weave_cli.deploy.router_call import explain_unreachable, explained, is_router_down
-from weave_cli.engine import fast_lookup
+from weave_cli.engine import lookup
 from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable
 from weave_cli.net.ipv6 import derive_address6
 from weave_cli.router_api.responses import NoAllocator
@@ -186,7 +186,7 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
 
 
 def _is_dead(container_id: str, settings: Settings, *, is_outside: bool) -> bool:
-    found = fast_lookup.find_our_container(settings, container_id)
+    found = lookup.find_our_container(settings, container_id)
     return found is None or (is_outside and found.status in ("exited", "dead"))
 
 

@@ -1,6 +1,6 @@
-"""Docker for asyncio programs: calls and events run in threads.
+"""Docker client for asyncio programs: runs SDK calls and the event stream in threads.
 
-The threads are daemon threads, so a hanging call delays neither the program nor its end.
+The threads are daemon threads, so a hanging call delays neither the program nor its exit.
 """
 
 from __future__ import annotations
@@ -22,48 +22,52 @@ log = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_FIRST_DELAY_S: Final = 1.0
-_DELAY_GROWTH: Final = 1.5
-_LONGEST_DELAY_S: Final = 20.0
+_MIN_BACKOFF_S: Final = 1.0
+_BACKOFF_FACTOR: Final = 1.5
+_MAX_BACKOFF_S: Final = 20.0
 
 
 class AsyncDockerClient:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._client: Docker | None = None
-        self._opening = threading.Lock()
-        self._lost_at: float | None = float("-inf")
+        self._client_lock = threading.Lock()
+        self._disconnected_at: float | None = float("-inf")
 
     def away_s(self) -> float:
         """Seconds since Docker closed its event stream; 0 while it is open."""
-        return 0.0 if self._lost_at is None else asyncio.get_running_loop().time() - self._lost_at
+        return (
+            0.0
+            if self._disconnected_at is None
+            else asyncio.get_running_loop().time() - self._disconnected_at
+        )
 
     async def call(
-        self, function: Callable[Concatenate[Docker, P], T], *arguments: P.args, **options: P.kwargs
+        self, function: Callable[Concatenate[Docker, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Run `function` with a client in a thread. Raises DockerError as it does."""
-        return await in_thread(lambda: function(self._opened(), *arguments, **options), "docker")
+        """Run `function` with an SDK client in a thread. Raises DockerError."""
+        return await in_thread(lambda: function(self._get_client(), *args, **kwargs), "docker")
 
     async def follow_events(
         self, on_subscribed: Callable[[], None], on_event: Callable[[Event], None]
     ) -> None:
-        """Call back in this event loop for each subscription and each event, forever.
+        """Follow events forever, resubscribing as needed. The callbacks run in this event loop.
 
-        Events before `on_subscribed` are lost, so compare everything then.
+        Events before `on_subscribed` are lost, so that callback should trigger a full resync.
         """
         loop = asyncio.get_running_loop()
-        delay_s = _FIRST_DELAY_S
+        delay_s = _MIN_BACKOFF_S
         while True:
             started = loop.time()
             try:
                 await self._follow_once(on_subscribed, on_event)
-                log.warning("Docker ended its event stream")
+                log.warning("Docker closed its event stream")
             except DockerError as error:
                 log.warning("%s", error)
             if loop.time() - started > delay_s:
-                delay_s = _FIRST_DELAY_S
+                delay_s = _MIN_BACKOFF_S
             await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * _DELAY_GROWTH, _LONGEST_DELAY_S)
+            delay_s = min(delay_s * _BACKOFF_FACTOR, _MAX_BACKOFF_S)
 
     async def _follow_once(
         self, on_subscribed: Callable[[], None], on_event: Callable[[Event], None]
@@ -72,7 +76,7 @@ class AsyncDockerClient:
         streams: list[EventStream] = []
 
         def subscribed() -> None:
-            self._lost_at = None
+            self._disconnected_at = None
             on_subscribed()
 
         def read() -> None:
@@ -88,19 +92,19 @@ class AsyncDockerClient:
         try:
             await in_thread(read, "docker")
         finally:
-            if self._lost_at is None:
-                self._lost_at = loop.time()
+            if self._disconnected_at is None:
+                self._disconnected_at = loop.time()
             for stream in streams:
                 stream.close()
 
     def _drop_outdated_client(self, client: Docker) -> None:
-        """The engine may have been replaced by one that refuses the old client's API version."""
-        with self._opening:
+        """The engine may have been replaced by one that rejects the old client's API version."""
+        with self._client_lock:
             if self._client is not None and self._client.api.api_version != client.api.api_version:
                 self._client = None
 
-    def _opened(self) -> Docker:
-        with self._opening:
+    def _get_client(self) -> Docker:
+        with self._client_lock:
             if self._client is None:
                 self._client = open_docker(self._settings)
             return self._client

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import read_endpoints
-from weave_cli.engine.networks import inspect_network, list_rows
+from weave_cli.engine.lookup import list_container_rows, list_network_rows
+from weave_cli.engine.networks import inspect_network
 from weave_cli.net.addresses import is_ipv6
 
 _RUNNING: Final = frozenset({"running", "paused", "restarting"})
@@ -21,7 +22,7 @@ class DockerNetwork(NamedTuple):
     options: Mapping[str, str]
     labels: Mapping[str, str]
     subnet: str
-    """The first one of IPv4, with prefix length; empty for none."""
+    """The first IPv4 subnet in CIDR notation; empty if there is none."""
     subnet6: str = ""
 
     def uses(self, drivers: Collection[str]) -> bool:
@@ -34,7 +35,7 @@ class ResourcesInUse(NamedTuple):
     endpoints: frozenset[str]
     addresses: frozenset[str]
     running: frozenset[str]
-    """Ids of containers that are running or about to be restarted."""
+    """IDs of containers that are running or about to be restarted."""
 
 
 def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
@@ -47,25 +48,28 @@ def list_driver_networks(client: Docker) -> Sequence[DockerNetwork]:
             address_driver=(row.get("IPAM") or {}).get("Driver") or "",
             options=row.get("Options") or {},
             labels=row.get("Labels") or {},
-            subnet=next((one for one in list_subnets(row) if not is_ipv6(one)), ""),
+            subnet=next((subnet for subnet in list_subnets(row) if not is_ipv6(subnet)), ""),
             subnet6=next(filter(is_ipv6, list_subnets(row)), ""),
         )
-        for row in list_rows(client)
+        for row in list_network_rows(client)
     )
 
 
 def list_subnets(row: Mapping[str, Any]) -> list[str]:
-    """Those in Docker's row of a network."""
-    return [one["Subnet"] for one in (row.get("IPAM") or {}).get("Config") or () if one.get("Subnet")]
+    """The subnets in a row of the network list."""
+    return [pool["Subnet"] for pool in (row.get("IPAM") or {}).get("Config") or () if pool.get("Subnet")]
 
 
 def list_running_networks(client: Docker) -> dict[str, set[str]]:
-    """For the id of each running container, the ids of its networks."""
-    return {row["Id"]: {one.network_id for one in read_endpoints(row)} for row in list_container_rows(client)}
+    """Map the ID of each running container to the IDs of its networks."""
+    return {
+        row["Id"]: {endpoint.network_id for endpoint in read_endpoints(row)}
+        for row in list_container_rows(client)
+    }
 
 
 def has_endpoint(client: Docker, network_id: str, endpoint_id: str) -> bool:
-    """Does the network have this endpoint, also while its container is starting? No plugin is called."""
+    """Whether the network has this endpoint, even if its container is still starting. Calls no plugin."""
     entries = ((inspect_network(client, network_id) or {}).get("Containers") or {}).values()
     return any(entry.get("EndpointID") == endpoint_id for entry in entries)
 
@@ -73,18 +77,21 @@ def has_endpoint(client: Docker, network_id: str, endpoint_id: str) -> bool:
 def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> ResourcesInUse:
     """What is in use on these networks, including gateways, reserved addresses and stale endpoints.
 
-    Also has addresses of containers on other networks, because any network can use weave's IPAM driver.
+    Also includes addresses of containers on other networks, because any network can use weave's IPAM driver.
     """
     rows = list_container_rows(client, all=True)
     running = frozenset(row["Id"] for row in rows if row.get("State") in _RUNNING)
-    listed = [one for row in rows for one in read_endpoints(row)]
-    endpoints, addresses = {one.id for one in listed}, {one.address for one in listed}
+    container_endpoints = [endpoint for row in rows for endpoint in read_endpoints(row)]
+    endpoints, addresses = (
+        {endpoint.id for endpoint in container_endpoints},
+        {endpoint.address for endpoint in container_endpoints},
+    )
     for network in networks:
-        facts = inspect_network(client, network.id) or {}
-        for entry in (facts.get("Containers") or {}).values():
+        details = inspect_network(client, network.id) or {}
+        for entry in (details.get("Containers") or {}).values():
             endpoints.add(entry.get("EndpointID") or "")
             addresses.add((entry.get("IPv4Address") or "").partition("/")[0])
-        for config in (facts.get("IPAM") or {}).get("Config") or ():
+        for config in (details.get("IPAM") or {}).get("Config") or ():
             addresses.add((config.get("Gateway") or "").partition("/")[0])
             addresses.update((config.get("AuxiliaryAddresses") or {}).values())
     return ResourcesInUse(

@@ -19,38 +19,38 @@ from weave_cli.engine.transport import connect, read_head, request_headers, requ
 
 #: Docker takes this long for a call that involves a dead plugin.
 _TIMEOUT_S: Final = 60.0
-#: Switching protocols; engines that ignore the upgrade request answer OK.
-_STREAMING: Final = (101, 200)
-#: By address; of ssh only.
-_spare: Final[dict[str, http.client.HTTPConnection]] = {}
-_SSH_HINT: Final = "Check that 'ssh HOST docker version' works there, and asks for nothing."
+#: Switching protocols; engines that ignore the upgrade request respond with 200.
+_STREAM_STATUSES: Final = (101, 200)
+#: Reusable ssh connections, by Docker host.
+_idle_connections: Final[dict[str, http.client.HTTPConnection]] = {}
+_SSH_HINT: Final = "Check that 'ssh HOST docker version' works without prompting."
 
 
 def call(
     settings: Settings, method: str, path: str, body: object = None, *, timeout_s: float | None = _TIMEOUT_S
 ) -> tuple[int, Any]:
-    """Return status and decoded JSON, None without a body. Raises DockerError if Docker does not answer.
+    """Return the status and the decoded JSON body (None if empty). Raises DockerError if Docker is down.
 
     The body of an error is an object with a message. Without DOCKER_API_VERSION the engine uses its newest
     API version.
     """
-    connection = _take_spare(settings) or open_connection(settings)
+    connection = _take_idle_connection(settings) or open_connection(settings)
     try:
         assert connection.sock is not None
         connection.sock.settimeout(timeout_s)
-        answer = send(connection, settings, method, path, body)
-        found = _read_body(answer, method)
+        response = send(connection, settings, method, path, body)
+        document = _read_body(response, method)
     except (OSError, http.client.HTTPException, ValueError) as error:
         connection.close()
         raise unreachable(settings, error) from error
     except BaseException:
         connection.close()
         raise
-    if settings.endpoint.is_ssh and not answer.will_close:
-        _spare[settings.docker_place] = connection
+    if settings.endpoint.is_ssh and not response.will_close:
+        _idle_connections[settings.docker_place] = connection
     else:
         connection.close()
-    return answer.status, found
+    return response.status, document
 
 
 def _read_body(response: http.client.HTTPResponse, method: str) -> Any:
@@ -73,11 +73,11 @@ def _read_body(response: http.client.HTTPResponse, method: str) -> Any:
     raise ValueError(f"unexpected response {status} {response.reason}{detail}")
 
 
-def _take_spare(settings: Settings) -> http.client.HTTPConnection | None:
-    """The connection of the last call, if it is still open: ssh takes long to make one."""
-    connection = _spare.pop(settings.docker_place, None)
+def _take_idle_connection(settings: Settings) -> http.client.HTTPConnection | None:
+    """The previous call's connection, if it is still open. Connecting over ssh is slow."""
+    connection = _idle_connections.pop(settings.docker_place, None)
     if connection is not None and select.select([connection.sock], [], [], 0)[0]:
-        connection.close()  # nothing was asked, so this is its end
+        connection.close()  # no request is pending, so readable means closed
         return None
     return connection
 
@@ -100,10 +100,10 @@ def _request(
     method: str,
     path: str,
     body: object,
-    **more: str,
+    **extra_headers: str,
 ) -> None:
     data = None if body is None else json.dumps(body).encode()
-    headers = request_headers(settings) | more
+    headers = request_headers(settings) | extra_headers
     if data is not None:
         headers["Content-Type"] = "application/json"
     version = "" if settings.api_version is None else f"/v{settings.api_version}"
@@ -113,22 +113,22 @@ def _request(
 def open_stream(settings: Settings, path: str, body: object = None) -> socket.socket:
     """POST a request and return the socket, which then carries bytes both ways. Raises DockerError."""
     connection = open_connection(settings)
-    opened = connection.sock
-    assert opened is not None
+    sock = connection.sock
+    assert sock is not None
     try:
         _request(connection, settings, "POST", path, body, Connection="Upgrade", Upgrade="tcp")
-        head = read_head(opened)
+        head = read_head(sock)
         status = int(head.split(b" ", 2)[1])
-        if status not in _STREAMING:
-            reason = opened.recv(65536).decode(errors="replace").strip()
+        if status not in _STREAM_STATUSES:
+            reason = sock.recv(65536).decode(errors="replace").strip()
             raise DockerError(f"Docker refused the connection: {reason or f'status {status}'}")
     except (OSError, ValueError, IndexError) as error:
-        opened.close()
+        sock.close()
         raise unreachable(settings, error) from error
     except BaseException:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock
 
 
 def open_connection(settings: Settings) -> http.client.HTTPConnection:
@@ -142,49 +142,51 @@ def open_connection(settings: Settings) -> http.client.HTTPConnection:
     return connection
 
 
-def unreachable(settings: Settings, problem: BaseException) -> DockerError:
-    """The same message as for errors of the SDK."""
-    where = settings.docker_place
-    refusal = next((one for one in _causes(problem) if type(one).__module__ == "ssl"), None)
-    if settings.endpoint.tls is not None and refusal is not None:
+def unreachable(settings: Settings, error: BaseException) -> DockerError:
+    """The error for a failed connection, shared by this module and the SDK client."""
+    address = settings.docker_place
+    tls_error = next((cause for cause in _causes(error) if type(cause).__module__ == "ssl"), None)
+    if settings.endpoint.tls is not None and tls_error is not None:
         reason = (
-            getattr(refusal, "verify_message", "") or getattr(refusal, "reason", "") or find_cause(refusal)
+            getattr(tls_error, "verify_message", "")
+            or getattr(tls_error, "reason", "")
+            or root_cause(tls_error)
         )
         return DockerError(
-            f"cannot connect to Docker with TLS at {where}: {reason}",
+            f"cannot connect to Docker with TLS at {address}: {reason}",
             hint="Check DOCKER_TLS_VERIFY and DOCKER_CERT_PATH.",
             code=Code.DOCKER_UNREACHABLE,
         )
     return DockerError(
-        f"cannot reach Docker at {where}: {find_cause(problem)}",
-        hint=_SSH_HINT if settings.endpoint.is_ssh else advise(problem),
+        f"cannot reach Docker at {address}: {root_cause(error)}",
+        hint=_SSH_HINT if settings.endpoint.is_ssh else connection_hint(error),
         code=Code.DOCKER_UNREACHABLE,
     )
 
 
-def advise(problem: BaseException) -> str:
-    text = str(problem)
+def connection_hint(error: BaseException) -> str:
+    text = str(error)
     if "Permission denied" in text or "PermissionError" in text:
-        return "Run weave as root, or as a user who may use Docker's socket."
+        return "Run weave as root, or as a user with access to Docker's socket."
     if "No such file" in text or "FileNotFoundError" in text or "Connection refused" in text:
         return "Is the Docker daemon running? Set DOCKER_HOST if it listens elsewhere."
-    return "Check that 'docker version' works, and DOCKER_HOST."
+    return "Check that 'docker version' works and that DOCKER_HOST is correct."
 
 
-def find_cause(problem: BaseException) -> str:
+def root_cause(error: BaseException) -> str:
     """The innermost reason: the SDK wraps an OSError three times."""
-    for one in _causes(problem):
-        if isinstance(one, OSError) and one.strerror:
-            return one.strerror
-    return first_line(problem)
+    for cause in _causes(error):
+        if isinstance(cause, OSError) and cause.strerror:
+            return cause.strerror
+    return first_line(error)
 
 
-def _causes(problem: BaseException) -> Iterator[BaseException]:
-    found: BaseException | None = problem
-    while found is not None:
-        yield found
-        found = found.__cause__ or found.__context__
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    cause: BaseException | None = error
+    while cause is not None:
+        yield cause
+        cause = cause.__cause__ or cause.__context__
 
 
-def first_line(problem: BaseException) -> str:
-    return str(problem).strip().partition("\n")[0] or type(problem).__name__
+def first_line(error: BaseException) -> str:
+    return str(error).strip().partition("\n")[0] or type(error).__name__

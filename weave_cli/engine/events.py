@@ -13,7 +13,7 @@ _ACTIONS: Final = ("create", "start", "die", "rename", "destroy", "connect", "di
 
 
 class ContainerEvent(NamedTuple):
-    """`action`: create, start, die, rename or destroy."""
+    """A container event. `action` is create, start, die, rename or destroy."""
 
     action: str
     container_id: str
@@ -24,9 +24,10 @@ class ContainerEvent(NamedTuple):
 
 
 class NetworkEvent(NamedTuple):
-    """`action`: connect or disconnect (also when a container starts or stops), destroy, or prune.
+    """A network event. `action` is connect, disconnect, destroy or prune.
 
-    prune: Docker removed all networks without running containers, and does not name them.
+    Starting and stopping a container also cause connect and disconnect. A prune event does not name the
+    networks: Docker removed all that had no running containers.
     """
 
     action: str
@@ -39,7 +40,7 @@ Event = ContainerEvent | NetworkEvent
 
 
 class EventStream:
-    """Events from its creation until Docker or `close` ends it."""
+    """Yields events from the time it is created until either side closes it."""
 
     def __init__(self, client: Docker) -> None:
         """Returns once the subscription is active. Raises DockerError."""
@@ -56,7 +57,7 @@ class EventStream:
 
     def close(self) -> None:
         """May be called from another thread."""
-        with suppress(Exception):  # the SDK looks for the socket beneath the response, which may be gone
+        with suppress(Exception):  # the SDK looks for the response's socket, which may be gone
             self._stream.close()
 
 

@@ -1,4 +1,4 @@
-"""Containers as values, parsed from Docker's answers. No I/O."""
+"""Containers as values, parsed from Docker's responses. No I/O."""
 
 from __future__ import annotations
 
@@ -12,21 +12,27 @@ from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOU
 
 SHORT_ID_LENGTH: Final = 12
 
-#: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see containers/resumer.py.
+#: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see deploy/resumer.py.
 RESUMER: Final = "resumer"
 
 _WRAPPERS: Final = tuple(f"{directory}/{WAIT_PROGRAM}" for directory in WAIT_MOUNTS)
 
-#: Go's zero time, Docker's `FinishedAt` of a container that never ended.
-_NEVER: Final = "0001-01-01"
+#: Go's zero time, Docker's `FinishedAt` of a container that never exited.
+_ZERO_TIME: Final = "0001-01-01"
 
-#: Docker's answer to `inspect` for one container.
+#: Endpoint option (`docker network connect --driver-opt`) for `--mac-address`. Docker 25 and later accept no
+#: MAC address when connecting an existing container, but pass options on to the driver.
+MAC_OPTION: Final = "com.docker.network.endpoint.macaddress"
+#: Endpoint option for the interface name in the container (`interface_name` in Compose). Docker 28 and later.
+INTERFACE_NAME_OPTION: Final = "com.docker.network.endpoint.ifname"
+
+#: The output of `docker inspect` for one container.
 Facts = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OurContainer:
-    """A container with one of weave's names, whoever created it."""
+    """A container with one of weave's names, whether or not weave created it."""
 
     id: str
     name: str
@@ -35,15 +41,15 @@ class OurContainer:
     image: str
     """As specified at creation."""
     version: str | None
-    """The version of weave that created it; None if somebody else did."""
+    """The version of weave that created it; None if weave did not create it."""
     command: tuple[str, ...]
     restart_count: int
     image_id: str = ""
-    """Id of the image it was created from, even if the name has moved on."""
+    """ID of the image it was created from, even if the tag now points to another image."""
     content: str = ""
     """Digest of the installation that its image was built from."""
     restarts: bool = True
-    """Does Docker restart it after a crash or reboot?"""
+    """Whether Docker restarts it after a crash or reboot."""
 
     @property
     def is_ours(self) -> bool:
@@ -55,7 +61,7 @@ class OurContainer:
 
     @property
     def is_service(self) -> bool:
-        """Whether it stands for a systemd service; see operations/services.py."""
+        """Whether it represents a systemd service; see deploy/services.py."""
         return self.id.endswith(".service")
 
 
@@ -75,7 +81,7 @@ class NetworkEndpoint(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningContainer:
-    """`pid`: of its first process."""
+    """A running container. `pid` is the host PID of its init process."""
 
     id: str
     name: str
@@ -93,16 +99,16 @@ class RunningContainer:
     """Its names for other containers, from `docker run --link CONTAINER:NAME`."""
     endpoints: tuple[NetworkEndpoint, ...] = ()
     service: str = ""
-    """The swarm service it belongs to; empty for none."""
+    """The swarm service it belongs to; empty if there is none."""
 
     @property
     def fqdn(self) -> str | None:
-        """Its host name for weaveDNS; None without a domain."""
-        whole = f"{self.hostname}.{self.domainname}".rstrip(".")
-        return whole if whole.partition(".")[2] else None
+        """Its hostname for weaveDNS; None without a domain."""
+        fqdn = f"{self.hostname}.{self.domainname}".rstrip(".")
+        return fqdn if fqdn.partition(".")[2] else None
 
     def list_names(self, domain: str | None) -> tuple[str, ...]:
-        """Its names for weaveDNS; domain: of weaveDNS, None if that is off.
+        """The names to register in weaveDNS. `domain` is the weaveDNS domain, or None if DNS is disabled.
 
         A container created through the proxy also gets its container name, as on the plugin's networks.
         """
@@ -121,13 +127,13 @@ class RunningContainer:
         return self.network_mode == "host"
 
 
-def is_wrapper(word: str) -> bool:
-    """Is this the path of the entrypoint wrapper, which the proxy runs before a container's program?"""
-    return word in _WRAPPERS
+def is_wrapper(path: str) -> bool:
+    """Whether this is the entrypoint wrapper, which the proxy runs before a container's program."""
+    return path in _WRAPPERS
 
 
 def is_wrapped(entrypoint: Sequence[str] | None) -> bool:
-    """Was a container with this entrypoint created through the proxy?"""
+    """Whether a container with this entrypoint was created through the proxy."""
     return bool(entrypoint and is_wrapper(entrypoint[0]))
 
 
@@ -138,54 +144,54 @@ class NotRunning(DockerError):
     code = Code.CONTAINER_NOT_RUNNING
 
 
-def read_our_container(facts: Facts | None) -> OurContainer | None:
-    """None also for the resumer, which stands for containers that are gone."""
-    if facts is None:
+def read_our_container(details: Facts | None) -> OurContainer | None:
+    """None if the container does not exist or is the resumer, a placeholder for removed containers."""
+    if details is None:
         return None
-    config = facts["Config"]
+    config = details["Config"]
     labels = config.get("Labels") or {}
     if labels.get(COMPONENT_LABEL) == RESUMER:
         return None
     return OurContainer(
-        id=facts["Id"],
-        name=facts["Name"].removeprefix("/"),
-        status=facts["State"]["Status"],
-        image=config.get("Image") or facts["Image"],
+        id=details["Id"],
+        name=details["Name"].removeprefix("/"),
+        status=details["State"]["Status"],
+        image=config.get("Image") or details["Image"],
         version=labels.get(LABEL),
         command=tuple(config.get("Entrypoint") or ()) + tuple(config.get("Cmd") or ()),
-        restart_count=int(facts.get("RestartCount") or 0),
-        image_id=str(facts.get("Image") or ""),
+        restart_count=int(details.get("RestartCount") or 0),
+        image_id=str(details.get("Image") or ""),
         content=labels.get(CONTENT_LABEL, ""),
-        restarts=((facts.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") not in ("no", ""),
+        restarts=((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") not in ("no", ""),
     )
 
 
-def read_running(facts: Facts | None) -> RunningContainer | None:
-    if facts is None or not facts["State"].get("Pid"):
+def read_running(details: Facts | None) -> RunningContainer | None:
+    if details is None or not details["State"].get("Pid"):
         return None
-    config = facts["Config"]
+    config = details["Config"]
     return RunningContainer(
-        id=facts["Id"],
-        name=facts["Name"].removeprefix("/"),
-        pid=int(facts["State"]["Pid"]),
-        network_mode=facts["HostConfig"].get("NetworkMode") or "default",
+        id=details["Id"],
+        name=details["Name"].removeprefix("/"),
+        pid=int(details["State"]["Pid"]),
+        network_mode=details["HostConfig"].get("NetworkMode") or "default",
         hostname=config.get("Hostname") or "",
         domainname=config.get("Domainname") or "",
-        hosts_path=facts.get("HostsPath") or "",
+        hosts_path=details.get("HostsPath") or "",
         is_proxied=is_wrapped(config.get("Entrypoint")),
-        has_ended_before=not facts["State"].get("FinishedAt", "").startswith(_NEVER),
-        links=tuple(link.rpartition("/")[2] for link in facts["HostConfig"].get("Links") or ()),
-        endpoints=read_endpoints(facts),
+        has_ended_before=not details["State"].get("FinishedAt", "").startswith(_ZERO_TIME),
+        links=tuple(link.rpartition("/")[2] for link in details["HostConfig"].get("Links") or ()),
+        endpoints=read_endpoints(details),
         service=(config.get("Labels") or {}).get("com.docker.swarm.service.name") or "",
     )
 
 
-def read_networks(facts: Facts) -> Mapping[str, Facts]:
-    """Docker's entries for a container's networks, by name; also takes a row of `docker ps`."""
-    return (facts.get("NetworkSettings") or {}).get("Networks") or {}
+def read_networks(details: Facts) -> Mapping[str, Facts]:
+    """A container's networks by name, from `docker inspect` or a row of `docker ps`."""
+    return (details.get("NetworkSettings") or {}).get("Networks") or {}
 
 
-def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
+def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
     return tuple(
         NetworkEndpoint(
             id=entry.get("EndpointID") or "",
@@ -196,20 +202,20 @@ def read_endpoints(facts: Facts) -> tuple[NetworkEndpoint, ...]:
             is_fixed=bool((entry.get("IPAMConfig") or {}).get("IPv4Address")),
             is_fixed6=bool((entry.get("IPAMConfig") or {}).get("IPv6Address")),
         )
-        for entry in read_networks(facts).values()
+        for entry in read_networks(details).values()
     )
 
 
-def require_running(facts: Facts | None, name: str) -> RunningContainer:
+def require_running(details: Facts | None, name: str) -> RunningContainer:
     """Raises DockerError if the container does not exist, and NotRunning if it is stopped."""
-    if facts is None:
+    if details is None:
         raise no_such_container(name)
-    found = read_running(facts)
-    if facts["State"].get("Restarting"):
+    container = read_running(details)
+    if details["State"].get("Restarting"):
         raise NotRunning(f"{name} container is restarting.", hint=f"See 'docker logs {name}'.")
-    if found is None:
+    if container is None:
         raise NotRunning(f"{name} container is not running.", hint=f"Start it with 'docker start {name}'.")
-    return found
+    return container
 
 
 def no_such_container(name: str) -> DockerError:

@@ -25,7 +25,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import RESTARTED
 
-#: Variables with the version of weave that created it, and the image's content hash (images.recipe).
+#: Variables with the version of weave that created it, and the image's content hash (deploy.image.recipe).
 VERSION_VARIABLE: Final = "WEAVE_PLUGIN_VERSION"
 CONTENT_VARIABLE: Final = "WEAVE_PLUGIN_CONTENT"
 
@@ -42,12 +42,15 @@ def make_config(
     variables: Sequence[str],
     content: str,
 ) -> dict[str, Any]:
-    """volume: path of that with the router's state, which outlives the plugin until a reset.
+    """Build config.json.
 
-    socket: Docker's. variables: the image's, as `NAME=value`. content: the image's content hash.
+    volume: host path of the router's state volume, which outlives the plugin until a reset.
+    socket: path of Docker's socket.
+    variables: the image's environment, as `NAME=value`.
+    content: the image's content hash.
     """
     directory, _, name = socket.rpartition("/")
-    environment = dict(word.split("=", 1) for word in variables)
+    environment = dict(variable.split("=", 1) for variable in variables)
     environment |= {
         "WEAVE_HTTP_ADDR": http_address,
         "DOCKER_HOST": f"unix://{DOCKER_DIRECTORY}/{name}",
@@ -71,7 +74,7 @@ def make_config(
         "mounts": [
             _bind("state", volume, STATE_DIRECTORY, "rw"),
             _bind("sysctl", "/proc/sys/net", SYSCTL_NET_MOUNT, "rw"),
-            # Docker omits the mounts below it for plugins, as `specs.Mount.is_nonrecursive` does.
+            # Docker omits submounts for plugins, as `specs.Mount.is_nonrecursive` does.
             _bind("docker", directory or "/", DOCKER_DIRECTORY, "ro"),
         ],
     }
@@ -83,7 +86,7 @@ def _bind(name: str, source: str, target: str, mode: str) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ManagedPlugin:
-    """A managed plugin with weave's name, whoever created it."""
+    """A managed plugin with weave's name, whether or not weave created it."""
 
     id: str
     name: str
@@ -91,11 +94,11 @@ class ManagedPlugin:
     entrypoint: tuple[str, ...]
     environment: Mapping[str, str]
     sources: tuple[str, ...]
-    """Paths of the host that are mounted in it."""
+    """The host paths that are mounted into the plugin."""
 
     @property
     def version(self) -> str | None:
-        """The version of weave that created it; None if somebody else did."""
+        """The version of weave that created it; None if weave did not create it."""
         return self.environment.get(VERSION_VARIABLE)
 
     @property
@@ -104,7 +107,7 @@ class ManagedPlugin:
         return self.environment.get(CONTENT_VARIABLE, "")
 
     def is_made_from(self, config: Mapping[str, Any]) -> bool:
-        """Would this config.json create the same plugin?"""
+        """Whether this config.json would create the same plugin."""
         wanted = {entry["name"]: entry["value"] for entry in config["env"]}
         return (
             self.entrypoint == tuple(config["entrypoint"])
@@ -113,15 +116,15 @@ class ManagedPlugin:
         )
 
 
-def read_managed(facts: Mapping[str, Any]) -> ManagedPlugin:
-    """Parse Docker's answer to /plugins/NAME/json."""
-    settings = facts.get("Settings") or {}
-    words: Sequence[str] = settings.get("Env") or ()
+def read_managed(details: Mapping[str, Any]) -> ManagedPlugin:
+    """Parse Docker's response to GET /plugins/NAME/json."""
+    settings = details.get("Settings") or {}
+    variables: Sequence[str] = settings.get("Env") or ()
     return ManagedPlugin(
-        id=facts["Id"],
-        name=facts["Name"],
-        is_enabled=bool(facts["Enabled"]),
-        entrypoint=tuple((facts.get("Config") or {}).get("Entrypoint") or ()),
-        environment=dict(word.split("=", 1) for word in words if "=" in word),
+        id=details["Id"],
+        name=details["Name"],
+        is_enabled=bool(details["Enabled"]),
+        entrypoint=tuple((details.get("Config") or {}).get("Entrypoint") or ()),
+        environment=dict(variable.split("=", 1) for variable in variables if "=" in variable),
         sources=tuple(mount.get("Source") or "" for mount in settings.get("Mounts") or ()),
     )

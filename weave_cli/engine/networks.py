@@ -1,6 +1,6 @@
 """Docker networks of weave's drivers: lists, creates and removes them, and disconnects containers.
 
-Docker calls the plugin for every change, so the plugin or a substitute must answer.
+Docker calls the plugin for every change, so the plugin or a substitute must respond.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -15,11 +16,26 @@ from docker.errors import APIError, NotFound
 from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
-from weave_cli.base.names import GLOBAL_DRIVER, LABEL, MESH_DRIVER, SWARM_DRIVER
-from weave_cli.engine.client import Docker, docker_errors, list_container_rows
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.facts import read_endpoints
+from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
-_CONFLICT: Final = 409
+#: Docker has no error codes for these cases, only these texts.
+_AMBIGUOUS: Final = "ambiguous"
+_NOT_CONNECTED: Final = "is not connected"
+
+#: The settings that Docker itself uses for docker_gwbridge.
+_GATEWAY_DEFAULTS: Final[Mapping[str, Any]] = {
+    "Options": {
+        "com.docker.network.bridge.name": DOCKER_GATEWAY_BRIDGE,
+        "com.docker.network.bridge.enable_icc": "false",
+        "com.docker.network.bridge.enable_ip_masquerade": "true",
+    }
+}
+
+list_rows = list_network_rows
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,7 +46,7 @@ class WeaveNetwork:
     attached: tuple[ConnectedContainer, ...]
     """Containers with an endpoint on it on this host."""
     stopped: tuple[str, ...] = ()
-    """Names of stopped containers that need it: Docker starts them only with a network of the same id."""
+    """Names of stopped containers that need it: Docker starts them only with a network of the same ID."""
 
     def describe_members(self) -> str:
         """All containers, as in `web, db (stopped)`; empty if there are none."""
@@ -40,33 +56,22 @@ class WeaveNetwork:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConnectedContainer:
-    """A connected container. For a stale endpoint the id is not a container's."""
+    """A connected container. For a stale endpoint `id` is not a container ID."""
 
     id: str
     name: str
 
 
-def list_rows(client: Docker) -> list[dict[str, Any]]:
-    """Docker's rows for all networks. Docker does not call the plugin for this."""
-    with docker_errors("list networks"):
-        rows: list[dict[str, Any]] = client.api.networks()
-    return rows
-
-
 def inspect_network(client: Docker, name_or_id: str) -> dict[str, Any] | None:
-    """Docker's facts about a network, including its endpoints; None if it is gone."""
-    with docker_errors(f"inspect network {name_or_id}"):
-        try:
-            facts: dict[str, Any] = client.api.inspect_network(name_or_id)
-        except NotFound:
-            return None
-        except APIError as error:
-            if "ambiguous" not in str(error.explanation):
-                raise
-            # One of two networks of that name, until the plugin removes the duplicate.
-            first = next((row["Id"] for row in list_rows(client) if row["Name"] == name_or_id), None)
-            return None if first is None else inspect_network(client, first)
-    return facts
+    """Like `lookup.inspect_network`, but picks the first of several networks with the same name."""
+    try:
+        return lookup.inspect_network(client, name_or_id)
+    except lookup.QueryError as error:
+        if _AMBIGUOUS not in error.reason:
+            raise
+    # Duplicates exist until the plugin removes them.
+    first = next((row["Id"] for row in list_network_rows(client) if row["Name"] == name_or_id), None)
+    return None if first is None else lookup.inspect_network(client, first)
 
 
 def list_our_networks(client: Docker) -> Sequence[WeaveNetwork]:
@@ -80,37 +85,39 @@ def list_swarm_networks(client: Docker) -> Sequence[WeaveNetwork]:
 
 
 def _list_networks(client: Docker, drivers: Collection[str]) -> Sequence[WeaveNetwork]:
-    rows = (row for row in list_rows(client) if row["Driver"] in drivers)
-    found = (_find_network(client, row["Id"], drivers) for row in rows)
-    return tuple(network for network in found if network is not None)
+    rows = (row for row in list_network_rows(client) if row["Driver"] in drivers)
+    networks = (_find_network(client, row["Id"], drivers) for row in rows)
+    return tuple(network for network in networks if network is not None)
 
 
 def find_our_network(client: Docker, name_or_id: str) -> WeaveNetwork | None:
-    """None if it does not exist or has a foreign driver."""
+    """None if it does not exist or uses another driver."""
     return _find_network(client, name_or_id, (MESH_DRIVER, GLOBAL_DRIVER))
 
 
 def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> WeaveNetwork | None:
-    facts = inspect_network(client, name_or_id)
-    if facts is None or facts["Driver"] not in drivers:
+    details = inspect_network(client, name_or_id)
+    if details is None or details["Driver"] not in drivers:
         return None
-    endpoints: dict[str, dict[str, Any]] = facts.get("Containers") or {}
+    endpoints: dict[str, dict[str, Any]] = details.get("Containers") or {}
     attached = tuple(
         ConnectedContainer(id=key, name=endpoint["Name"]) for key, endpoint in sorted(endpoints.items())
     )
     return WeaveNetwork(
-        id=facts["Id"],
-        name=facts["Name"],
-        driver=facts["Driver"],
+        id=details["Id"],
+        name=details["Name"],
+        driver=details["Driver"],
         attached=attached,
-        stopped=_list_stopped(client, facts["Id"]),
+        stopped=_list_stopped(client, details["Id"]),
     )
 
 
 def _list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
     rows = list_container_rows(client, all=True)
     stopped = [row for row in rows if row.get("State") in ("created", "exited", "dead")]
-    members = [row for row in stopped if any(one.network_id == network_id for one in read_endpoints(row))]
+    members = [
+        row for row in stopped if network_id in (endpoint.network_id for endpoint in read_endpoints(row))
+    ]
     return tuple(sorted(row["Names"][0].removeprefix("/") for row in members))
 
 
@@ -125,7 +132,7 @@ def create_network(
     is_internal: bool = False,
     subnet6: str = "",
 ) -> bool:
-    """False if there is a network of that name. Docker calls the plugin.
+    """Create a network; False if the name is taken. Docker calls the plugin.
 
     The subnet is explicit, because newer engines may otherwise ask the plugin for pools forever.
     """
@@ -135,7 +142,7 @@ def create_network(
                 name,
                 driver=driver,
                 ipam=IPAMConfig(
-                    driver=driver, pool_configs=[IPAMPool(subnet=one) for one in (subnet, subnet6) if one]
+                    driver=driver, pool_configs=[IPAMPool(subnet=cidr) for cidr in (subnet, subnet6) if cidr]
                 ),
                 enable_ipv6=bool(subnet6),
                 options=dict(options),
@@ -144,10 +151,37 @@ def create_network(
                 check_duplicate=True,
             )
         except APIError as error:
-            if error.status_code == _CONFLICT:
+            if error.status_code == HTTPStatus.CONFLICT:
                 return False
             raise
     return True
+
+
+def create_gateway_network(
+    client: Docker, old: Mapping[str, Any] | None, labels: Mapping[str, str], subnet6: str = ""
+) -> None:
+    """Create docker_gwbridge, which Docker otherwise creates on first use.
+
+    old: the inspected network that it replaces. Its IPv4 subnet, options and non-weave labels are kept.
+    """
+    template = old or _GATEWAY_DEFAULTS
+    pools = [
+        pool for pool in (template.get("IPAM") or {}).get("Config") or () if "." in pool.get("Subnet", "")
+    ]
+    foreign_labels = {
+        key: value for key, value in (template.get("Labels") or {}).items() if not key.startswith(LABEL)
+    }
+    with docker_errors(f"create network {DOCKER_GATEWAY_BRIDGE}"):
+        client.api.create_network(
+            DOCKER_GATEWAY_BRIDGE,
+            driver="bridge",
+            ipam=IPAMConfig(pool_configs=[*pools, IPAMPool(subnet=subnet6)] if subnet6 else pools),
+            enable_ipv6=bool(subnet6),
+            internal=bool(template.get("Internal")),
+            options=dict(template.get("Options") or {}),
+            labels={**foreign_labels, **labels},
+            check_duplicate=True,
+        )
 
 
 def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:
@@ -158,11 +192,11 @@ def remove_network(client: Docker, network_id: str, *, name: str = "") -> None:
 
 def disconnect(client: Docker, network: WeaveNetwork, attached: ConnectedContainer) -> None:
     """Disconnect a container; also works for stale endpoints."""
-    # Docker lists a stale endpoint as `ep-ENDPOINT`, and expects its name as id.
+    # Docker lists a stale endpoint as `ep-ENDPOINT`, and expects its name as the ID.
     key = attached.name if attached.id.startswith("ep-") else attached.id
     with docker_errors(f"disconnect {attached.name} from network {network.name}"), suppress(NotFound):
         try:
             client.api.disconnect_container_from_network(key, network.id, force=True)
         except APIError as error:
-            if "is not connected" not in str(error.explanation):
+            if _NOT_CONNECTED not in str(error.explanation):
                 raise

@@ -1,10 +1,10 @@
 """Finds and repairs containers that cannot start because of weave's networks.
 
 At boot Docker starts containers only once, in any order. If the plugin is not up yet, they fail and stay
-down. Docker keeps the error message until the next successful start, which tells them from containers that
-somebody stopped.
+down. Docker keeps the error message until the next successful start, which distinguishes them from
+containers that a user stopped.
 
-Docker also removes networks that stopped containers use, and only accepts the same network id when it starts
+Docker also removes networks that stopped containers use, and only accepts the same network ID when it starts
 them. They have to be connected to the new network of that name.
 """
 
@@ -27,29 +27,26 @@ from weave_cli.base.names import (
     SWARM_DRIVER,
     SWARM_SOCKET,
 )
-from weave_cli.engine.client import Docker, docker_errors, list_container_rows
-from weave_cli.engine.endpoint_options import MAC_OPTION
-from weave_cli.engine.facts import Facts
-from weave_cli.engine.lookup import inspect_container
-from weave_cli.engine.networks import list_rows
+from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.facts import MAC_OPTION, Facts, read_networks
+from weave_cli.engine.lookup import inspect_container, list_container_rows, list_network_rows
 
 _DRIVERS: Final = "|".join((MESH_DRIVER, GLOBAL_DRIVER, SWARM_DRIVER))
-#: A managed plugin's socket is in a directory named after its id.
+#: A managed plugin's socket is in a directory named after its ID.
 _SOCKETS: Final = rf"(({MESH_DRIVER}|{GLOBAL_DRIVER})\.sock|[0-9a-f]{{64}}/{re.escape(SWARM_SOCKET)})"
 _CALL: Final = r"\b(NetworkDriver|IpamDriver)\.\w+: "
 _NO_ADDRESS: Final = r"(no address\b[^:]*: )?"
 _ID: Final = re.compile("[0-9a-f]{1,64}")
-#: API versions: `--mac-address` is a setting of the endpoint from the first on, and is not shown with the
-#: container from the second on.
-_MAC_IN_ENDPOINT: Final = "1.44"
-_MAC_NOT_SHOWN: Final = "1.52"
+#: API versions from which `--mac-address` is an endpoint setting, and from which inspect no longer shows it.
+_MAC_IN_ENDPOINT_SINCE: Final = "1.44"
+_MAC_HIDDEN_SINCE: Final = "1.52"
 #: Settings of an endpoint that Docker keeps for a stopped container.
-_CONFIGURED: Final = ("IPAMConfig", "Links", "GwPriority")
+_PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
 _STOPPED: Final = ("created", "exited", "dead")
-#: The plugin's answer to a request for an address while Docker starts hundreds of containers.
+#: The plugin's response to an address request while Docker starts hundreds of containers.
 STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
-#: Docker's error messages for a missing plugin or router. They must name weave's drivers or messages, because
-#: the container may also use networks of other plugins.
+#: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
+#: match. Each pattern names a weave driver or message, because the container may also use other plugins.
 _PLUGIN_MISSING: Final = re.compile(
     "|".join(
         (
@@ -60,18 +57,18 @@ _PLUGIN_MISSING: Final = re.compile(
             rf'Post "?http://{quote(PLUGIN_SOCKET_DIRECTORY, safe="")}%2F{_SOCKETS.replace("/", "%2F")}/',
             rf"{_CALL}the weave plugin (timed out after|was not done with it within) ",
             rf"{_CALL}{_NO_ADDRESS}the weave router is not running",
-            # Docker keeps the message of an earlier release over an upgrade.
+            # Written by an earlier release: Docker keeps the message across an upgrade.
             rf"{_CALL}{_NO_ADDRESS}weave container is not present\. Have you launched it\?",
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
-            # Once that was done, they can start.
+            # The container can start after the rejoin.
             rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
         )
     )
 )
 
-#: Docker's error for `--net=container:X` while X does not run.
+#: Docker's error for `--net=container:X` while X is not running.
 _OWNER_STOPPED: Final = re.compile(r"cannot join network\b.* of a non running container")
 
 
@@ -84,54 +81,54 @@ class FailedContainer(NamedTuple):
 
 
 def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
-    """Those on one of the networks."""
+    """Containers on these networks that failed to start because the plugin was missing."""
     if not network_ids:
         return
-    # The id is empty while a container has not run on the network that it was connected to, or failed to.
+    # The ID is empty until a container has started successfully on the network it was connected to.
     wanted = {*network_ids, ""}
     rows = list_container_rows(client, all=True, filters={"status": ["exited"]})
     for row in rows:
-        entries = ((row.get("NetworkSettings") or {}).get("Networks") or {}).values()
+        entries = read_networks(row).values()
         if wanted.isdisjoint(entry.get("NetworkID") or "" for entry in entries):
             continue
-        facts = inspect_container(client, row["Id"])
-        if facts is not None and failed_without_plugin(facts):
-            yield _to_failed(facts)
+        details = inspect_container(client, row["Id"])
+        if details is not None and failed_without_plugin(details):
+            yield _to_failed(details)
 
 
 def list_sharing(client: Docker) -> dict[str, list[FailedContainer]]:
-    """Those that failed because the X of their `--net=container:X` was down, by X: an id or a name."""
-    found: dict[str, list[FailedContainer]] = {}
+    """Containers with `--net=container:X` that failed because X was down, by X (an ID or a name)."""
+    by_owner: dict[str, list[FailedContainer]] = {}
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
         kind, _, owner = ((row.get("HostConfig") or {}).get("NetworkMode") or "").partition(":")
-        facts = inspect_container(client, row["Id"]) if kind == "container" else None
-        if facts is not None and _failed(facts, _OWNER_STOPPED):
-            found.setdefault(owner, []).append(_to_failed(facts))
-    return found
+        details = inspect_container(client, row["Id"]) if kind == "container" else None
+        if details is not None and _failed(details, _OWNER_STOPPED):
+            by_owner.setdefault(owner, []).append(_to_failed(details))
+    return by_owner
 
 
-def failed_without_plugin(facts: Facts) -> bool:
-    """Does the container have a restart policy, but failed to start because the plugin was missing?"""
-    return _failed(facts, _PLUGIN_MISSING)
+def failed_without_plugin(details: Facts) -> bool:
+    """Whether the container has a restart policy but failed to start because the plugin was missing."""
+    return _failed(details, _PLUGIN_MISSING)
 
 
-def _failed(facts: Facts, reason: re.Pattern[str]) -> bool:
-    state = facts["State"]
-    policy = ((facts.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") or "no"
+def _failed(details: Facts, reason: re.Pattern[str]) -> bool:
+    state = details["State"]
+    policy = ((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") or "no"
     error = state.get("Error") or ""
     return state["Status"] == "exited" and policy != "no" and reason.search(error) is not None
 
 
-def _to_failed(facts: Facts) -> FailedContainer:
+def _to_failed(details: Facts) -> FailedContainer:
     return FailedContainer(
-        id=facts["Id"], name=facts["Name"].removeprefix("/"), reason=str(facts["State"]["Error"])
+        id=details["Id"], name=details["Name"].removeprefix("/"), reason=str(details["State"]["Error"])
     )
 
 
 def restart_failed(client: Docker, failed: FailedContainer) -> bool:
-    """Start it if it still has the same problem; True if we did. Raises DockerError."""
-    facts = inspect_container(client, failed.id)
-    if facts is None or not (failed_without_plugin(facts) or _failed(facts, _OWNER_STOPPED)):
+    """Start the container if it still has the same error; True if it was started. Raises DockerError."""
+    details = inspect_container(client, failed.id)
+    if details is None or not (failed_without_plugin(details) or _failed(details, _OWNER_STOPPED)):
         return False
     with docker_errors(f"start container {failed.name}"):
         try:
@@ -149,10 +146,10 @@ class DisconnectedContainer(NamedTuple):
     endpoint: Mapping[str, Any]
     """EndpointSettings of Docker's API, as they were configured."""
     is_lost: bool = False
-    """It was created with the id of that network, and Docker will not start it on another one."""
+    """It was created with the ID of that network, and Docker will not start it on another one."""
 
     def describe_connecting(self, network: str) -> str:
-        """The command that does the same as `reconnect`, as far as Docker's command line can."""
+        """The docker command that comes closest to `reconnect`."""
         fixed = self.endpoint.get("IPAMConfig") or {}
         keys = (("--ip", "IPv4Address"), ("--ip6", "IPv6Address"))
         options = [f"{option}={fixed[key]} " for option, key in keys if fixed.get(key)]
@@ -162,79 +159,79 @@ class DisconnectedContainer(NamedTuple):
 
 def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:
     """Containers whose network of that name is gone."""
-    present = {row["Id"]: row["Name"] for row in list_rows(client)}
+    network_names = {row["Id"]: row["Name"] for row in list_network_rows(client)}
     rows = list_container_rows(client, all=True, filters={"status": list(_STOPPED)})
     for row in rows:
-        entry = ((row.get("NetworkSettings") or {}).get("Networks") or {}).get(network)
+        entry = read_networks(row).get(network)
         if entry is None:
             continue
         mode = (row.get("HostConfig") or {}).get("NetworkMode") or ""
-        is_lost = _needs_network_id(client) and _is_id_of_none(mode, present)
-        # One that never ran has no id yet, and takes the network of that name when it starts.
-        is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in present
-        facts = inspect_container(client, row["Id"]) if is_lost or is_disconnected else None
-        if facts is not None:
+        is_lost = _needs_network_id(client) and _is_missing_network_id(mode, network_names)
+        # One that never ran has no network ID yet, and joins the network of that name when it starts.
+        is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
+        details = inspect_container(client, row["Id"]) if is_lost or is_disconnected else None
+        if details is not None:
             yield DisconnectedContainer(
-                id=facts["Id"],
-                name=facts["Name"].removeprefix("/"),
-                endpoint=_read_endpoint(client, facts, network),
+                id=details["Id"],
+                name=details["Name"].removeprefix("/"),
+                endpoint=_read_endpoint(client, details, network),
                 is_lost=is_lost,
             )
 
 
 def _needs_network_id(client: Docker) -> bool:
-    """Since version 25 the engine looks for the network that `docker run --network` named at each start."""
-    return not version_lt(client.api.api_version, _MAC_IN_ENDPOINT)
+    """At every start, Docker 25 and later look up the network that `docker run --network` named."""
+    return not version_lt(client.api.api_version, _MAC_IN_ENDPOINT_SINCE)
 
 
-def _is_id_of_none(mode: str, present: Mapping[str, str]) -> bool:
-    """Whether a container's network mode is the id of a network, or its beginning, that is not there."""
+def _is_missing_network_id(mode: str, network_names: Mapping[str, str]) -> bool:
+    """Whether a container's network mode is the ID or ID prefix of a network that no longer exists."""
     return (
         _ID.fullmatch(mode) is not None
-        and mode not in present.values()
-        and not any(network_id.startswith(mode) for network_id in present)
+        and mode not in network_names.values()
+        and not any(network_id.startswith(mode) for network_id in network_names)
     )
 
 
-def _read_endpoint(client: Docker, facts: Facts, network: str) -> Mapping[str, Any]:
-    """What was configured for the endpoint; leaves out what Docker found itself."""
-    shown: Mapping[str, Any] = facts["NetworkSettings"]["Networks"][network]
-    kept = {key: shown[key] for key in _CONFIGURED if shown.get(key)}
-    options = dict(shown.get("DriverOpts") or {})
-    if facts["HostConfig"]["NetworkMode"] == network and (mac := _read_mac(client, facts)):
+def _read_endpoint(client: Docker, details: Facts, network: str) -> Mapping[str, Any]:
+    """The endpoint's configured settings, without the values that Docker assigned."""
+    endpoint: Mapping[str, Any] = details["NetworkSettings"]["Networks"][network]
+    kept = {key: endpoint[key] for key in _PERSISTENT_SETTINGS if endpoint.get(key)}
+    options = dict(endpoint.get("DriverOpts") or {})
+    if details["HostConfig"]["NetworkMode"] == network and (mac := _read_mac(client, details)):
         options[MAC_OPTION] = mac
-    aliases = [one for one in shown.get("Aliases") or () if not facts["Id"].startswith(one)]
+    aliases = [alias for alias in endpoint.get("Aliases") or () if not details["Id"].startswith(alias)]
     return {**kept, "DriverOpts": options, "Aliases": aliases}
 
 
-def _read_mac(client: Docker, facts: Facts) -> str:
-    """That of `--mac-address`; empty if the container has none, or keeps it without our help.
+def _read_mac(client: Docker, details: Facts) -> str:
+    """The value of `--mac-address`; empty if there is none, or if Docker preserves it by itself.
 
-    For a stopped container Docker shows it only here, and not any more in version 1.52 of its API.
+    For a stopped container it appears only in `Config`, and only before API version 1.52.
     """
     api: Any = client.api
-    if version_lt(api.api_version, _MAC_IN_ENDPOINT):
+    if version_lt(api.api_version, _MAC_IN_ENDPOINT_SINCE):
         return ""
-    if version_lt(api.api_version, _MAC_NOT_SHOWN):
-        return facts["Config"].get("MacAddress") or ""
-    with docker_errors(f"inspect container {facts['Name'].removeprefix('/')}"):
-        answer = api._get(f"{api.base_url}/v{_MAC_IN_ENDPOINT}/containers/{facts['Id']}/json")
-        api._raise_for_status(answer)
-        config: Facts = answer.json()["Config"]
+    if version_lt(api.api_version, _MAC_HIDDEN_SINCE):
+        return details["Config"].get("MacAddress") or ""
+    with docker_errors(f"inspect container {details['Name'].removeprefix('/')}"):
+        response = api._get(f"{api.base_url}/v{_MAC_IN_ENDPOINT_SINCE}/containers/{details['Id']}/json")
+        api._raise_for_status(response)
+        config: Facts = response.json()["Config"]
     return config.get("MacAddress") or ""
 
 
 def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
-    """Connect it to the current network of that name, with all settings of its endpoint."""
+    """Connect the container to the current network of that name, with all settings of its endpoint."""
     api: Any = client.api
     with docker_errors(f"connect container {container.name} to network {network}"):
         try:
             api.disconnect_container_from_network(container.id, network, force=True)
-            # The SDK's own call knows no gateway priority.
-            answer = api._post_json(
+            # The SDK's method does not support gateway priority.
+            response = api._post_json(
                 api._url("/networks/{0}/connect", network),
                 data={"Container": container.id, "EndpointConfig": dict(container.endpoint)},
             )
-            api._raise_for_status(answer)
+            api._raise_for_status(response)
         except NotFound:  # removed in the meantime
             return

@@ -1,7 +1,7 @@
 """Connects to Docker on another host through the ssh program, as the docker command does.
 
-`ssh HOST docker system dial-stdio` connects its input and output there with the engine's socket. So the
-user's ssh configuration, keys and agent apply. ssh can ask for nothing, as it has no terminal.
+`ssh HOST docker system dial-stdio` connects its stdin and stdout to the remote engine's socket, so the
+user's ssh configuration, keys and agent apply. ssh has no terminal and cannot prompt.
 """
 
 from __future__ import annotations
@@ -18,70 +18,69 @@ from urllib.parse import unquote, urlsplit
 
 from weave_cli.engine.transport import read_head
 
-#: Seconds that ssh has for connecting, and for logging in.
-_CONNECT_S: Final = 30
-_LOGIN_S: Final = 60.0
-_END_S: Final = 3.0
-_QUESTION: Final = b"HEAD /_ping HTTP/1.1\r\nHost: docker\r\n\r\n"
+_CONNECT_TIMEOUT_S: Final = 30
+_LOGIN_TIMEOUT_S: Final = 60.0
+_EXIT_TIMEOUT_S: Final = 3.0
+_PING: Final = b"HEAD /_ping HTTP/1.1\r\nHost: docker\r\n\r\n"
 
 
 def connect_by_ssh(address: str) -> socket.socket:
-    """A connection to the engine at ssh://[USER@]HOST[:PORT][/SOCKET]; it has answered once.
+    """Connect to the engine at ssh://[USER@]HOST[:PORT][/SOCKET], and check that it responds.
 
-    Raises OSError with what ssh or docker there said, and ValueError for an invalid address.
+    Raises OSError with the error output of ssh or the remote docker, and ValueError for an invalid address.
     """
     command = ssh_command(address)
-    here, there = socket.socketpair()
-    with there, tempfile.TemporaryFile() as errors:
+    local, remote = socket.socketpair()
+    with remote, tempfile.TemporaryFile() as stderr:
         try:
             process = subprocess.Popen(
                 command,
-                stdin=there.fileno(),
-                stdout=there.fileno(),
-                stderr=errors,
-                start_new_session=True,  # else Ctrl-C would end it while we still need it
+                stdin=remote.fileno(),
+                stdout=remote.fileno(),
+                stderr=stderr,
+                start_new_session=True,  # otherwise Ctrl-C would kill ssh while it is still needed
             )
         except OSError as error:
-            here.close()
+            local.close()
             raise OSError(error.errno, f"cannot run ssh: {error.strerror}") from error
-        weakref.finalize(here, _end, process)
-        there.close()
-        here.settimeout(_LOGIN_S)
+        weakref.finalize(local, _terminate, process)
+        remote.close()
+        local.settimeout(_LOGIN_TIMEOUT_S)
         try:
-            _expect_docker(here)
+            _ping_docker(local)
         except TimeoutError as error:
-            here.close()
+            local.close()
             raise TimeoutError(errno.ETIMEDOUT, "ssh did not connect in time") from error
         except ConnectionError as error:
-            here.close()
+            local.close()
             with suppress(subprocess.TimeoutExpired):
-                process.wait(_END_S)  # it may not have said all
-            reason = _last_line(errors) or f"ssh ended with status {process.returncode}"
+                process.wait(_EXIT_TIMEOUT_S)  # its error output may be incomplete
+            reason = _last_line(stderr) or f"ssh exited with status {process.returncode}"
             raise ConnectionError(errno.ECONNABORTED, reason) from error
         except BaseException:
-            here.close()
+            local.close()
             raise
-    return here
+    return local
 
 
-def _expect_docker(opened: socket.socket) -> None:
-    """Ask the engine for nothing much, so that a later error is not about ssh."""
-    with suppress(BrokenPipeError):  # what ssh has said before is there to be read
-        opened.sendall(_QUESTION)
-    if not read_head(opened).startswith(b"HTTP/"):
-        raise OSError(errno.EPROTO, "something else than Docker answers there")
+def _ping_docker(sock: socket.socket) -> None:
+    """Ping the engine, so that ssh errors surface here and not in a later request."""
+    with suppress(BrokenPipeError):  # earlier output of ssh can still be read
+        sock.sendall(_PING)
+    if not read_head(sock).startswith(b"HTTP/"):
+        raise OSError(errno.EPROTO, "the response is not from Docker")
 
 
 def ssh_command(address: str) -> list[str]:
-    """The command that connects with the engine. Raises ValueError."""
+    """The command that connects to the engine. Raises ValueError."""
     parts = urlsplit(address)
-    user, _, place = parts.netloc.rpartition("@")
+    user, _, host_port = parts.netloc.rpartition("@")
     if ":" in user:
-        raise ValueError("the address has a password, which ssh does not take from there; use a key")
+        raise ValueError("passwords in ssh addresses are not supported; use a key")
     if parts.query or parts.fragment:
-        raise ValueError("the address has more than user, host, port and path")
-    # Not `parts.hostname`, which is in lower case: the user's configuration may know the name otherwise.
-    host = place.rpartition(":")[0] if parts.port is not None else place.removesuffix(":")
+        raise ValueError("the address must not have a query or fragment")
+    # Not `parts.hostname`, which is lowercased: `Host` patterns in the ssh configuration are case-sensitive.
+    host = host_port.rpartition(":")[0] if parts.port is not None else host_port.removesuffix(":")
     if not host:
         raise ValueError("the address has no host")
     path = unquote(parts.path)
@@ -90,7 +89,7 @@ def ssh_command(address: str) -> list[str]:
         "ssh",
         *(["-l", unquote(user)] if user else []),
         *(["-p", str(parts.port)] if parts.port is not None else []),
-        f"-oConnectTimeout={_CONNECT_S}",
+        f"-oConnectTimeout={_CONNECT_TIMEOUT_S}",
         "-T",
         "--",
         host.removeprefix("[").removesuffix("]"),
@@ -98,17 +97,17 @@ def ssh_command(address: str) -> list[str]:
     ]
 
 
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """Nobody has its other end any more."""
+def _terminate(process: subprocess.Popen[bytes]) -> None:
+    """Stop ssh once its socket is no longer referenced."""
     process.terminate()
     try:
-        process.wait(_END_S)
+        process.wait(_EXIT_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
 
 
-def _last_line(errors: IO[bytes]) -> str:
-    errors.seek(0)
-    lines = errors.read().decode(errors="replace").split("\n")
+def _last_line(stderr: IO[bytes]) -> str:
+    stderr.seek(0)
+    lines = stderr.read().decode(errors="replace").split("\n")
     return next((line.strip() for line in reversed(lines) if line.strip()), "")

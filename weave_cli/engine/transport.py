@@ -1,7 +1,7 @@
-"""Connects to Docker: over a Unix socket, TCP, TLS or ssh. Every client of ours does it here.
+"""Connects to Docker: over a Unix socket, TCP, TLS or ssh. All of weave's Docker clients use this module.
 
-HTTP_PROXY and its relatives have no effect. The docker command obeys them for some of its requests, but never
-for `attach` and `exec`, which our commands need on another host: what works with it is reached directly.
+HTTP_PROXY and similar variables are ignored. The docker CLI honors them for some requests, but never for
+`attach` and `exec`, which weave needs on a remote host. So any usable engine is directly reachable.
 """
 
 from __future__ import annotations
@@ -18,37 +18,37 @@ if TYPE_CHECKING:
     import ssl  # slow to import and rarely needed
 
 _SOCKET_TIMEOUT_S: Final = 60.0
-#: For a host that does not answer at all; the docker command waits for minutes.
+#: For a host that does not respond at all; the docker command waits for minutes.
 _CONNECT_TIMEOUT_S: Final = 15.0
 _PORTS: Final = {"tcp": 2375, "http": 2375, "https": 2376}
 
 
 def connect(settings: Settings) -> socket.socket:
-    """Connect to the engine, with some timeout set. Raises OSError, or ValueError for an invalid address."""
+    """Return a connected socket that has a timeout. Raises OSError, or ValueError for an invalid address."""
     endpoint = settings.endpoint
     if endpoint.is_socket:
-        return _connect_here(settings.docker_socket)
+        return _connect_unix(settings.docker_socket)
     if endpoint.is_ssh:
         from weave_cli.engine.ssh_transport import connect_by_ssh
 
         return connect_by_ssh(endpoint.host or "")
     address = urlsplit(endpoint.host or "")
     if address.scheme not in _PORTS:
-        what = f"{address.scheme}://" if address.scheme else "an address without scheme"
-        raise ValueError(f"{what} is not supported; use tcp://, ssh:// or unix://")
+        scheme = f"{address.scheme}://" if address.scheme else "an address without scheme"
+        raise ValueError(f"{scheme} is not supported; use tcp://, ssh:// or unix://")
     tls = endpoint.tls
     if tls is None and address.scheme == "https":
         tls = TlsFiles()
-    return _connect_there(address.hostname or "127.0.0.1", address.port or _PORTS[address.scheme], tls)
+    return _connect_tcp(address.hostname or "127.0.0.1", address.port or _PORTS[address.scheme], tls)
 
 
 def request_path(settings: Settings) -> str:
-    """What stands before the path of each request: tcp://HOST:PORT/PATH leads to an engine below PATH."""
+    """The prefix of every request path: PATH if the Docker host is tcp://HOST:PORT/PATH."""
     return "" if _has_no_address(settings) else urlsplit(settings.endpoint.host or "").path.rstrip("/")
 
 
 def request_headers(settings: Settings) -> dict[str, str]:
-    """Headers of each request."""
+    """The headers to send with every request."""
     host = "docker" if _has_no_address(settings) else urlsplit(settings.endpoint.host or "").netloc
     return {"Host": host, **dict(settings.endpoint.headers)}
 
@@ -57,37 +57,37 @@ def _has_no_address(settings: Settings) -> bool:
     return settings.endpoint.is_socket or settings.endpoint.is_ssh
 
 
-def read_head(opened: socket.socket) -> bytes:
-    """Status line and headers of an HTTP response, and not a byte more."""
+def read_head(sock: socket.socket) -> bytes:
+    """Read exactly the status line and headers of an HTTP response."""
     head = b""
     while not head.endswith(b"\r\n\r\n"):
-        byte = opened.recv(1)
+        byte = sock.recv(1)
         if not byte:
             raise ConnectionResetError(errno.ECONNRESET, "Docker closed the connection")
         head += byte
     return head
 
 
-def _connect_here(path: str) -> socket.socket:
-    opened = socket.socket(socket.AF_UNIX)
-    opened.settimeout(_SOCKET_TIMEOUT_S)
+def _connect_unix(path: str) -> socket.socket:
+    sock = socket.socket(socket.AF_UNIX)
+    sock.settimeout(_SOCKET_TIMEOUT_S)
     try:
-        opened.connect(path)
+        sock.connect(path)
     except BaseException:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock
 
 
-def _connect_there(host: str, port: int, tls: TlsFiles | None) -> socket.socket:
-    opened = socket.create_connection((host, port), timeout=_CONNECT_TIMEOUT_S)
+def _connect_tcp(host: str, port: int, tls: TlsFiles | None) -> socket.socket:
+    sock = socket.create_connection((host, port), timeout=_CONNECT_TIMEOUT_S)
     try:
         # Lets both sides notice when the other one is gone.
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return opened if tls is None else _tls_context(tls).wrap_socket(opened, server_hostname=host)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return sock if tls is None else _tls_context(tls).wrap_socket(sock, server_hostname=host)
     except BaseException:
-        opened.close()
+        sock.close()
         raise
 
 
@@ -96,7 +96,7 @@ def _tls_context(files: TlsFiles) -> ssl.SSLContext:
 
     try:
         context = ssl.create_default_context(cafile=files.ca)
-        # Python 3.13 refuses certificates made as Docker's manual says, which docker takes.
+        # Python 3.13 rejects certificates created as in Docker's manual; the docker CLI accepts them.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if not files.verifies:
             context.check_hostname = False

@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.docker_client import FakeEngine, answer_quickly
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.router_http import serving
 from weave_cli.attach.address_claims import claim_from_dead_container
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
-from weave_cli.engine import fast_lookup
+from weave_cli.engine import lookup
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
@@ -22,9 +22,9 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     made = FakeEngine()
 
     def ask(_: object, method: str, path: str) -> tuple[int, Any]:
-        return answer_quickly(made, path)
+        return made.get(path)
 
-    monkeypatch.setattr(fast_lookup, "call", ask)
+    monkeypatch.setattr(lookup, "call", ask)
     return made
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes import guests as fake_guests
-from tests.fakes.docker_client import FakeContainer, FakeEngine
+from tests.fakes.docker_engine import FakeContainer, FakeEngine
 from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving

@@ -12,7 +12,7 @@ import pytest
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
 from weave_cli.base.errors import DockerError
-from weave_cli.engine import async_client, fast_lookup
+from weave_cli.engine import async_client
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import open_docker, read_engine_facts
 from weave_cli.engine.engine_http import call, open_stream
@@ -32,15 +32,15 @@ _FACTS: Final[dict[str, Any]] = {
 
 def _becomes(api: FakeDockerApi, versions: tuple[str, str], version: str) -> None:
     api.versions = versions
-    api.answers["/version"] = {"Version": version, "ApiVersion": versions[1], "MinAPIVersion": versions[0]}
-    api.answers["/info"] = {"ServerVersion": version}
+    api.responses["/version"] = {"Version": version, "ApiVersion": versions[1], "MinAPIVersion": versions[0]}
+    api.responses["/info"] = {"ServerVersion": version}
 
 
 @pytest.fixture
 def api(tmp_path: Path) -> Iterator[FakeDockerApi]:
     with running_docker(tmp_path) as running:
-        running.answers["/containers/web/json"] = _FACTS
-        running.answers["/events"] = {"Type": "daemon"}
+        running.responses["/containers/web/json"] = _FACTS
+        running.responses["/events"] = {"Type": "daemon"}
         yield running
 
 
@@ -52,11 +52,11 @@ def test_every_client_uses_the_engines_api_version(
     settings = api.settings()
     client = open_docker(settings)
     assert read_engine_facts(client).version == version
-    assert find_running(client, "web") == fast_lookup.find_running(settings, "web") is not None
+    assert find_running(client, "web") == find_running(settings, "web") is not None
     assert call(settings, "GET", "/info") == (200, {"ServerVersion": version})
-    with pytest.raises(DockerError, match="no such thing"):
+    with pytest.raises(DockerError, match="page not found"):
         open_stream(settings, "/containers/web/attach")
-    assert {path.split("/")[1] for path in api.asked if path.split("/")[1].startswith("v1.")} == {
+    assert {path.split("/")[1] for path in api.requests if path.split("/")[1].startswith("v1.")} == {
         f"v{versions[1]}"
     }
 
@@ -68,7 +68,7 @@ def test_unsupported_api_version_is_reported_with_dockers_message(api: FakeDocke
     with pytest.raises(DockerError, match=says):
         open_docker(settings)
     with pytest.raises(DockerError, match=says):
-        fast_lookup.find_running(settings, "web")
+        find_running(settings, "web")
 
 
 async def _talks_on(api: FakeDockerApi, client: AsyncDockerClient) -> list[str]:
@@ -91,8 +91,8 @@ async def _talks_on(api: FakeDockerApi, client: AsyncDockerClient) -> list[str]:
 def test_daemon_survives_engine_upgrade_and_downgrade(
     api: FakeDockerApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(async_client, "_FIRST_DELAY_S", 0.02)
-    monkeypatch.setattr(async_client, "_DELAY_GROWTH", 1.0)
+    monkeypatch.setattr(async_client, "_MIN_BACKOFF_S", 0.02)
+    monkeypatch.setattr(async_client, "_BACKOFF_FACTOR", 1.0)
     assert asyncio.run(_talks_on(api, AsyncDockerClient(api.settings()))) == [
         "20.10.24",
         "29.0.0",

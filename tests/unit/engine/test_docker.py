@@ -9,7 +9,8 @@ import pytest
 import requests
 from docker.errors import DockerException
 
-from tests.fakes.docker_client import FakeEngine, refusal
+from tests.fakes.docker_client import refusal
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import own_containers
@@ -91,7 +92,7 @@ def test_stale_endpoint_is_disconnected_by_name(engine: FakeEngine) -> None:
 
 
 def test_log_of_a_missing_container_is_empty() -> None:
-    assert lookup.read_last_log_lines(FakeEngine().client, "weave", count=3) == ()
+    assert lookup.read_last_log_lines(FakeEngine().client, "weave", count=3) == []
 
 
 @pytest.mark.parametrize("version", ["19.03.15", "1.13.1", "20.9"])
@@ -140,7 +141,7 @@ def test_unreachable_docker_is_reported_with_advice(monkeypatch: pytest.MonkeyPa
     ("raised", "message"),
     [
         (refusal("no space left"), "cannot act: no space left"),
-        (requests.ReadTimeout(), "cannot act: Docker did not answer within 180 s"),
+        (requests.ReadTimeout(), "cannot act: Docker did not respond within 180 s"),
         (DockerException("odd\nand more"), "cannot act: odd"),
     ],
 )

@@ -1,14 +1,17 @@
-"""Which containers stay down for want of the plugin: in the words of engines 20.10, 26.1 and 28.5."""
+"""Recognizes containers that stay down because the plugin was missing, by the errors of Docker 20 to 28."""
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
 
 import pytest
 
-from weave_cli.engine.client import Docker
-from weave_cli.engine.endpoint_options import MAC_OPTION
+from tests.fakes.docker_api import FakeDockerApi, running_docker
+from weave_cli.engine.client import open_docker
+from weave_cli.engine.facts import MAC_OPTION
 from weave_cli.engine.recovery import (
     DisconnectedContainer,
     failed_without_plugin,
@@ -17,13 +20,14 @@ from weave_cli.engine.recovery import (
 )
 from weave_cli.router_api.aio import ABSENT
 
+_INSPECT = f"/containers/{'c' * 64}/json"
 _ABSENT = (
     'legacy plugin: could not read CA certificate "/the-weave-plugin-is-not-running": open'
     " /the-weave-plugin-is-not-running: no such file or directory"
 )
 
 
-def facts(error: str, *, policy: str = "always", status: str = "exited") -> dict[str, Any]:
+def failed_container(error: str, *, policy: str = "always", status: str = "exited") -> dict[str, Any]:
     return {
         "State": {"Status": status, "Error": error},
         "HostConfig": {"RestartPolicy": {"Name": policy, "MaximumRetryCount": 0}},
@@ -52,98 +56,89 @@ def facts(error: str, *, policy: str = "always", status: str = "exited") -> dict
     ],
 )
 @pytest.mark.parametrize("policy", ["always", "unless-stopped", "on-failure"])
-def test_start_failures_for_want_of_the_plugin_are_recognized(error: str, policy: str) -> None:
-    assert failed_without_plugin(facts(error, policy=policy))
+def test_start_failures_caused_by_a_missing_plugin_are_recognized(error: str, policy: str) -> None:
+    assert failed_without_plugin(failed_container(error, policy=policy))
 
 
 @pytest.mark.parametrize(
-    "found",
+    "details",
     [
-        facts("", policy="always"),  # somebody stopped it, or it ended
-        facts(_ABSENT, policy="no"),  # Docker would not start it either
-        facts(_ABSENT, policy=""),
-        facts(_ABSENT, status="running"),
-        facts(_ABSENT, status="created"),  # its `docker run` failed, and said so
-        facts('failed to get network driver: plugin "calico" not found'),
-        facts("driver failed programming external connectivity: port is already allocated"),
-        # Of other plugins, on whose networks or volumes the container is as well.
-        facts("dial unix /run/docker/plugins/myweave.sock: connect: connection refused"),
-        facts("dial unix /run/docker/plugins/weave.sock.old: connect: connection refused"),
-        facts('Post "http://%2Frun%2Fdocker%2Fplugins%2Fnetweave.sock/NetworkDriver.Join": EOF'),
-        facts('plugin "weave-flat" not found'),
-        facts('error looking up volume plugin weave: plugin "weave" not found'),
-        facts("NetworkDriver.Join: the router did not answer in time"),
-        facts("NetworkDriver.Join: the router did not answer ARP"),
-        facts("OtherDriver.Join: weave container is not present. Have you launched it?"),
-        facts("exec: /the-weave-plugin-is-not-running-here: not found"),
+        failed_container("", policy="always"),  # a user stopped it, or it exited
+        failed_container(_ABSENT, policy="no"),  # Docker would not start it either
+        failed_container(_ABSENT, policy=""),
+        failed_container(_ABSENT, status="running"),
+        failed_container(_ABSENT, status="created"),  # its `docker run` already reported the failure
+        failed_container('failed to get network driver: plugin "calico" not found'),
+        failed_container("driver failed programming external connectivity: port is already allocated"),
+        # Errors of other plugins, whose networks or volumes the container also uses.
+        failed_container("dial unix /run/docker/plugins/myweave.sock: connect: connection refused"),
+        failed_container("dial unix /run/docker/plugins/weave.sock.old: connect: connection refused"),
+        failed_container('Post "http://%2Frun%2Fdocker%2Fplugins%2Fnetweave.sock/NetworkDriver.Join": EOF'),
+        failed_container('plugin "weave-flat" not found'),
+        failed_container('error looking up volume plugin weave: plugin "weave" not found'),
+        failed_container("NetworkDriver.Join: the router did not answer in time"),
+        failed_container("NetworkDriver.Join: the router did not answer ARP"),
+        failed_container("OtherDriver.Join: weave container is not present. Have you launched it?"),
+        failed_container("exec: /the-weave-plugin-is-not-running-here: not found"),
     ],
 )
-def test_other_failures_are_ignored(found: dict[str, Any]) -> None:
-    assert not failed_without_plugin(found)
+def test_other_failures_are_ignored(details: dict[str, Any]) -> None:
+    assert not failed_without_plugin(details)
 
 
-class FakeApi:
-    """The calls of the SDK that matter for stopped containers, as an engine with this version of the API."""
-
-    def __init__(self, api_version: str, mode: str, endpoint: dict[str, Any]) -> None:
-        self.api_version = api_version
-        self.base_url = "http://docker"
-        self.asked: list[str] = []
-        self.row = {
-            "Id": "c" * 64,
-            "Name": "/db",
-            "HostConfig": {"NetworkMode": mode},
-            "NetworkSettings": {"Networks": {"weave": {"NetworkID": "", **endpoint}}},
-            "Config": {"MacAddress": "02:00:00:00:00:11"},
-        }
-
-    def networks(self) -> list[dict[str, Any]]:
-        return [{"Id": "b" * 64, "Name": "weave"}]
-
-    def containers(self, **_: object) -> list[dict[str, Any]]:
-        return [self.row]
-
-    def inspect_container(self, _: str) -> dict[str, Any]:
-        return self.row if self.api_version < "1.52" else {**self.row, "Config": {}}
-
-    def _get(self, url: str) -> FakeApi:
-        self.asked.append(url)
-        return self
-
-    def _raise_for_status(self, _: object) -> None: ...
-
-    def json(self) -> dict[str, Any]:
-        return self.row
+@pytest.fixture
+def api(tmp_path: Path) -> Iterator[FakeDockerApi]:
+    with running_docker(tmp_path) as running:
+        running.engine.add_network_row("b" * 64, "weavemesh", name="weave")
+        yield running
 
 
-def disconnected(api: FakeApi) -> list[DisconnectedContainer]:
-    return list(list_disconnected(cast(Docker, SimpleNamespace(api=api)), "weave"))
+def add_stopped(api: FakeDockerApi, version: str, mode: str, endpoint: dict[str, Any]) -> dict[str, Any]:
+    """Set the engine's API version, add a stopped container, and return its inspect output."""
+    details = {
+        "Id": "c" * 64,
+        "Name": "/db",
+        "HostConfig": {"NetworkMode": mode},
+        "NetworkSettings": {"Networks": {"weave": {"NetworkID": "", **endpoint}}},
+        "Config": {"MacAddress": "02:00:00:00:00:11"},
+    }
+    api.responses["/version"] = {"ApiVersion": version}
+    api.responses["/containers/json"] = [details]
+    api.responses[_INSPECT] = details
+    api.responses[f"/v1.52{_INSPECT}"] = {**details, "Config": {}}
+    return details
+
+
+def disconnected(api: FakeDockerApi) -> list[DisconnectedContainer]:
+    with closing(open_docker(api.settings())) as client:
+        return list(list_disconnected(client, "weave"))
 
 
 REMOVED = {"NetworkID": "a" * 64, "IPAMConfig": {"IPv4Address": "10.32.0.7", "IPv6Address": "fd00::7"}}
 
 
-@pytest.mark.parametrize(("version", "is_told"), [("1.41", False), ("1.44", True), ("1.52", True)])
-def test_endpoint_keeps_what_docker_knows_of_it(version: str, is_told: bool) -> None:
-    """Engines before 25 keep the MAC address with the container; from 29 on it is in an older view only."""
-    api = FakeApi(
-        version, "weave", {**REMOVED, "GwPriority": 3, "Aliases": ["db.x", "c" * 12], "Gateway": "g"}
+@pytest.mark.parametrize(("version", "passes_mac"), [("1.41", False), ("1.44", True), ("1.52", True)])
+def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passes_mac: bool) -> None:
+    """Before Docker 25 the container keeps its MAC address; from 29 on only older API versions show it."""
+    add_stopped(
+        api, version, "weave", {**REMOVED, "GwPriority": 3, "Aliases": ["db.x", "c" * 12], "Gateway": "g"}
     )
-    (found,) = disconnected(api)
-    assert found.endpoint == {
+    (container,) = disconnected(api)
+    assert container.endpoint == {
         "IPAMConfig": REMOVED["IPAMConfig"],
         "GwPriority": 3,
         "Aliases": ["db.x"],
-        "DriverOpts": {MAC_OPTION: "02:00:00:00:00:11"} if is_told else {},
+        "DriverOpts": {MAC_OPTION: "02:00:00:00:00:11"} if passes_mac else {},
     }
-    assert api.asked == ([f"http://docker/v1.44/containers/{'c' * 64}/json"] if version == "1.52" else [])
-    assert found.describe_connecting("weave") == (
+    assert (f"GET /v1.44{_INSPECT}" in api.requests) == (version != "1.41")
+    assert sum(request.endswith(_INSPECT) for request in api.requests) == (2 if version == "1.52" else 1)
+    assert container.describe_connecting("weave") == (
         "docker network connect --ip=10.32.0.7 --ip6=fd00::7 --alias=db.x weave db"
     )
 
 
 @pytest.mark.parametrize(
-    ("version", "mode", "endpoint", "found"),
+    ("version", "mode", "endpoint", "is_lost"),
     [
         ("1.51", "a" * 64, {}, [True]),  # it never ran
         ("1.51", "a" * 12, REMOVED, [True]),
@@ -153,16 +148,19 @@ def test_endpoint_keeps_what_docker_knows_of_it(version: str, is_told: bool) -> 
         ("1.51", "bridge", REMOVED, [False]),
     ],
 )
-def test_containers_made_with_a_removed_id_are_lost(
-    version: str, mode: str, endpoint: dict[str, Any], found: list[bool]
+def test_containers_created_with_a_removed_network_id_are_lost(
+    api: FakeDockerApi, version: str, mode: str, endpoint: dict[str, Any], is_lost: list[bool]
 ) -> None:
-    assert [one.is_lost for one in disconnected(FakeApi(version, mode, endpoint))] == found
+    add_stopped(api, version, mode, endpoint)
+    assert [container.is_lost for container in disconnected(api)] == is_lost
 
 
 @pytest.mark.parametrize(("network_id", "is_found"), [("b" * 64, True), ("", True), ("d" * 64, False)])
-def test_containers_that_failed_on_our_networks_are_found(network_id: str, is_found: bool) -> None:
-    """One that was connected while it was stopped has no network id yet."""
-    api = FakeApi("1.51", "bridge", {"NetworkID": network_id})
-    api.row |= facts(_ABSENT)
-    found = list_failed(cast(Docker, SimpleNamespace(api=api)), ["b" * 64])
-    assert [one.name for one in found] == (["db"] if is_found else [])
+def test_containers_that_failed_on_our_networks_are_found(
+    api: FakeDockerApi, network_id: str, is_found: bool
+) -> None:
+    """A container that was connected while it was stopped has no network ID yet."""
+    add_stopped(api, "1.51", "bridge", {"NetworkID": network_id}).update(failed_container(_ABSENT))
+    with closing(open_docker(api.settings())) as client:
+        names = [container.name for container in list_failed(client, ["b" * 64])]
+    assert names == (["db"] if is_found else [])

@@ -44,18 +44,18 @@ def _install(directory: Path, monkeypatch: pytest.MonkeyPatch, script: str) -> N
 @pytest.fixture
 def there() -> Iterator[Settings]:
     yield read_settings({"DOCKER_HOST": _ADDRESS})
-    for connection in engine_http._spare.values():
+    for connection in engine_http._idle_connections.values():
         connection.close()
-    engine_http._spare.clear()
+    engine_http._idle_connections.clear()
 
 
 @pytest.fixture
 def api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeDockerApi]:
     with running_docker(tmp_path) as running:
         running.keeps_connections = True
-        running.answers["/version"] = {"Version": "28.5.2", "ApiVersion": "1.51"}
-        running.answers["/v1.51/version"] = running.answers["/version"]
-        running.answers["/v1.51/info"] = running.answers["/info"] = {"ServerVersion": "28.5.2"}
+        running.responses["/version"] = {"Version": "28.5.2", "ApiVersion": "1.51"}
+        running.responses["/v1.51/version"] = running.responses["/version"]
+        running.responses["/v1.51/info"] = running.responses["/info"] = {"ServerVersion": "28.5.2"}
         log = str(tmp_path / "log")
         _install(tmp_path, monkeypatch, _SSH.format(python=sys.executable, log=log, engine=str(running.path)))
         yield running
@@ -66,7 +66,7 @@ def test_every_client_reaches_docker_through_ssh(api: FakeDockerApi, there: Sett
     client = open_docker(there)
     assert read_engine_facts(client).version == "28.5.2"
     client.close()
-    with pytest.raises(DockerError, match="no such thing"):
+    with pytest.raises(DockerError, match="page not found"):
         open_stream(there, "/containers/web/attach")
     asked = (tmp_path / "log").read_text().splitlines()
     assert set(asked) == {"-l me -p 2222 -oConnectTimeout=30 -T -- nowhere.invalid docker system dial-stdio"}
@@ -76,7 +76,7 @@ def test_calls_share_a_connection_while_it_lasts(api: FakeDockerApi, there: Sett
     for _ in range(3):
         assert call(there, "GET", "/info")[0] == 200
     assert len((tmp_path / "log").read_text().splitlines()) == 1
-    engine_http._spare[there.docker_place].sock.shutdown(socket.SHUT_RDWR)
+    engine_http._idle_connections[there.docker_place].sock.shutdown(socket.SHUT_RDWR)
     assert call(there, "GET", "/info")[0] == 200
     assert len((tmp_path / "log").read_text().splitlines()) == 2
 
@@ -86,8 +86,8 @@ def test_calls_share_a_connection_while_it_lasts(api: FakeDockerApi, there: Sett
     [
         ("echo 'debug' >&2; echo 'me@nowhere: Permission denied (publickey).' >&2; exit 255", "publickey"),
         ("echo 'bash: line 1: docker: command not found' >&2; exit 127", "docker: command not found"),
-        ("exit 1", "ssh ended with status 1"),
-        ("printf 'Welcome!\\r\\n\\r\\n'", "something else than Docker"),
+        ("exit 1", "ssh exited with status 1"),
+        ("printf 'Welcome!\\r\\n\\r\\n'", "not from Docker"),
     ],
 )
 def test_what_ssh_says_is_the_reason(

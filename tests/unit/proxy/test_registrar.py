@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
@@ -71,7 +71,7 @@ async def running(*, wants_dns: bool = True) -> AsyncIterator[Host]:
         registrar = ProxyRegistrar(FakeDocker(engine), client, monitor, wants_dns=wants_dns)
         tasks = [asyncio.create_task(one.run()) for one in (monitor, registrar)]
         try:
-            await until(lambda: "list containers" in engine.calls)
+            await until(lambda: "list containers" in engine.queries)
             yield Host(router, engine, registrar)
         finally:
             await cancel(*tasks)

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
 from tests.fakes.router_api import OWN_ORIGIN, FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.attach.registrar.address_reaper import AddressReaper
@@ -24,15 +24,15 @@ class Watched:
         self.docker = FakeDocker(self.engine)
         self.deaths = AddressReaper(self.docker, client, grace_s=grace_s)
 
-    def container(self, name: str, *, is_running: bool = True) -> FakeAttached:
+    def container(self, name: str, *, is_running: bool = True) -> FakeContainer:
         made = self.engine.add(name, pid=7, is_running=is_running)
         self.router.owned[made.id] = [parse_cidr("10.32.0.1/12")]
         return made
 
-    def event(self, action: str, container: FakeAttached) -> None:
+    def event(self, action: str, container: FakeContainer) -> None:
         self.deaths.on_event(ContainerEvent(action=action, container_id=container.id))
 
-    async def has_given_back(self, container: FakeAttached) -> None:
+    async def has_given_back(self, container: FakeContainer) -> None:
         await until(lambda: container.id not in self.router.owned)
 
 

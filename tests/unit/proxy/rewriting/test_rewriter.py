@@ -29,11 +29,11 @@ _NOBODY = "127.0.0.1:1"
 @pytest.fixture
 def docker(tmp_path: Path) -> Iterator[FakeDockerApi]:
     with running_docker(tmp_path) as api:
-        api.answers["/images/busybox/json"] = {"Config": {"Cmd": ["sh"], "Env": ["PATH=/bin"]}}
-        api.answers["/images/quiet/json"] = {"Config": {"Cmd": ["sh"], "Env": ["WEAVE_CIDR=none"]}}
-        api.answers["/networks/weave"] = {"Driver": "weavemesh"}
-        api.answers["/networks/blue"] = {"Driver": "bridge"}
-        api.answers["/networks/abcdef"] = {"Driver": "weave"}
+        api.responses["/images/busybox/json"] = {"Config": {"Cmd": ["sh"], "Env": ["PATH=/bin"]}}
+        api.responses["/images/quiet/json"] = {"Config": {"Cmd": ["sh"], "Env": ["WEAVE_CIDR=none"]}}
+        api.responses["/networks/weave"] = {"Driver": "weavemesh"}
+        api.responses["/networks/blue"] = {"Driver": "bridge"}
+        api.responses["/networks/abcdef"] = {"Driver": "weave"}
         yield api
 
 
@@ -228,11 +228,11 @@ def test_an_image_is_asked_for_the_platform_of_the_container(docker: FakeDockerA
     """An image may be there for several, with programs of their own."""
     wanted = "?platform=%7B%22os%22%3A%20%22linux%22%2C%20%22architecture%22%3A%20%22arm64%22%7D"
     arm = {"Config": {"Entrypoint": ["/arm"]}, "Architecture": "arm64"}
-    docker.answers[f"/images/busybox/json{wanted}"] = arm
+    docker.responses[f"/images/busybox/json{wanted}"] = arm
     asked, _ = _create(docker, {"Image": "busybox"}, query="&platform=linux%2Faarch64")
     assert asked["Entrypoint"] == ["/w/w", "/arm"]
 
-    docker.answers[f"/images/busybox/json{wanted}"] = {**arm, "Architecture": "amd64"}
+    docker.responses[f"/images/busybox/json{wanted}"] = {**arm, "Architecture": "amd64"}
     asked, answered = _create(docker, {"Image": "busybox"}, query="&platform=arm64")
     assert asked == {"Image": "busybox"}, "better without the network than with the wrong program"
     (warning,) = answered["Warnings"]
@@ -242,7 +242,7 @@ def test_an_image_is_asked_for_the_platform_of_the_container(docker: FakeDockerA
 @pytest.mark.parametrize("env", ["WEAVE_CIDR=none", "A=b"])
 def test_an_image_that_waits_for_the_proxy_starts_without_it(docker: FakeDockerApi, env: str) -> None:
     """Committed without the proxy from one of its containers."""
-    docker.answers["/images/made/json"] = {"Config": {"Entrypoint": ["/w/w", "/entry"], "Cmd": ["run"]}}
+    docker.responses["/images/made/json"] = {"Config": {"Entrypoint": ["/w/w", "/entry"], "Cmd": ["run"]}}
     body = {"Image": "made", "Env": [env], "HostConfig": {"NetworkMode": "weave"}}
     asked, _ = _create(docker, body)
     assert asked == {**body, "Entrypoint": ["/entry"], "Cmd": ["run"]}
@@ -256,7 +256,7 @@ def test_bad_addresses_are_refused_before_there_is_a_container(docker: FakeDocke
 
 def test_an_image_that_docker_cannot_tell_of_is_not_taken_for_none(docker: FakeDockerApi) -> None:
     """The container would begin without its network, or never."""
-    docker.answers["/images/busybox/json"] = {"message": "the disk is gone"}
+    docker.responses["/images/busybox/json"] = {"message": "the disk is gone"}
     docker.statuses["/images/busybox/json"] = 500
     with pytest.raises(Refusal, match=r"Docker cannot tell of /images/busybox/json: the disk is gone"):
         _create(docker, {"Image": "busybox"})
@@ -269,7 +269,7 @@ def test_a_network_that_docker_cannot_tell_of_is_no_reason_to_refuse(docker: Fak
 
 
 async def test_the_start_of_another_container_passes(docker: FakeDockerApi) -> None:
-    docker.answers["/containers/web/json"] = _facts(entrypoint="/bin/sh")
+    docker.responses["/containers/web/json"] = _facts(entrypoint="/bin/sh")
     async with _with_rewriter(docker) as rewriter:
         for name in ("web", "absent"):
             request = _request("POST", f"/containers/{name}/start")
@@ -279,7 +279,7 @@ async def test_the_start_of_another_container_passes(docker: FakeDockerApi) -> N
 
 
 async def test_610_a_program_that_is_not_there_is_told_as_docker_does(docker: FakeDockerApi) -> None:
-    docker.answers["/containers/web/json"] = docker.answers[f"/containers/{_ID}/json"] = _facts()
+    docker.responses["/containers/web/json"] = docker.responses[f"/containers/{_ID}/json"] = _facts()
     async with _with_rewriter(docker) as rewriter:
         request = _request("POST", "/containers/web/start")
         exchange = _wanted(rewriter, request)
@@ -292,12 +292,12 @@ async def test_610_a_program_that_is_not_there_is_told_as_docker_does(docker: Fa
             await concluding
         assert refused.value.status == 400
         await exchange.close()
-    assert f"POST /containers/{_ID}/stop?t=0" in docker.asked, "its restart policy must not go on"
+    assert f"POST /containers/{_ID}/stop?t=0" in docker.requests, "its restart policy must not go on"
 
 
 async def test_an_image_of_a_container_runs_where_there_is_no_proxy(docker: FakeDockerApi) -> None:
-    docker.answers["/containers/web/json"] = _facts()
-    docker.answers["/containers/other/json"] = _facts(entrypoint="/entry")
+    docker.responses["/containers/web/json"] = _facts()
+    docker.responses["/containers/other/json"] = _facts(entrypoint="/entry")
     async with _with_rewriter(docker) as rewriter:
         request = _request("POST", "/commit?container=web&repo=image")
         asked = await _wanted(rewriter, request).prepare(request)
@@ -309,7 +309,7 @@ async def test_an_image_of_a_container_runs_where_there_is_no_proxy(docker: Fake
 
 
 async def test_what_docker_answers_to_a_start_that_it_refuses_is_passed_on(docker: FakeDockerApi) -> None:
-    docker.answers["/containers/web/json"] = _facts()
+    docker.responses["/containers/web/json"] = _facts()
     async with _with_rewriter(docker) as rewriter:
         for status in (304, 404, 409, 500):
             request = _request("POST", "/containers/web/start")
@@ -337,7 +337,7 @@ async def test_605_inspect_and_list_show_no_trace(docker: FakeDockerApi) -> None
 
 
 async def test_exec_in_a_container_that_does_not_run_is_dockers_to_refuse(docker: FakeDockerApi) -> None:
-    docker.answers["/containers/web/json"] = _facts()
+    docker.responses["/containers/web/json"] = _facts()
     async with _with_rewriter(docker) as rewriter:
         for name in ("web", "absent"):
             request = _request("POST", f"/containers/{name}/exec", {"Cmd": ["x"]})
@@ -361,11 +361,11 @@ async def test_containers_that_docker_cannot_list_at_first_are_found_all_the_sam
 ) -> None:
     """No event will tell of them: a container that waits would wait for ever."""
     monkeypatch.setattr(room, "_LOOK_AGAIN_S", 0.01)
-    docker.answers["/containers/json"] = {"message": "too busy"}
+    docker.responses["/containers/json"] = {"message": "too busy"}
     docker.statuses["/containers/json"] = 500
     async with _with_rewriter(docker) as rewriter:
         rewriter.on_subscribed()
-        await until(lambda: docker.asked.count("GET /containers/json") > 1)
-        docker.answers["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
+        await until(lambda: docker.requests.count("GET /containers/json") > 1)
+        docker.responses["/containers/json"] = [{"Id": _ID, "Command": "/w/w sleep"}]
         del docker.statuses["/containers/json"]
-        await until(lambda: f"GET /containers/{_ID}/json" in docker.asked)
+        await until(lambda: f"GET /containers/{_ID}/json" in docker.requests)

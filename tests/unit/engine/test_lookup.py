@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.docker_api import running_docker
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.engine import fast_lookup
+from weave_cli.engine import lookup
 from weave_cli.engine.facts import NotRunning
 
 _BOX = {
@@ -25,7 +25,7 @@ _BOX = {
 @pytest.fixture
 def settings(tmp_path: Path) -> Iterator[Settings]:
     with running_docker(tmp_path) as api:
-        api.answers = {
+        api.responses = {
             "/containers/json": [{"Id": "1111"}, {"Id": "gone"}],
             "/containers/1111/json": _BOX,
             "/containers/idle/json": {**_BOX, "State": {"Status": "exited", "Pid": 0}},
@@ -33,40 +33,40 @@ def settings(tmp_path: Path) -> Iterator[Settings]:
             "/images/here:1.0/json": {"Id": "sha256:1"},
         }
         for odd in ("/containers/odd/json", "/images/odd:1.0/json"):
-            api.answers[odd], api.statuses[odd] = {"message": "something odd"}, 500
+            api.responses[odd], api.statuses[odd] = {"message": "something odd"}, 500
         yield api.settings()
 
 
 def test_finds_running_containers(settings: Settings) -> None:
-    (found,) = fast_lookup.list_running(settings)
+    (found,) = lookup.list_running(settings)
     assert (found.id, found.name, found.pid, found.fqdn) == ("1111", "box", 7, "box.weave.local")
-    assert fast_lookup.get_running(settings, "1111") == found
-    ours = fast_lookup.find_our_container(settings, "1111")
+    assert lookup.get_running(settings, "1111") == found
+    ours = lookup.find_our_container(settings, "1111")
     assert ours is not None and ours.is_running and not ours.is_ours
 
 
 def test_distinguishes_missing_and_stopped_containers(settings: Settings) -> None:
-    assert fast_lookup.find_running(settings, "nobody") is None
-    assert fast_lookup.find_running(settings, "idle") is None
+    assert lookup.find_running(settings, "nobody") is None
+    assert lookup.find_running(settings, "idle") is None
     with pytest.raises(DockerError, match=r"^Error: No such container: ../../version$"):
-        fast_lookup.get_running(settings, "../../version")
+        lookup.get_running(settings, "../../version")
     with pytest.raises(NotRunning):
-        fast_lookup.get_running(settings, "idle")
+        lookup.get_running(settings, "idle")
 
 
 def test_errors_are_reported(settings: Settings, tmp_path: Path) -> None:
     with pytest.raises(DockerError, match="something odd"):
-        fast_lookup.find_running(settings, "odd")
+        lookup.find_running(settings, "odd")
     with pytest.raises(DockerError, match="cannot reach Docker"):
-        fast_lookup.find_running(settings, "text")
+        lookup.find_running(settings, "text")
     nowhere = read_settings({"DOCKER_HOST": f"unix://{tmp_path}/nowhere"})
     with pytest.raises(DockerError, match="No such file or directory") as caught:
-        fast_lookup.find_running(nowhere, "box")
+        lookup.find_running(nowhere, "box")
     assert "Is the Docker daemon running?" in (caught.value.hint or "")
 
 
 def test_finds_images_by_name(settings: Settings) -> None:
-    assert fast_lookup.has_image(settings, "here:1.0")
-    assert not fast_lookup.has_image(settings, "gone:1.0")
+    assert lookup.has_image(settings, "here:1.0")
+    assert not lookup.has_image(settings, "gone:1.0")
     with pytest.raises(DockerError, match="something odd"):
-        fast_lookup.has_image(settings, "odd:1.0")
+        lookup.has_image(settings, "odd:1.0")
