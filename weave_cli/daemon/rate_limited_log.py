@@ -1,4 +1,4 @@
-"""Lines about what strangers do: some of each kind, then only their number. Nobody shall fill the log.
+"""Limits log lines that remote hosts can trigger, so that they cannot fill the log.
 
 Runs in the event loop's thread.
 """
@@ -12,57 +12,55 @@ from dataclasses import dataclass
 from typing import Final
 
 INTERVAL_S: Final = 30.0
-_LINES: Final = 3
-#: What is told apart at once; all others are of one kind.
+_MAX_LINES: Final = 3
+#: Further kinds of messages share one counter.
 _MAX_KINDS: Final = 64
-
-
 _VALUE: Final = re.compile(r"[^A-Za-z -]")
 
 
-def kind_of(who: str, text: str) -> str:
-    """What is one kind: the same reason, whatever its values, from the same stranger."""
-    return f"{who} {_VALUE.split(text, maxsplit=1)[0]}"
+def kind_of(source: str, text: str) -> str:
+    """Return a key that is equal for messages from one source that differ only in their values."""
+    return f"{source} {_VALUE.split(text, maxsplit=1)[0]}"
 
 
 @dataclass(slots=True)
-class _Kind:
-    told: int = 0
-    silent: int = 0
+class _Counter:
+    logged: int = 0
+    suppressed: int = 0
     last: str = ""
 
 
 class RateLimitedLog:
-    """Three lines of a kind in half a minute, and one more for all others of that time."""
+    """Logs three messages of each kind per interval, then one summary of the rest."""
 
     def __init__(self, log: logging.Logger, level: int, *, interval_s: float = INTERVAL_S) -> None:
         self._log = log
         self._level = level
         self._interval_s = interval_s
-        self._kinds: dict[str, _Kind] = {}
+        self._kinds: dict[str, _Counter] = {}
 
     def tell(self, kind: str, text: str) -> None:
-        """Kind: who did it, for one; it may be anything, and as often as a stranger likes."""
+        """Log `text` unless its kind has reached the limit. The kind may come from untrusted input."""
         if kind not in self._kinds:
             kind = kind if len(self._kinds) < _MAX_KINDS else ""
-        found = self._kinds.get(kind)
-        if found is None:
-            found = self._kinds[kind] = _Kind()
-            asyncio.get_running_loop().call_later(self._interval_s, self._close, kind)
-        if found.told < _LINES:
-            found.told += 1
+        counter = self._kinds.get(kind)
+        if counter is None:
+            counter = self._kinds[kind] = _Counter()
+            asyncio.get_running_loop().call_later(self._interval_s, self._flush, kind)
+        if counter.logged < _MAX_LINES:
+            counter.logged += 1
             self._log.log(self._level, "%s", text)
         else:
-            found.silent += 1
-            found.last = text
+            counter.suppressed += 1
+            counter.last = text
 
-    def _close(self, kind: str) -> None:
-        found = self._kinds.pop(kind)
-        if found.silent:
+    def _flush(self, kind: str) -> None:
+        counter = self._kinds.pop(kind)
+        if counter.suppressed:
             self._log.log(
                 self._level,
                 "%s (and %d more of this kind in %.0f s)",
-                found.last,
-                found.silent - 1,
+                counter.last,
+                counter.suppressed - 1,
                 self._interval_s,
             )

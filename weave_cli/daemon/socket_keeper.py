@@ -1,7 +1,7 @@
-"""Listens anew where somebody removed the file of a unix socket, as cleaners of /run do.
+"""The daemons' unix sockets: inherits them from systemd, and recreates those whose file was removed.
 
-Containers have the host's directory mounted. If that was removed and made again, they still have the old
-one, in which nothing can be created. Docker mounts the new one when it restarts them.
+Programs that clean /run remove socket files. If they also remove the directory, a container keeps the old one
+mounted, and cannot create files in it. Docker mounts the new directory when it restarts the container.
 """
 
 from __future__ import annotations
@@ -10,30 +10,43 @@ import asyncio
 import logging
 import os
 import signal
+import socket
 from collections.abc import Awaitable, Callable
 from typing import Final
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.base.settings import host_root, is_restarted
+from weave_cli.base.settings import count_handed_sockets, host_root, is_restarted
 
 log = logging.getLogger(__name__)
 
 _INTERVAL_S: Final = 1.0
+_SD_LISTEN_FDS_START: Final = 3
+
+
+def take_systemd_sockets() -> dict[str, socket.socket]:
+    """Return the sockets that systemd passed to this process, by path (sd_listen_fds(3)). Call it once."""
+    sockets = {}
+    for descriptor in range(_SD_LISTEN_FDS_START, _SD_LISTEN_FDS_START + count_handed_sockets()):
+        os.set_inheritable(descriptor, False)
+        listener = socket.socket(fileno=descriptor)
+        listener.setblocking(False)
+        sockets[str(listener.getsockname())] = listener
+    return sockets
 
 
 async def keep_socket(
     path: str, listen: Callable[[], Awaitable[None]], *, interval_s: float = _INTERVAL_S
 ) -> None:
-    """Call `listen` whenever there is nothing at `path`, for ever."""
-    last_problem = ""
+    """Call `listen` whenever `path` does not exist. Runs until it is cancelled."""
+    last_error = ""
     while True:
         await asyncio.sleep(interval_s)
-        if _is_there(path):
+        if os.path.lexists(path):  # noqa: ASYNC240  (on a tmpfs)
             continue
         try:
             await listen()
             log.warning("%s was removed: listening there again", path.removeprefix(host_root() or ""))
-            last_problem = ""
+            last_error = ""
         except (WeaveError, OSError) as error:
             directory = os.path.dirname(path)
             text = str(error)
@@ -46,17 +59,13 @@ async def keep_socket(
                     os.kill(os.getpid(), signal.SIGTERM)
                     return
                 text += ": restart the container"
-            if text != last_problem:
+            if text != last_error:
                 log.error("%s", text)
-            last_problem = text
-
-
-def _is_there(path: str) -> bool:
-    return os.path.lexists(path)
+            last_error = text
 
 
 def _is_removed(directory: str) -> bool:
-    """Whether the directory is a mount of one that no longer has a name."""
+    """Return whether the directory is a bind mount of a deleted directory."""
     try:
         return os.stat(directory).st_nlink == 0
     except OSError:

@@ -1,86 +1,124 @@
-"""Starts and ends background work: tasks, and threads for calls that may hang."""
+"""Helpers for asyncio: background tasks, timeouts, and threads for calls that may block."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import threading
-from collections.abc import Callable, Coroutine
+import time
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
+
+from weave_cli.base.errors import WeaveError
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
+_RESTART_DELAY_S: Final = 5.0
+_MIN_ALIGNED_DELAY_S: Final = 8.0
+#: Keeps processes that share a clock from waking at the same time.
+_PHASE_S: Final = time.monotonic() % 1
 
-async def unless(given_up: asyncio.Event, work: Coroutine[object, object, None]) -> None:
-    """Await the work; cancel it when `given_up` is set, which is no error."""
+
+async def unless(event: asyncio.Event, work: Coroutine[object, object, None]) -> None:
+    """Await `work`, but cancel it and return as soon as `event` is set."""
     task = asyncio.ensure_future(work)
-    watch = asyncio.ensure_future(given_up.wait())
+    waiter = asyncio.ensure_future(event.wait())
     try:
-        await asyncio.wait((task, watch), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((task, waiter), return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()
     finally:
         task.cancel()
-        watch.cancel()
+        waiter.cancel()
 
 
 class Tasks:
-    """The tasks of one owner: kept until they end, with failures logged."""
+    """Keeps references to background tasks until they finish, and logs their failures."""
 
     def __init__(self, failure: str) -> None:
-        """`failure`: beginning of the log line for a failed task, before the reason."""
+        """failure: the prefix of the log line for a failed task."""
         self._failure = failure
         self._running: set[asyncio.Task[None]] = set()
 
     def begin(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
-        """Start a task; it goes on even if the caller drops it."""
+        """Start a task. The caller need not keep a reference to it."""
         task = asyncio.get_running_loop().create_task(work)
         self._running.add(task)
-        task.add_done_callback(self._finished)
+        task.add_done_callback(self._on_done)
         return task
 
     async def ended(self) -> None:
-        """Wait until all current tasks have ended, however they did."""
+        """Wait until all current tasks have finished, successfully or not."""
         await asyncio.gather(*self._running, return_exceptions=True)
 
-    def _finished(self, task: asyncio.Task[None]) -> None:
+    def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
-        if not task.cancelled() and (problem := task.exception()) is not None:
-            log.error("%s: %s", self._failure, problem)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            log.error("%s: %s", self._failure, error)
+
+
+def supervise(name: str, run: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
+    """Start a task that restarts after any error, so that a bug cannot block Docker or containers forever."""
+
+    async def repeat() -> None:
+        while True:
+            try:
+                await run()
+            except WeaveError as error:
+                log.error("%s: %s", name, error)
+            except Exception:
+                log.exception("%s failed; restarting it in %.0f s", name, _RESTART_DELAY_S)
+            await asyncio.sleep(_RESTART_DELAY_S)
+
+    return asyncio.create_task(repeat(), name=name)
 
 
 async def cancel(*tasks: asyncio.Task[Any]) -> None:
-    """Cancel those that run, and return when all have ended; what they raised counts as looked at."""
+    """Cancel the tasks, wait for them to finish, and discard their exceptions."""
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def in_thread(function: Callable[[], T], name: str) -> T:
-    """What the function gives or raises in a daemon thread; when cancelled, the thread is left to itself.
+    """Call `function` in a daemon thread, which is abandoned if the caller is cancelled.
 
-    One of asyncio's own threads would keep the process alive.
+    A thread of asyncio's executor would keep the process from exiting.
     """
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
 
-    def settle(answer: Callable[[], None]) -> None:
+    def settle(set_outcome: Callable[[], None]) -> None:
         if not future.done():
-            answer()
+            set_outcome()
 
     def run() -> None:
         try:
             result = function()
         except Exception as error:
-            answer = partial(future.set_exception, error)
+            set_outcome = partial(future.set_exception, error)
         else:
-            answer = partial(future.set_result, result)
+            set_outcome = partial(future.set_result, result)
         with suppress(RuntimeError):  # the loop has been closed
-            loop.call_soon_threadsafe(settle, answer)
+            loop.call_soon_threadsafe(settle, set_outcome)
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return await future
+
+
+async def wait_for_event(event: asyncio.Event, limit_s: float | None) -> bool:
+    """Wait until the event is set or the timeout expires, and return whether it is set."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(limit_s):
+            await event.wait()
+    return event.is_set()
+
+
+def align_timer(when: float, now: float) -> float:
+    """Delay a distant timer by up to a second, so that hundreds of timers share a few wake-ups."""
+    return when if when - now < _MIN_ALIGNED_DELAY_S else math.ceil(when - _PHASE_S) + _PHASE_S

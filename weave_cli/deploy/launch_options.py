@@ -1,4 +1,4 @@
-"""The options of a launch, and what each daemon gets of them. No I/O.
+"""The options of a launch, and the arguments that each daemon gets. No I/O.
 
 Options are stored in one place only: the command line of the container or systemd unit.
 """
@@ -7,63 +7,41 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
+from weave_cli.daemon.options import Option, list_launch_options
+from weave_cli.daemon.plugin_options import PluginOptions
+from weave_cli.daemon.proxy_options import ProxyOptions
+from weave_cli.daemon.router_options import Options
+from weave_cli.net.ipam_init import choose_ipam_init
 
 Component = Literal["router", "plugin", "proxy"]
 
 
+#: The declared options that `weave launch` accepts for each daemon.
+DECLARED_OPTIONS: Final[Mapping[Component, Sequence[Option]]] = {
+    "router": list_launch_options(Options),
+    "plugin": list_launch_options(PluginOptions),
+    "proxy": list_launch_options(ProxyOptions),
+}
+
+
 @dataclass(frozen=True, kw_only=True)
 class LaunchOptions:
-    """Named as on the command line; `weave help launch` explains them. None if not given."""
+    """The command line of a launch: the options that only the command has, and those of the daemons."""
 
-    log_level: str | None = None
+    daemon_values: Mapping[str, str | int] = field(default_factory=dict)
+    """The daemons' options that were given, by flag. A switch has the value True."""
+    peers: tuple[str, ...] = ()
     no_restart: bool = False
     wait: float | None = None
-    # These override variables.
-    port: int | None = None
-    mtu: int | None = None
-    no_fastdp: bool = False
-    status_addr: str | None = None
     plugin: bool = True
     proxy: bool = True
     password: str | None = field(default=None, repr=False)
-    # Router
-    peers: tuple[str, ...] = ()
-    resume: bool = False
-    name: str | None = None
-    nickname: str | None = None
-    host: str | None = None
-    no_discovery: bool = False
-    conn_limit: int | None = None
-    min_protocol_version: int | None = None
     password_file: tuple[str, ...] = ()
-    trusted_subnets: str | None = None
-    ipalloc_range: str | None = None
-    ipalloc_default_subnet: str | None = None
-    ipalloc_init: str | None = None
-    ipv6: bool = False
-    ipv6_subnet: str | None = None
-    no_dns: bool = False
-    dns_listen_address: str | None = None
-    dns_allow_recursion: str | None = None
-    dns_domain: str | None = None
-    dns_ttl: int | None = None
-    metrics_addr: str | None = None
-    # Plugin
-    mesh_network_name: str | None = None
-    no_multicast_route: bool = False
-    # Proxy
     listen: tuple[str, ...] = ()
-    without_dns: bool = False
-    no_default_ipalloc: bool = False
-    no_rewrite_hosts: bool = False
-    rewrite_inspect: bool = False
-    hostname_from_label: str | None = None
-    hostname_match: str | None = None
-    hostname_replacement: str | None = None
     no_detect_tls: bool = False
     tls: bool = False
     tlsverify: bool = False
@@ -71,34 +49,47 @@ class LaunchOptions:
     tlscert: str | None = None
     tlskey: str | None = None
 
+    def get(self, flag: str) -> str | None:
+        """Return the value of a daemon's option, or None if it was not given."""
+        return str(self.daemon_values[flag]) if self.has(flag) else None
+
+    def has(self, flag: str) -> bool:
+        """Return whether a daemon's option was given."""
+        assert flag in _FLAGS, f"{flag} is not declared"
+        return flag in self.daemon_values
+
     def apply_to(self, settings: Settings) -> Settings:
+        """Return the settings with the options that override variables."""
         return replace(
             settings,
-            port=self.port or settings.port,
-            mtu_bytes=self.mtu or settings.mtu_bytes,
-            wants_fastdp=settings.wants_fastdp and not self.no_fastdp,
-            status_address=self.status_addr or settings.status_address,
+            port=int(self.get("--port") or settings.port),
+            mtu_bytes=int(self.get("--mtu") or 0) or settings.mtu_bytes,
+            wants_fastdp=settings.wants_fastdp and not self.has("--no-fastdp"),
+            status_address=self.get("--status-addr") or settings.status_address,
             wants_plugin=settings.wants_plugin and self.plugin,
             wants_proxy=settings.wants_proxy and self.proxy,
         )
 
 
-#: The options that each daemon gets as they are.
-_PASSED_ON: Final[Mapping[Component, Sequence[str]]] = {
-    "router": (
-        "log_level", "resume", "name", "host", "no_discovery", "conn_limit", "min_protocol_version",
-        "trusted_subnets", "ipalloc_range", "ipalloc_default_subnet", "ipalloc_init", "no_dns", "dns_domain",
-        "dns_ttl", "metrics_addr", "ipv6", "ipv6_subnet", "dns_allow_recursion",
-    ),
-    "plugin": ("log_level", "mesh_network_name", "no_multicast_route"),
-    "proxy": (
-        "log_level", "hostname_from_label", "hostname_match", "hostname_replacement", "without_dns",
-        "no_default_ipalloc", "no_rewrite_hosts", "no_multicast_route", "rewrite_inspect",
-    ),
-}  # fmt: skip
+_FLAGS: Final = {option.flag for options in DECLARED_OPTIONS.values() for option in options}
 
-#: Prefixes of the arguments that a container or a unit adds for itself.
-_ADDED: Final = (
+
+def make_launch_options(**parameters: Any) -> LaunchOptions:
+    """Create the options from click's parameters, in which `--conn-limit` is named `conn_limit`."""
+    values = {flag: parameters.pop(flag[2:].replace("-", "_"), None) for flag in _FLAGS}
+    if (count := values.pop("--init-peer-count")) is not None:
+        values["--ipalloc-init"] = str(choose_ipam_init(values["--ipalloc-init"], count))
+    given = {flag: value for flag, value in values.items() if _is_set(value)}
+    return LaunchOptions(daemon_values=given, **parameters)
+
+
+def _is_set(value: object) -> bool:
+    """0 and the empty string are values."""
+    return value is not None and value is not False
+
+
+#: Prefixes of the arguments that differ between a container and a systemd unit.
+_SUPERVISOR_ARGUMENTS: Final = (
     "--password-file=", "--resolv-conf=", "--state-dir=", "--journal=", "--http-addr=", "--control-socket=",
     "--follow-host-names",
 )  # fmt: skip
@@ -110,24 +101,30 @@ class Daemon:
 
     component: Component
     arguments: tuple[str, ...]
-    """Those that are the same in both."""
+    """The arguments that are the same for a container and a service."""
     http_address: str
-    """Of the router's API."""
+    """The address of the router's API."""
     restarts: bool = True
-    """Whether it starts again after a crash or reboot."""
+    """Whether the daemon restarts after a crash or reboot."""
     peers: tuple[str, ...] = ()
     password: bytes | None = field(default=None, repr=False)
     certificates: Mapping[str, str] = field(default_factory=dict)
     """For the proxy's TCP ports: option, such as `tlskey` -> absolute path on the host."""
 
 
-def make_daemon(component: Component, options: LaunchOptions, settings: Settings, **more: object) -> Daemon:
-    """more: further options of the daemon. All are written `--option=value`, because values may be empty."""
-    values = more | {name: getattr(options, name) for name in _PASSED_ON[component]}
+def make_daemon(
+    component: Component,
+    options: LaunchOptions,
+    settings: Settings,
+    computed: Mapping[str, object] | None = None,
+) -> Daemon:
+    """Describe a daemon. computed: values by flag, which take precedence over the given options."""
+    values = dict(computed or {})
+    for option in DECLARED_OPTIONS[component]:
+        values.setdefault(option.flag, options.daemon_values.get(option.flag))
+    # Always `--option=value`, because values may be empty.
     arguments = tuple(
-        f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}")
-        for name, value in values.items()
-        if value is not None and value is not False
+        flag if value is True else f"{flag}={value}" for flag, value in values.items() if _is_set(value)
     )
     return Daemon(
         component=component,
@@ -140,44 +137,41 @@ def make_daemon(component: Component, options: LaunchOptions, settings: Settings
 def make_router(
     options: LaunchOptions, settings: Settings, *, hostname: str, bridge_address: str | None
 ) -> Daemon:
-    """bridge_address: that of Docker's bridge, where weaveDNS listens by default."""
-    follows_bridge = not options.no_dns and options.dns_listen_address is None
-    router = make_daemon(
-        "router",
-        options,
-        settings,
-        port=settings.port,
-        nickname=options.nickname or hostname,
-        http_changes=settings.http_changes,
-        status_addr=settings.status_address,
-        docker_bridge=settings.docker_bridge,
-        dns_listen_address=f"{bridge_address}:53" if follows_bridge else options.dns_listen_address,
-        dns_follows_bridge=follows_bridge,
-        mtu=settings.mtu_bytes,
-        no_fastdp=not settings.wants_fastdp,
-    )
-    return replace(router, peers=options.peers)
+    """Describe the router. bridge_address: Docker's bridge, where weaveDNS listens by default."""
+    dns_address = options.get("--dns-listen-address")
+    follows_bridge = dns_address is None and not options.has("--no-dns")
+    computed = {
+        "--port": settings.port,
+        "--nickname": options.get("--nickname") or hostname,
+        "--http-changes": settings.http_changes,
+        "--status-addr": settings.status_address,
+        "--docker-bridge": settings.docker_bridge,
+        "--dns-listen-address": f"{bridge_address}:53" if follows_bridge else dns_address,
+        "--dns-follows-bridge": follows_bridge,
+        "--mtu": settings.mtu_bytes,
+        "--no-fastdp": not settings.wants_fastdp,
+    }
+    return replace(make_daemon("router", options, settings, computed), peers=options.peers)
 
 
 def parse_daemon(
     component: Component, command: Sequence[str], http_address: str, *, restarts: bool
 ) -> Daemon:
-    """Router or plugin from the command of a container or unit of any release, without the password."""
-    words = [
-        "--dns-follows-bridge" if word == "--dns-address-may-come" else word  # its earlier name
-        for word in command[command.index("-m") + 2 if "-m" in command else 1 :]
-        if not word.startswith(_ADDED)
+    """Read a router or plugin from the command of a container or unit of any release, without password."""
+    arguments = [
+        "--dns-follows-bridge" if argument == "--dns-address-may-come" else argument  # its name in 0.1.0
+        for argument in command[command.index("-m") + 2 if "-m" in command else 1 :]
+        if not argument.startswith(_SUPERVISOR_ARGUMENTS)
     ]
     return Daemon(
         component=component,
-        arguments=tuple(word for word in words if word.startswith("--")),
-        peers=tuple(word for word in words if not word.startswith("--")),
+        arguments=tuple(argument for argument in arguments if argument.startswith("--")),
+        peers=tuple(argument for argument in arguments if not argument.startswith("--")),
         http_address=http_address,
         restarts=restarts,
     )
 
 
 def container_name(component: Component, settings: Settings) -> str:
-    return {"router": settings.router_container, "plugin": PLUGIN_CONTAINER, "proxy": PROXY_CONTAINER}[
-        component
-    ]
+    names = {"router": settings.router_container, "plugin": PLUGIN_CONTAINER, "proxy": PROXY_CONTAINER}
+    return names[component]

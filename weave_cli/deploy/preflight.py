@@ -116,14 +116,14 @@ def check_host(address: str | None) -> None:
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
     """Report what weaveDNS answers to other machines; raise UsageError for clients that it cannot have."""
-    address, allowed = options.dns_listen_address, options.dns_allow_recursion
+    address, allowed = options.get("--dns-listen-address"), options.get("--dns-allow-recursion")
     if allowed and is_ipv6(allowed):
         raise UsageError(
             f"--dns-allow-recursion {allowed} has an IPv6 subnet, but weaveDNS listens on IPv4 only",
             hint="Give IPv4 subnets, such as 192.168.1.0/24.",
             code=Code.BAD_ADDRESS,
         )
-    if options.no_dns or address is None or is_loopback(address.rpartition(":")[0]):
+    if options.has("--no-dns") or address is None or is_loopback(address.rpartition(":")[0]):
         if allowed:
             reporter.notice(
                 "WARNING: --dns-allow-recursion has no effect without an outside --dns-listen-address.",

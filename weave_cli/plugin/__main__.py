@@ -1,4 +1,4 @@
-"""`python -m weave_cli.plugin`."""
+"""`python -m weave_cli.plugin`: runs the plugin in the foreground."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""`python -m weave_cli.proxy`."""
+"""`python -m weave_cli.proxy`: runs the proxy in the foreground."""
 
 import sys
 

@@ -1,27 +1,16 @@
-"""The proxy's options. No I/O."""
+"""Parses the proxy's command line. daemon/proxy_options.py declares the options."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+import argparse
+from collections.abc import Sequence
+from dataclasses import dataclass
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RewritingOptions:
-    """How containers are changed."""
-
-    wants_dns: bool = True
-    """False: --without-dns."""
-    wants_default_ipalloc: bool = True
-    """False: --no-default-ipalloc; containers without WEAVE_CIDR are left alone."""
-    rewrites_hosts: bool = True
-    """False: --no-rewrite-hosts; /etc/hosts of containers stays as Docker writes it."""
-    wants_multicast_route: bool = True
-    """False: --no-multicast-route."""
-    hostname_from_label: str | None = None
-    hostname_match: str = "(.*)"
-    hostname_replacement: str = "$1"
-    rewrites_inspect: bool = False
-    """--rewrite-inspect."""
+from weave_cli import __version__
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.options import parse_arguments
+from weave_cli.daemon.proxy_options import ProxyOptions
+from weave_cli.daemon.proxy_options import RewritingOptions as RewritingOptions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,14 +23,24 @@ class TlsOptions:
     """If set, clients need a certificate signed by this authority."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Options:
-    """The whole command line."""
+def read_options(arguments: Sequence[str], settings: Settings) -> ProxyOptions:
+    """Return the options. Exits with status 2 and a message if one is invalid."""
+    parser = argparse.ArgumentParser(
+        prog="weave proxy", description="Docker API proxy that attaches containers.", allow_abbrev=False
+    )
+    parser.add_argument("--version", action="version", version=f"weave proxy {__version__}")
+    values = parse_arguments(parser, ProxyOptions, arguments)
+    values.setdefault("http_address", settings.http_address)
+    options = ProxyOptions(**values)
+    if not options.listen:
+        parser.error("the following arguments are required: -H")
+    if (options.tlscert is None) != (options.tlskey is None) or (options.tlscacert and not options.tlscert):
+        parser.error("TLS needs both --tlscert and --tlskey")
+    return options
 
-    listen: tuple[str, ...]
-    """`unix:///path` or `tcp://ip:port`, at least one."""
-    tls: TlsOptions | None = None
-    log_level: str = "info"
-    http_address: str = ""
-    """`ip:port` of the router's HTTP API."""
-    rewriting: RewritingOptions = field(default_factory=RewritingOptions)
+
+def find_tls_options(options: ProxyOptions) -> TlsOptions | None:
+    """Return the certificates, or None if the proxy does not use TLS."""
+    if options.tlscert is None or options.tlskey is None:
+        return None
+    return TlsOptions(certificate=options.tlscert, key=options.tlskey, ca=options.tlscacert)

@@ -1,4 +1,4 @@
-"""`python -m weave_cli.router`: the router in the foreground."""
+"""`python -m weave_cli.router`: runs the router in the foreground."""
 
 import gc
 import logging
@@ -7,9 +7,9 @@ import sys
 from weave_cli.host.system.privileges import Capability, isolate_from_other_processes, limit_privileges
 from weave_cli.router.dns.server.early_sockets import hold_sockets
 
-#: For the network, and to start and end the sleeve process. As a service, the router may have to read an
-#: installation that only root can read; where Docker maps user ids, its volume belongs to another user.
-_KEPT = (
+#: For networking, and to start and kill the forwarder process. As a service, the router may have to read an
+#: installation that only root can read. With userns-remap, its volume belongs to another user.
+_CAPABILITIES = (
     Capability.NET_ADMIN,
     Capability.NET_RAW,
     Capability.NET_BIND_SERVICE,
@@ -22,9 +22,9 @@ _KEPT = (
 
 
 def _run() -> int:
-    """Import the router, which is most of its start, and run it; returns the exit status."""
+    """Import the router, which takes most of the startup time, run it, and return the exit status."""
     hold_sockets(sys.argv[1:])
-    # Modules stay: to look for garbage among them, now or later, only takes time.
+    # Modules are never freed, so exclude them from garbage collection, now and later.
     gc.disable()
     from weave_cli.router.program import main
 
@@ -35,8 +35,8 @@ def _run() -> int:
 
 if __name__ == "__main__":
     try:
-        limit_privileges(_KEPT)
+        limit_privileges(_CAPABILITIES)
         isolate_from_other_processes()
     except OSError as error:
-        logging.getLogger(__name__).warning("the router keeps all its rights: %s", error.strerror)
+        logging.getLogger(__name__).warning("cannot drop the router's privileges: %s", error.strerror)
     sys.exit(_run())

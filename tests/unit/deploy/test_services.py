@@ -13,7 +13,7 @@ from weave_cli.cli.launch import launch
 from weave_cli.cli.launch.install_service import _resuming, find_obstacle
 from weave_cli.cli.launch.supervisors import Containers, Services
 from weave_cli.deploy import services
-from weave_cli.deploy.launch_options import LaunchOptions, make_daemon
+from weave_cli.deploy.launch_options import make_daemon, make_launch_options
 
 
 @pytest.mark.parametrize("state", ["active", "activating", "reloading"])
@@ -57,7 +57,7 @@ def test_units_and_password_stay_if_the_proxys_image_cannot_be_built() -> None:
 
 
 def test_a_router_that_moves_back_to_a_container_resumes_with_its_last_peers() -> None:
-    plugin = make_daemon("plugin", LaunchOptions(), read_settings({}))
+    plugin = make_daemon("plugin", make_launch_options(), read_settings({}))
     router = _resuming(_resuming(replace(plugin, component="router", peers=("host2",))))
     assert (router.peers, router.arguments.count("--resume")) == ((), 1)
     assert _resuming(plugin) == plugin

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_router
+from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_launch_options, make_router
 from weave_cli.deploy.specs import (
     ContainerSpec,
     find_mesh_network_name,
@@ -25,7 +25,7 @@ def _plugin(options: LaunchOptions, **environment: str) -> ContainerSpec:
 
 
 def test_router_command_without_options_describes_the_host() -> None:
-    assert _router(LaunchOptions()).command == (
+    assert _router(make_launch_options()).command == (
         "python",
         "-m",
         "weave_cli.router",
@@ -43,7 +43,7 @@ def test_router_command_without_options_describes_the_host() -> None:
 
 
 def test_router_options_are_passed_on_with_peers_last() -> None:
-    options = LaunchOptions(
+    options = make_launch_options(
         peers=("host2", "host3:6000"),
         nickname="n",
         ipalloc_range="10.2.0.0/16",
@@ -73,51 +73,51 @@ def test_router_options_are_passed_on_with_peers_last() -> None:
 
 
 def test_weavedns_listens_where_it_is_told_to() -> None:
-    command = _router(LaunchOptions(dns_listen_address="10.0.0.1:5353", host="10.0.0.1")).command
+    command = _router(make_launch_options(dns_listen_address="10.0.0.1:5353", host="10.0.0.1")).command
     assert {"--host=10.0.0.1", "--dns-listen-address=10.0.0.1:5353"} < set(command)
     assert "--dns-follows-bridge" not in command
 
 
 def test_resuming_router_gets_no_peers() -> None:
-    command = _router(LaunchOptions(resume=True)).command
+    command = _router(make_launch_options(resume=True)).command
     assert "--resume" in command
     assert command[-1] == "--follow-host-names"
 
 
 @pytest.mark.parametrize("given", ["--dns=10.0.0.1", "--add-host host2:10.0.0.2"])
 def test_users_dns_settings_for_the_router_are_kept(given: str) -> None:
-    assert "--follow-host-names" not in _router(LaunchOptions(), WEAVE_DOCKER_ARGS=given).command
+    assert "--follow-host-names" not in _router(make_launch_options(), WEAVE_DOCKER_ARGS=given).command
 
 
 def test_restart_policy_follows_the_options() -> None:
     def plugin(options: LaunchOptions) -> bool:
         return _plugin(options).restarts
 
-    assert (_router(LaunchOptions()).restarts, plugin(LaunchOptions())) == (True, True)
-    assert not _router(LaunchOptions(no_restart=True)).restarts
-    assert not plugin(LaunchOptions(no_restart=True))
+    assert (_router(make_launch_options()).restarts, plugin(make_launch_options())) == (True, True)
+    assert not _router(make_launch_options(no_restart=True)).restarts
+    assert not plugin(make_launch_options(no_restart=True))
 
 
 def test_empty_range_is_passed_on_to_disable_the_allocator() -> None:
-    assert "--ipalloc-range=" in _router(LaunchOptions(ipalloc_range="")).command
+    assert "--ipalloc-range=" in _router(make_launch_options(ipalloc_range="")).command
 
 
 def test_router_without_dns_has_no_dns_address() -> None:
-    command = _router(LaunchOptions(no_dns=True)).command
+    command = _router(make_launch_options(no_dns=True)).command
     assert "--no-dns" in command
     assert not any(word.startswith("--dns-listen-address") for word in command)
 
 
 def test_containers_have_only_listed_capabilities() -> None:
-    plugin = _plugin(LaunchOptions())
+    plugin = _plugin(make_launch_options())
     wanted = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "KILL")
-    assert _router(LaunchOptions()).capabilities == wanted
+    assert _router(make_launch_options()).capabilities == wanted
     assert plugin.capabilities == ("NET_ADMIN", "NET_RAW")
-    assert (_router(LaunchOptions()).devices, plugin.devices) == (("/dev/net/tun",), ())
+    assert (_router(make_launch_options()).devices, plugin.devices) == (("/dev/net/tun",), ())
 
 
 def test_router_sees_nothing_of_the_host_but_its_identity() -> None:
-    mounts = _router(LaunchOptions()).mounts
+    mounts = _router(make_launch_options()).mounts
     assert {mount.source: mount.is_read_only for mount in mounts} == {
         "weavedb": False,
         "/run/weave/router": False,
@@ -128,14 +128,16 @@ def test_router_sees_nothing_of_the_host_but_its_identity() -> None:
 
 def test_plugin_options_are_passed_on() -> None:
     given = ("--log-level=warning", "--mesh-network-name=", "--no-multicast-route")
-    options = LaunchOptions(log_level="warning", mesh_network_name="", no_multicast_route=True)
+    options = make_launch_options(log_level="warning", mesh_network_name="", no_multicast_route=True)
     assert _plugin(options).command[3:] == given
 
 
 def test_plugin_and_proxy_mount_the_directory_of_dockers_socket() -> None:
     settings = read_settings({})
-    plugin = _plugin(LaunchOptions(), WEAVE_HTTP_ADDR="127.0.0.1:7001")
-    proxy = make_proxy_spec(make_daemon("proxy", LaunchOptions(), settings), settings, "/run/user/d.sock")
+    plugin = _plugin(make_launch_options(), WEAVE_HTTP_ADDR="127.0.0.1:7001")
+    proxy = make_proxy_spec(
+        make_daemon("proxy", make_launch_options(), settings), settings, "/run/user/d.sock"
+    )
     for spec, directory in ((plugin, "/srv"), (proxy, "/run/user")):
         (mount,) = [mount for mount in spec.mounts if mount.target == "/weave/docker"]
         assert (mount.source, mount.is_read_only, mount.is_nonrecursive) == (directory, True, True)
@@ -153,15 +155,18 @@ def test_network_name_is_parsed_from_the_command_line(command: list[str], name: 
 
 def test_router_name_and_port_follow_variables() -> None:
     spec = _router(
-        LaunchOptions(), WEAVE_CONTAINER_NAME="w2", WEAVE_STATUS_ADDR="0.0.0.0:6782", WEAVE_NO_FASTDP="1"
+        make_launch_options(),
+        WEAVE_CONTAINER_NAME="w2",
+        WEAVE_STATUS_ADDR="0.0.0.0:6782",
+        WEAVE_NO_FASTDP="1",
     )
     assert (spec.name, spec.volumes) == ("w2", ("w2db",))
     assert {"--status-addr=0.0.0.0:6782", "--no-fastdp"} < set(spec.command)
-    assert not any("status" in word or "fastdp" in word for word in _router(LaunchOptions()).command)
+    assert not any("status" in word or "fastdp" in word for word in _router(make_launch_options()).command)
 
 
 def test_users_options_are_added_to_ours() -> None:
-    extra = _router(LaunchOptions(), WEAVE_DOCKER_ARGS="-m 1g --label a=b").extra
+    extra = _router(make_launch_options(), WEAVE_DOCKER_ARGS="-m 1g --label a=b").extra
     assert (extra.host_config, extra.labels) == ({"Memory": 1 << 30}, {"a": "b"})
-    plugin = _plugin(LaunchOptions(), WEAVEPLUGIN_DOCKER_ARGS="--cpus=0.5")
+    plugin = _plugin(make_launch_options(), WEAVEPLUGIN_DOCKER_ARGS="--cpus=0.5")
     assert plugin.extra.host_config == {"NanoCpus": 500_000_000}

@@ -16,14 +16,13 @@ from weave_cli.cli.framework.session import exclusive_session
 from weave_cli.cli.launch.command_class import LaunchCommand
 from weave_cli.cli.launch.options import (
     daemon_options,
+    launch_proxy_options,
     peers_argument,
     plugin_options,
-    proxy_among_others_options,
     router_options,
     wait_option,
 )
 from weave_cli.cli.output.progress import Progress
-from weave_cli.net.ipam_init import choose_ipam_init
 from weave_cli.net.peer_targets import split_target
 
 if TYPE_CHECKING:
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 @command("launch", kind=LaunchCommand)
 @router_options
 @plugin_options
-@proxy_among_others_options
+@launch_proxy_options
 @daemon_options
 @wait_option
 @peers_argument
@@ -79,7 +78,7 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
         return
     options = _read_options(values)
     for option, is_given in (
-        ("--mesh-network-name", options.mesh_network_name is not None),
+        ("--mesh-network-name", options.has("--mesh-network-name")),
         ("--no-restart", options.no_restart),
     ):
         if is_given:
@@ -104,24 +103,22 @@ def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
         warn_of_outdated(settings, progress)
     text = f"{ids[only]}\n" if only else ""
     answer_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
-    if sys.stdout.isatty() and not (only or options.peers or options.resume):
-        _show_join_command(settings, options.host)
+    if sys.stdout.isatty() and not (only or options.peers or options.has("--resume")):
+        _show_join_command(settings, options.get("--host"))
     if options.wait is not None:  # without the lock of this host
         from weave_cli.cli.launch.join_wait import wait_until_joined
         from weave_cli.router_api.sync import RouterClient
 
-        api, port = RouterClient(settings.http_address), options.port or settings.port
+        api, port = RouterClient(settings.http_address), options.apply_to(settings).port
         with Progress(get_output().tell) as progress:
             wait_until_joined(api, options.peers, port=port, limit_s=options.wait, reporter=progress)
 
 
 def _read_options(values: dict[str, Any]) -> LaunchOptions:
-    from weave_cli.deploy.launch_options import LaunchOptions
+    from weave_cli.deploy.launch_options import make_launch_options
 
-    if (count := values.pop("init_peer_count", None)) is not None:
-        values["ipalloc_init"] = str(choose_ipam_init(values["ipalloc_init"], count))
-    options = LaunchOptions(**values)
-    if options.resume and options.peers:
+    options = make_launch_options(**values)
+    if options.has("--resume") and options.peers:
         message = f"--resume cannot be used with peers: {' '.join(options.peers)}"
         raise click.UsageError(message, click.get_current_context())
     for peer in options.peers:

@@ -155,29 +155,29 @@ def _plan_router(
     """Check options and host."""
     preflight.check_peers(options.peers, settings)
     settings = _admit_older_clients(client, settings, reporter)
-    preflight.check_subnet(options.ipalloc_range, options.ipalloc_default_subnet)
+    preflight.check_subnet(options.get("--ipalloc-range"), options.get("--ipalloc-default-subnet"))
     preflight.check_tun()
-    if options.ipv6 or options.ipv6_subnet:
+    if options.has("--ipv6") or options.get("--ipv6-subnet"):
         preflight.check_ipv6(settings, has_password=password is not None)
-    preflight.check_first_ring(options.ipalloc_range, options.ipalloc_init)
-    preflight.check_range(options.ipalloc_range, reporter)
+    preflight.check_first_ring(options.get("--ipalloc-range"), options.get("--ipalloc-init"))
+    preflight.check_range(options.get("--ipalloc-range"), reporter)
     for variable in settings.ignored:
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
-    if options.trusted_subnets and password is None:
+    if options.get("--trusted-subnets") and password is None:
         reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
     bridge_address = find_dns_address(settings.docker_bridge)
-    dns_address = None if options.no_dns else options.dns_listen_address or bridge_address
-    if dns_address is None and not options.no_dns:
+    dns_address = None if options.has("--no-dns") else options.get("--dns-listen-address") or bridge_address
+    if dns_address is None and not options.has("--no-dns"):
         raise UsageError(
             f"the bridge {settings.docker_bridge} has no address for weaveDNS to listen on",
             hint="Name Docker's bridge in DOCKER_BRIDGE, or launch with --no-dns.",
             code=Code.BRIDGE_MISSING,
         )
-    preflight.check_host(options.host)
+    preflight.check_host(options.get("--host"))
     preflight.check_dns_clients(options, reporter)
     # With a password, the port after the mesh's is needed as well, by the kernel's other overlay.
     for needed in preflight.list_needed_ports(
-        settings.port, settings.http_address, dns_address, mesh_address=options.host
+        settings.port, settings.http_address, dns_address, mesh_address=options.get("--host")
     ):
         preflight.check_port(needed)
     router = make_router(options, settings, hostname=socket.gethostname(), bridge_address=bridge_address)
@@ -233,7 +233,9 @@ def _check_subnet(options: LaunchOptions, settings: Settings, reporter: Reporter
         subnet = RouterClient(settings.http_address).default_subnet()
     except NoAllocator:
         subnet = parse_cidr(DEFAULT_RANGE)
-    is_given = options.ipalloc_range is not None or options.ipalloc_default_subnet is not None
+    is_given = (
+        options.get("--ipalloc-range") is not None or options.get("--ipalloc-default-subnet") is not None
+    )
     if not is_given and str(subnet) != DEFAULT_RANGE:
         reporter.notice(f"Keeping the address range {subnet}, which other hosts share.", NoticeCode.NOTE)
     warn_of_firewall(subnet, reporter)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import socket
 import time
 from abc import ABC, abstractmethod
@@ -10,7 +9,6 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
-from itertools import groupby
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +23,7 @@ from weave_cli.base.names import BRIDGE, DOCKER_BRIDGE, PLUGIN_STATE, WAIT_VOLUM
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.launch.stop import end_plugin
+from weave_cli.daemon.exit_record import find_exit_record
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.image.builder import build_image, find_image, restore_image
 from weave_cli.deploy.launch_options import Component, Daemon, container_name
@@ -53,8 +52,6 @@ from weave_cli.router_api.sync import RouterClient
 _POLL_S: Final = 0.1
 _LOOK_EVERY: Final = 5  # polls; asking the supervisor costs more than asking the daemon
 _LOG_LINES: Final = 10
-#: A line of `log_fatal` in weave_cli/base/logs.py.
-_FATAL_LINE: Final = re.compile(r"FATA: \S+ \S+ (.*)")
 #: Files that differ between cloned machines.
 _IDENTITY_FILES: Final = (
     "/etc/machine-id",
@@ -322,22 +319,10 @@ def _explain_failure(
     kind: type[WeaveError], name: str, late: str | None, lines: Sequence[str], hint: str
 ) -> WeaveError:
     """late: when it should have been ready; None if it died. lines: the end of its log."""
-    if late is None and (refusal := find_refusal(lines)):
-        return kind(f"{name} cannot start: {refusal[0]}", hint=refusal[1] or hint, code=Code.START_FAILED)
+    if late is None and (record := find_exit_record(lines)):
+        return kind(
+            f"{name} cannot start: {record.message}", hint=record.hint or hint, code=Code.START_FAILED
+        )
     what = "died while starting" if late is None else f"was not ready {late}"
     log = "\n".join(f"  {line}" for line in lines) or "  (nothing)"
     return kind(f"{name} {what}; last log lines:\n{log}", hint=hint, code=Code.START_FAILED)
-
-
-def find_refusal(lines: Sequence[str]) -> tuple[str, str] | None:
-    """Reason and advice of a daemon that refused to start, from the end of its log; None after a crash.
-
-    The advice may be empty. The daemon may have been started again since, so the first or the last report
-    may be incomplete: the longest one is used.
-    """
-    if any(line.startswith("Traceback") for line in lines):
-        return None
-    matches = map(_FATAL_LINE.fullmatch, lines)
-    reports = [[match[1] for match in run if match] for _, run in groupby(matches, key=bool)]
-    report = max(reversed(reports), key=len, default=None)
-    return (report[0], "\n".join(report[1:])) if report else None

@@ -15,7 +15,7 @@ from weave_cli.cli.launch import commands as launch
 from weave_cli.cli.launch import launch as operation
 from weave_cli.deploy import router_call
 from weave_cli.deploy import status as operation_status
-from weave_cli.deploy.launch_options import Component, LaunchOptions, make_daemon
+from weave_cli.deploy.launch_options import Component, LaunchOptions, make_daemon, make_launch_options
 from weave_cli.net.addresses import parse_cidr
 
 Output = pytest.CaptureFixture[str]
@@ -73,7 +73,7 @@ def launched(monkeypatch: pytest.MonkeyPatch) -> Launched:
 def test_options_are_accepted_in_both_spellings_and_after_peers(launched: Launched) -> None:
     words = "launch --nickname=a host2 --port 7000 --no-dns host3:99 --ipalloc-range= --log-level debug"
     assert root.run(words.split()) == 0
-    assert launched.options == LaunchOptions(
+    assert launched.options == make_launch_options(
         peers=("host2", "host3:99"),
         nickname="a",
         port=7000,
@@ -91,8 +91,8 @@ def test_launch_accepts_options_of_router_plugin_and_proxy(launched: Launched) -
     assert (launched.options.listen, launched.options.tls) == (("tcp://0.0.0.0:1", "unix:///p"), True)
     assert launched.arguments("plugin") == ("--no-multicast-route",)
     assert launched.arguments("proxy") == (
-        "--hostname-match=a.*",
         "--no-multicast-route",
+        "--hostname-match=a.*",
         "--rewrite-inspect",
     )
 
@@ -128,19 +128,19 @@ def test_init_peer_count_equals_ipalloc_init_consensus(
     launched: Launched, words: list[str], first_ring: str | None
 ) -> None:
     assert root.run(["launch", *words]) == 0
-    assert launched.options.ipalloc_init == first_ring
+    assert launched.options.get("--ipalloc-init") == first_ring
 
 
 def test_password_and_trusted_subnets_reach_the_router_options(launched: Launched) -> None:
     words = "--password-file=/root/p --trusted-subnets=10.1.2.3/8,192.168.0.0/16 --min-protocol-version=2"
     assert root.run(["launch", *words.split()]) == 0
-    assert launched.options == LaunchOptions(
+    assert launched.options == make_launch_options(
         password_file=("/root/p",),
         trusted_subnets="10.0.0.0/8,192.168.0.0/16",
         min_protocol_version=2,
     )
     assert root.run(["launch", "-password", "wEaVe"]) == 0
-    assert launched.options == LaunchOptions(password="wEaVe")
+    assert launched.options == make_launch_options(password="wEaVe")
     assert "wEaVe" not in repr(launched.options)
 
 
@@ -162,14 +162,14 @@ def test_old_options_without_effect_are_accepted_with_a_warning(
     launched: Launched, capsys: Output, words: str, says: str
 ) -> None:
     assert root.run(words.split()) == 0
-    assert launched.options in (LaunchOptions(), LaunchOptions(peers=("host2",)))
+    assert launched.options in (make_launch_options(), make_launch_options(peers=("host2",)))
     assert capsys.readouterr().err.startswith(says)
 
 
 def test_addresses_of_the_router_are_checked_and_completed(launched: Launched, capsys: Output) -> None:
     words = "--host=10.0.0.1 --dns-listen-address :5353 --metrics-addr=10.0.0.1:9100 --dns-ttl 10 --mtu=1300"
     assert root.run(["launch", *words.split()]) == 0
-    assert launched.options == LaunchOptions(
+    assert launched.options == make_launch_options(
         host="10.0.0.1",
         mtu=1300,
         dns_listen_address="0.0.0.0:5353",
@@ -183,7 +183,7 @@ def test_addresses_of_the_router_are_checked_and_completed(launched: Launched, c
 
 def test_old_option_names_work_with_a_warning(launched: Launched, capsys: Output) -> None:
     assert root.run("launch 10.2.1.1/24 -iprange 10.2.0.0/16 --nodiscovery -nickname=a host2".split()) == 0
-    assert launched.options == LaunchOptions(
+    assert launched.options == make_launch_options(
         peers=("host2",), ipalloc_range="10.2.0.0/16", no_discovery=True, nickname="a"
     )
     assert [line.partition(":")[0] for line in capsys.readouterr().err.splitlines()] == ["WARNING"] * 4

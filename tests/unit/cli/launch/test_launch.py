@@ -17,7 +17,7 @@ from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import launch, stop, supervisors
 from weave_cli.deploy import preflight, services
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.launch_options import LaunchOptions, make_launch_options
 from weave_cli.deploy.own_containers import AlreadyRunning, NameTaken, Restarting
 from weave_cli.host.system.listeners import UNSEEN_OWNER
 
@@ -68,7 +68,7 @@ def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
 
 def _launch(engine: FakeEngine, settings: Settings, options: LaunchOptions | None = None) -> FakeReporter:
     reporter = FakeReporter()
-    launch.launch(engine.client, settings, options or LaunchOptions(), reporter)
+    launch.launch(engine.client, settings, options or make_launch_options(), reporter)
     return reporter
 
 
@@ -107,7 +107,7 @@ def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, sett
     before = dict(engine.containers)
     reporter = FakeReporter()
     with pytest.raises(AlreadyRunning, match="weave is already running") as caught:
-        launch.launch(engine.client, settings, LaunchOptions(log_level="debug"), reporter)
+        launch.launch(engine.client, settings, make_launch_options(log_level="debug"), reporter)
     assert reporter.notices == []  # of the plugin, there is nothing to say then
     assert caught.value.exit_status == 1
     assert engine.containers == before
@@ -155,7 +155,7 @@ def test_foreign_network_is_accepted_without_default_network(
 ) -> None:
     engine.add_network("weave", "bridge")
     engine.add_network("other", "weavemesh")
-    _launch(engine, settings, LaunchOptions(mesh_network_name=name))
+    _launch(engine, settings, make_launch_options(mesh_network_name=name))
     assert list(engine.containers) == ["weave", "weaveplugin"]
 
 
@@ -166,7 +166,7 @@ def test_running_plugin_is_left_alone_and_other_options_reported(
     assert _launch(engine, settings).notices == []
     assert engine.calls == ["create weave", "start weave"]
     del engine.containers["weave"]
-    reporter = _launch(engine, settings, LaunchOptions(no_multicast_route=True))
+    reporter = _launch(engine, settings, make_launch_options(no_multicast_route=True))
     assert "other options" in reporter.notices[0]
     assert engine.calls == ["create weave", "start weave"] * 2
 
@@ -220,7 +220,9 @@ def test_router_timeout_is_an_error(
 def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
     api.answers.clear()
     engine.on_start = None
-    container_id = launch.launch(engine.client, settings, LaunchOptions(), FakeReporter(), "plugin")["plugin"]
+    container_id = launch.launch(engine.client, settings, make_launch_options(), FakeReporter(), "plugin")[
+        "plugin"
+    ]
     assert container_id == engine.containers["weaveplugin"].id
 
 
@@ -243,9 +245,11 @@ def test_plugin_starts_without_address_allocation(
 def test_launch_plugin_returns_the_id_of_a_running_plugin(engine: FakeEngine, settings: Settings) -> None:
     made = engine.add_ours("weaveplugin", command=["python", "-m", "weave_cli.plugin"])
     reporter = FakeReporter()
-    assert launch.launch(engine.client, settings, LaunchOptions(), reporter, "plugin")["plugin"] == made.id
+    assert (
+        launch.launch(engine.client, settings, make_launch_options(), reporter, "plugin")["plugin"] == made.id
+    )
     assert reporter.notices == []
-    others = LaunchOptions(mesh_network_name="mesh")
+    others = make_launch_options(mesh_network_name="mesh")
     assert launch.launch(engine.client, settings, others, reporter, "plugin")["plugin"] == made.id
     assert reporter.codes == [NoticeCode.OTHER_OPTIONS]
 
@@ -278,7 +282,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
         launch.launch(
             engine.client,
             settings,
-            LaunchOptions(password_file=(str(file),)),
+            make_launch_options(password_file=(str(file),)),
             FakeReporter(),
         )
     assert engine.calls == []
@@ -286,7 +290,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
 
 def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
     reporter = FakeReporter()
-    options = LaunchOptions(trusted_subnets="10.0.0.0/8")
+    options = make_launch_options(trusted_subnets="10.0.0.0/8")
     launch.launch(engine.client, settings, options, reporter, "router")
     assert reporter.notices == ["WARNING: --trusted-subnets has no effect without a password."]
     assert "--trusted-subnets=10.0.0.0/8" in engine.containers["weave"].command
@@ -295,8 +299,8 @@ def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, sett
 def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Settings) -> None:
     elsewhere = replace(settings, docker_bridge="no-such-device")
     with pytest.raises(UsageError, match="no-such-device"):
-        launch.launch(engine.client, elsewhere, LaunchOptions(), FakeReporter(), "router")
-    launch.launch(engine.client, elsewhere, LaunchOptions(no_dns=True), FakeReporter(), "router")
+        launch.launch(engine.client, elsewhere, make_launch_options(), FakeReporter(), "router")
+    launch.launch(engine.client, elsewhere, make_launch_options(no_dns=True), FakeReporter(), "router")
     assert "weave" in engine.containers
 
 
@@ -306,7 +310,7 @@ def test_missing_image_is_built_first(
     monkeypatch.setattr(supervisors, "find_image", lambda _: "stale")
     monkeypatch.setattr(supervisors, "restore_image", lambda _: False)
     monkeypatch.setattr(supervisors, "build_image", lambda *_: engine.calls.append("build"))
-    launch.launch(engine.client, settings, LaunchOptions(), FakeReporter(), "router")
+    launch.launch(engine.client, settings, make_launch_options(), FakeReporter(), "router")
     assert engine.calls[0] == "build"
 
 
@@ -357,36 +361,10 @@ def test_plugin_of_an_earlier_release_may_change_the_new_router(
     assert "--http-changes=root" in engine.containers["weave"].command
 
 
-@pytest.mark.parametrize(
-    ("log", "refusal"),
-    [
-        ("I|E no such range|E choose another", ("no such range", "choose another")),
-        (
-            "I|E no such range|E choose another|weave.service: Failed|I|E no such",
-            ("no such range", "choose another"),
-        ),
-        ("I|E no advice", ("no advice", "")),
-        ("I|E reason|E one|E two", ("reason", "one\ntwo")),
-        ("I|I", None),
-        ("E one|E two|Traceback (most recent call last):|  File", None),
-        ("", None),
-    ],
-)
-def test_reason_of_a_router_that_refuses_to_start_is_found(log: str, refusal: tuple[str, str] | None) -> None:
-    moment = "2026/12/20 21:21:49.380032"
-    lines = [
-        line.replace("E ", f"FATA: {moment} ", 1)
-        if line.startswith("E ")
-        else line.replace("I", f"INFO: {moment} x")
-        for line in log.split("|")
-    ]
-    assert supervisors.find_refusal(lines) == refusal
-
-
 def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, settings)
     with pytest.raises(AlreadyRunning) as caught:
-        launch.launch(engine.client, settings, LaunchOptions(peers=("a", "b:7")), FakeReporter())
+        launch.launch(engine.client, settings, make_launch_options(peers=("a", "b:7")), FakeReporter())
     assert "'weave connect a b:7'" in str(caught.value.hint)
 
 
@@ -409,7 +387,7 @@ def test_mistyped_peer_starts_nothing(
 ) -> None:
     _fail_lookups(monkeypatch, socket.EAI_NONAME)
     with pytest.raises(UsageError, match=says):
-        launch.launch(engine.client, settings, LaunchOptions(peers=(peer,)), FakeReporter(), "router")
+        launch.launch(engine.client, settings, make_launch_options(peers=(peer,)), FakeReporter(), "router")
     assert engine.calls == []
 
 
@@ -421,5 +399,5 @@ def test_name_that_the_router_may_resolve_is_left_to_it(
 ) -> None:
     _fail_lookups(monkeypatch, errno)
     settings = replace(settings, router_arguments=arguments)
-    launch.launch(engine.client, settings, LaunchOptions(peers=("host2",)), FakeReporter(), "router")
+    launch.launch(engine.client, settings, make_launch_options(peers=("host2",)), FakeReporter(), "router")
     assert "start weave" in engine.calls

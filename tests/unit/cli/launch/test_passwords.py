@@ -14,7 +14,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.passwords import choose_password, read_passwords_elsewhere
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.launch_options import make_launch_options
 
 NOTHING = read_settings({})
 FROM_ENVIRONMENT = read_settings({"WEAVE_PASSWORD": "outer"})
@@ -42,32 +42,37 @@ def file(tmp_path: Path) -> str:
     ],
 )
 def test_most_explicit_word_counts(settings: Settings, word: str | None, password: bytes | None) -> None:
-    assert choose_password(LaunchOptions(password=word), settings, FakeReporter()) == password
+    assert choose_password(make_launch_options(password=word), settings, FakeReporter()) == password
 
 
 def test_file_counts_before_the_environment(file: str) -> None:
     assert (
-        choose_password(LaunchOptions(password_file=(file,)), FROM_ENVIRONMENT, FakeReporter())
+        choose_password(make_launch_options(password_file=(file,)), FROM_ENVIRONMENT, FakeReporter())
         == b"from file"
     )
 
 
 def test_two_passwords_at_once_are_refused(file: str) -> None:
     with pytest.raises(UsageError, match="contradict each other"):
-        choose_password(LaunchOptions(password_file=(file,), password="x"), NOTHING, FakeReporter())
+        choose_password(make_launch_options(password_file=(file,), password="x"), NOTHING, FakeReporter())
 
 
 def test_standard_input_is_a_file_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(b"from a pipe\n")))
-    assert choose_password(LaunchOptions(password_file=("-",)), NOTHING, FakeReporter()) == b"from a pipe"
+    assert (
+        choose_password(make_launch_options(password_file=("-",)), NOTHING, FakeReporter()) == b"from a pipe"
+    )
     with pytest.raises(UsageError, match="standard input is empty"):
-        choose_password(LaunchOptions(password_file=("-",)), NOTHING, FakeReporter())
+        choose_password(make_launch_options(password_file=("-",)), NOTHING, FakeReporter())
 
 
 def test_a_password_with_hidden_bytes_is_kept_and_reported(file: str) -> None:
     reporter = FakeReporter()
     Path(file).write_bytes(b"\xef\xbb\xbfs3cret\n")
-    assert choose_password(LaunchOptions(password_file=(file,)), NOTHING, reporter) == b"\xef\xbb\xbfs3cret"
+    assert (
+        choose_password(make_launch_options(password_file=(file,)), NOTHING, reporter)
+        == b"\xef\xbb\xbfs3cret"
+    )
     (notice,) = reporter.notices
     assert notice.startswith(f"password file {file} begins with a byte-order mark. Every byte counts")
     assert "s3cret" not in notice
@@ -77,10 +82,10 @@ def test_a_password_with_hidden_bytes_is_kept_and_reported(file: str) -> None:
 def test_the_advice_writes_a_clean_file(file: str) -> None:
     reporter = FakeReporter()
     Path(file).write_bytes(b"word \n")
-    choose_password(LaunchOptions(password_file=(file,)), NOTHING, reporter)
+    choose_password(make_launch_options(password_file=(file,)), NOTHING, reporter)
     command = reporter.notices[0].rpartition("in bash: ")[2]
     subprocess.run(["bash", "-c", command], input=b" word \n", check=True)
-    assert choose_password(LaunchOptions(password_file=(file,)), NOTHING, reporter) == b"word"
+    assert choose_password(make_launch_options(password_file=(file,)), NOTHING, reporter) == b"word"
     assert len(reporter.notices) == 1
 
 
@@ -92,13 +97,13 @@ def write(path: Path, password: bytes) -> str:
 
 def test_the_second_file_has_the_old_password(file: str, tmp_path: Path) -> None:
     new, reporter = write(tmp_path / "new", b"new\n"), FakeReporter()
-    content = choose_password(LaunchOptions(password_file=(new, file)), NOTHING, reporter)
+    content = choose_password(make_launch_options(password_file=(new, file)), NOTHING, reporter)
     assert content is not None
     assert split_passwords(content) == (b"new\n", b"from file")
     assert reporter.notices[0].startswith(f"password file {new} ends with empty lines")
     written = write(tmp_path / "router's", content)
     assert split_passwords(read_password_file(written)) == (b"new\n", b"from file")
-    assert choose_password(LaunchOptions(password_file=(file, file)), NOTHING, reporter) == b"from file"
+    assert choose_password(make_launch_options(password_file=(file, file)), NOTHING, reporter) == b"from file"
 
 
 def test_two_passwords_reach_another_machine(
@@ -106,11 +111,11 @@ def test_two_passwords_reach_another_machine(
 ) -> None:
     sent = read_passwords_elsewhere([write(tmp_path / "new", b"new"), file])
     monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(sent)))
-    content = choose_password(LaunchOptions(password_file=("-",)), NOTHING, FakeReporter())
+    content = choose_password(make_launch_options(password_file=("-",)), NOTHING, FakeReporter())
     assert content is not None
     assert split_passwords(content) == (b"new", b"from file")
 
 
 def test_three_passwords_are_refused(file: str) -> None:
     with pytest.raises(UsageError, match="given 3 times, but a host has two passwords at most"):
-        choose_password(LaunchOptions(password_file=(file,) * 3), NOTHING, FakeReporter())
+        choose_password(make_launch_options(password_file=(file,) * 3), NOTHING, FakeReporter())

@@ -19,7 +19,7 @@ from weave_cli.cli.launch import stop_commands as stop
 from weave_cli.cli.launch.stop import plan_stop_proxy
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import preflight, proxy_beacon
-from weave_cli.deploy.launch_options import LaunchOptions, make_daemon
+from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_launch_options
 from weave_cli.deploy.own_containers import AlreadyRunning, NameTaken
 from weave_cli.deploy.specs import make_proxy_spec
 from weave_cli.engine.client import Docker
@@ -45,7 +45,9 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
 
 def _launch(engine: FakeEngine, options: LaunchOptions | None = None, **variables: str) -> FakeReporter:
     reporter = FakeReporter()
-    launch.launch(engine.client, read_settings(variables), options or LaunchOptions(), reporter, "proxy")
+    launch.launch(
+        engine.client, read_settings(variables), options or make_launch_options(), reporter, "proxy"
+    )
     return reporter
 
 
@@ -64,7 +66,7 @@ def _words(engine: FakeEngine) -> tuple[str, ...]:
 def test_it_listens_as_the_user_reaches_docker(
     engine: FakeEngine, variables: dict[str, str], place: str
 ) -> None:
-    _launch(engine, LaunchOptions(), **variables)
+    _launch(engine, make_launch_options(), **variables)
 
     assert engine.calls == ["create weaveproxy", "start weaveproxy"]
     assert f"-H={place}" in _words(engine)
@@ -73,7 +75,7 @@ def test_it_listens_as_the_user_reaches_docker(
 @pytest.mark.parametrize("place", ["unix://weave.sock", "http://a:1", "tcp://0.0.0.0", "tcp://h:0", "x"])
 def test_wrong_places_are_refused_before_anything_is_made(engine: FakeEngine, place: str) -> None:
     with pytest.raises(UsageError, match=f"cannot listen on {place}"):
-        _launch(engine, LaunchOptions(listen=(place,)))
+        _launch(engine, make_launch_options(listen=(place,)))
 
     assert engine.calls == []
 
@@ -84,7 +86,7 @@ def test_port_of_another_program_is_refused_with_its_name(
     monkeypatch.setattr(preflight, "find_listener", lambda *_: "nginx (pid 7)")
 
     with pytest.raises(HostError, match=r"0\.0\.0\.0:80/tcp for the proxy: in use by nginx \(pid 7\)"):
-        _launch(engine, LaunchOptions(listen=("tcp://:80",)))
+        _launch(engine, make_launch_options(listen=("tcp://:80",)))
 
     assert engine.calls == []
 
@@ -129,14 +131,14 @@ def test_stop_warns_if_docker_host_points_to_the_proxy(
 def test_selinux_lets_containers_execute_the_waiting_program() -> None:
     """Docker labels a named volume by itself only if its mount has no mode."""
     settings = read_settings({})
-    spec = make_proxy_spec(make_daemon("proxy", LaunchOptions(), settings), settings, "/d.sock")
+    spec = make_proxy_spec(make_daemon("proxy", make_launch_options(), settings), settings, "/d.sock")
     assert "weavewait:/weave/wait:rw,z" in map(str, spec.mounts)
 
 
 def test_options_reach_the_program(engine: FakeEngine, tmp_path: Path) -> None:
     for name in ("ca", "cert", "key"):
         (tmp_path / f"{name}.pem").touch()
-    options = LaunchOptions(
+    options = make_launch_options(
         listen=("tcp://0.0.0.0:12375",), without_dns=True, tlsverify=True, hostname_from_label="a b"
     )
     settings = read_settings(

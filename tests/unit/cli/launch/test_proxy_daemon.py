@@ -18,7 +18,7 @@ from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.proxy import choose_tls, find_usual_places
 from weave_cli.cli.launch.proxy_daemon import DaemonApi, interpret, read_daemon
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.launch_options import make_launch_options
 from weave_cli.host.system.socket_server import Server, find_server
 
 _PLAIN, _ANYBODY, _VERIFIED = (False, False), (True, False), (True, True)
@@ -158,7 +158,7 @@ def test_options_replace_what_docker_does(tmp_path: Path) -> None:
             assert docker is not None, "nobody should ask"
             return docker
 
-        return choose_tls(LaunchOptions(**options), settings, read=read)
+        return choose_tls(make_launch_options(**options), settings, read=read)
 
     assert choose(no_detect_tls=True) == {}
     assert choose(tls=True) == anybody
@@ -175,7 +175,7 @@ def test_certificates_alone_do_not_make_it_less_strict_than_docker(tmp_path: Pat
     docker = DaemonApi(has_tls=True, verifies=True, files=files, addresses=())
 
     chosen = choose_tls(
-        LaunchOptions(tlscert=files["tlscert"], tlskey=files["tlskey"]),
+        make_launch_options(tlscert=files["tlscert"], tlskey=files["tlskey"]),
         settings,
         read=lambda _: docker,
     )
@@ -187,7 +187,7 @@ def test_tls_fails_without_files(tmp_path: Path) -> None:
     settings = read_settings({"DOCKER_CERT_PATH": str(tmp_path)})
 
     with pytest.raises(UsageError, match=r"no file .*/cert\.pem"):
-        choose_tls(LaunchOptions(tlsverify=True), settings)
+        choose_tls(make_launch_options(tlsverify=True), settings)
 
 
 @pytest.mark.parametrize(

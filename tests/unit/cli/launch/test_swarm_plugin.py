@@ -13,7 +13,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import launch as operation
 from weave_cli.cli.launch import stop, swarm_plugin
 from weave_cli.cli.launch.stop import plan_stop_plugin
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.launch_options import make_launch_options
 from weave_cli.deploy.own_containers import NameTaken
 from weave_cli.engine import lookup
 
@@ -39,7 +39,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
 def launch(engine: FakeEngine, settings: Settings, log_level: str | None = None) -> list[str]:
     """What the engine was asked to do."""
     before = len(engine.calls)
-    options = LaunchOptions(log_level=log_level)
+    options = make_launch_options(log_level=log_level)
     operation.launch_managed_plugin(engine.client, settings, options, FakeReporter())
     return [call for call in engine.calls[before:] if "nameless" not in call]
 

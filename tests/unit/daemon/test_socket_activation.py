@@ -12,8 +12,8 @@ import pytest
 
 _PROGRAM = """
 import sys
-from weave_cli.daemon.socket_activation import take_handed_sockets
-taken = take_handed_sockets()
+from weave_cli.daemon.socket_keeper import take_systemd_sockets
+taken = take_systemd_sockets()
 for path, handed in taken.items():
     print(path)
     connection, _ = handed.accept()

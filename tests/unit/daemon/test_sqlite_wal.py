@@ -73,7 +73,7 @@ def test_database_without_room_for_the_log_works(tmp_path: Path) -> None:
 
 
 def test_little_room_is_left_for_the_database(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.daemon.sqlite_wal._ROOM_BYTES", 1 << 62)
+    monkeypatch.setattr("weave_cli.daemon.sqlite_wal._MIN_FREE_BYTES", 1 << 62)
     path = tmp_path / "some.db"
     database = opened(path)
     reserve_log(database, path)

@@ -1,0 +1,96 @@
+"""Declares the options of the daemons. No I/O.
+
+An option is a field of a daemon's options class, created by `option` or `switch`. Everything else is derived
+from that field: the daemon's argparse parser (here), the click option of `weave launch`
+(cli/launch/options.py), and the argument that launch passes to the daemon (deploy/launch_options.py).
+
+Containers and systemd units keep their arguments across upgrades, so never remove or rename a flag.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, fields
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from weave_cli.base.names import LOG_LEVELS
+
+if TYPE_CHECKING:
+    from argparse import ArgumentParser
+
+
+class Option(NamedTuple):
+    """The declaration of a command-line option."""
+
+    flag: str
+    help: str
+    metavar: str | None = None
+    is_switch: bool = False
+    parse: Callable[[str], object] = str
+    """Converts the argument for the daemon; raises UsageError."""
+    normalize: Callable[[str], str | None] | None = None
+    """Validates the argument in `weave launch`, and returns the text to pass on, or None to omit the option.
+    Without it, launch validates with `parse` and passes the text unchanged."""
+    limits: tuple[int, int | None] | None = None
+    """Makes the value an integer, with the minimum and maximum that `weave launch` accepts."""
+    choices: Sequence[str] | None = None
+    repeatable: bool = False
+    """The value is a tuple. For internal options only."""
+    aliases: tuple[str, ...] = ()
+    """Former flags that the daemon still accepts."""
+    visibility: Literal["public", "hidden", "internal"] = "public"
+    """hidden: not in the help of `weave launch`; internal: only the daemon accepts it."""
+
+
+def option(flag: str, metavar: str | None, help: str, *, default: object = None, **details: Any) -> Any:  # noqa: A002
+    """Declare an option that takes a value. details: further attributes of `Option`."""
+    return field(default=default, metadata={"option": Option(flag, help, metavar, **details)})
+
+
+def switch(flag: str, help: str, *, default: bool = False, **details: Any) -> Any:  # noqa: A002
+    """Declare an option without a value, which sets the field to the opposite of `default`."""
+    return field(default=default, metadata={"option": Option(flag, help, is_switch=True, **details)})
+
+
+def multicast_switch() -> Any:
+    """Declare --no-multicast-route, which the plugin and the proxy share."""
+    return switch("--no-multicast-route", "Do not add a multicast route to containers", default=True)
+
+
+@dataclass(frozen=True, kw_only=True)
+class DaemonOptions:
+    """The options that all daemons have."""
+
+    log_level: str = option(
+        "--log-level", None, "Log level of the daemons (default info)", default="info", choices=LOG_LEVELS
+    )
+
+
+def list_launch_options(options_class: type[DaemonOptions]) -> list[Option]:
+    """Return the options that `weave launch` accepts for a daemon, in the order of their declaration."""
+    declared = (item.metadata["option"] for item in fields(options_class) if item.metadata)
+    return [declaration for declaration in declared if declaration.visibility != "internal"]
+
+
+def parse_arguments(
+    parser: ArgumentParser, options_class: type[DaemonOptions], arguments: Sequence[str]
+) -> dict[str, Any]:
+    """Add the declared options to `parser`, and return the values of those given, by field name."""
+    from argparse import SUPPRESS  # imported late: the CLI uses this module without argparse
+
+    for item in fields(options_class):
+        if (declaration := item.metadata.get("option")) is None:
+            continue
+        if declaration.is_switch:
+            details: dict[str, Any] = {"action": "store_false" if item.default else "store_true"}
+        else:
+            details = {
+                "action": "append" if declaration.repeatable else "store",
+                "type": int if declaration.limits else declaration.parse,
+                "choices": declaration.choices,
+                "metavar": declaration.metavar,
+            }
+        flags, help_text = (declaration.flag, *declaration.aliases), declaration.help.replace("%", "%%")
+        parser.add_argument(*flags, dest=item.name, default=SUPPRESS, help=help_text, **details)
+    values = vars(parser.parse_intermixed_args(list(arguments)))
+    return {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}

@@ -1,0 +1,47 @@
+"""Declares the plugin's options."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from weave_cli.base import names
+from weave_cli.daemon.options import DaemonOptions, multicast_switch, option, switch
+
+
+@dataclass(frozen=True, kw_only=True)
+class PluginOptions(DaemonOptions):
+    """The plugin's command line. An empty string disables the network or socket."""
+
+    mesh_network_name: str = option(
+        "--mesh-network-name",
+        "NAME",
+        "Docker network to create; empty: none (default weave)",
+        default=names.MESH_NETWORK,
+    )
+    wants_multicast_route: bool = multicast_switch()
+    global_socket: str = option(
+        "--socket",
+        "PATH",
+        "Socket of the driver for multi-host networks; empty: none",
+        default=f"{names.PLUGIN_SOCKET_DIRECTORY}/{names.GLOBAL_DRIVER}.sock",
+        visibility="internal",
+    )
+    mesh_socket: str = option(
+        "--meshsocket",
+        "PATH",
+        "Socket of the driver for the default network; empty: none",
+        default=f"{names.PLUGIN_SOCKET_DIRECTORY}/{names.MESH_DRIVER}.sock",
+        visibility="internal",
+    )
+    swarm_socket: str = ""
+    managed: bool = switch(
+        "--managed", "Run as a managed plugin that serves only swarm networks", visibility="internal"
+    )
+    http_address: str = option("--http-addr", "IP:PORT", "The router's HTTP API", visibility="internal")
+    journal: str = option(
+        "--journal",
+        "PATH",
+        "Database that survives restarts",
+        default=f"{names.STATE_DIRECTORY}/{names.PLUGIN_STATE}/plugin.db",
+        visibility="internal",
+    )

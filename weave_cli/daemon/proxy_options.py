@@ -1,0 +1,44 @@
+"""Declares the proxy's options."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from weave_cli.daemon.options import DaemonOptions, multicast_switch, option, switch
+
+
+@dataclass(frozen=True, kw_only=True)
+class RewritingOptions:
+    """How the proxy modifies containers."""
+
+    wants_multicast_route: bool = multicast_switch()
+    wants_dns: bool = switch("--without-dns", "Do not use weaveDNS in containers", default=True)
+    wants_default_ipalloc: bool = switch(
+        "--no-default-ipalloc", "Attach only containers with WEAVE_CIDR", default=True
+    )
+    rewrites_hosts: bool = switch(
+        "--no-rewrite-hosts", "Do not change /etc/hosts in containers", default=True
+    )
+    hostname_from_label: str | None = option(
+        "--hostname-from-label", "KEY", "Take hostnames of containers from this label"
+    )
+    hostname_match: str = option(
+        "--hostname-match", "REGEXP", "Part of the name or label to use (default (.*))", default="(.*)"
+    )
+    hostname_replacement: str = option(
+        "--hostname-replacement", "TEXT", "Hostname made from that part (default $1)", default="$1"
+    )
+    rewrites_inspect: bool = switch("--rewrite-inspect", "Show weave addresses in 'docker inspect'")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProxyOptions(RewritingOptions, DaemonOptions):
+    """The proxy's command line. `weave launch` derives the listeners and certificates from Docker's."""
+
+    listen: tuple[str, ...] = option(
+        "-H", "ADDRESS", "unix:///PATH or tcp://IP:PORT; required", repeatable=True, visibility="internal"
+    )
+    tlscert: str | None = option("--tlscert", "FILE", "TLS certificate for TCP ports", visibility="internal")
+    tlskey: str | None = option("--tlskey", "FILE", "TLS key for TCP ports", visibility="internal")
+    tlscacert: str | None = option("--tlscacert", "FILE", "CA that verifies clients", visibility="internal")
+    http_address: str = option("--http-addr", "IP:PORT", "The router's HTTP API", visibility="internal")

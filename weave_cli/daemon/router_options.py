@@ -1,0 +1,245 @@
+"""Declares the router's options. router/options.py applies the defaults that depend on other options."""
+
+# ruff: noqa: RUF009  (`option` and `switch` return fields, not defaults)
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+
+from weave_cli.base.control_socket import TcpChanges
+from weave_cli.base.errors import UsageError
+from weave_cli.base.host_port import parse_host_port, split_host_port
+from weave_cli.base.names import (
+    DEFAULT_DOMAIN,
+    DOCKER_BRIDGE,
+    HTTP_ADDRESS,
+    MESH_PORT,
+    STATE_DIRECTORY,
+    PeerName,
+    format_peer_name,
+    parse_peer_name,
+)
+from weave_cli.daemon.options import DaemonOptions, option, switch
+from weave_cli.net.addresses import (
+    Cidr,
+    Cidr6,
+    format_address,
+    normalize_ip,
+    parse_address,
+    parse_subnet,
+    parse_trusted_subnets,
+)
+from weave_cli.net.ipam_init import IpamInit, parse_ipam_init
+from weave_cli.net.ipv6 import parse_subnet6
+
+
+def _parse_name(text: str) -> PeerName | None:
+    name = parse_peer_name(text) if text else None
+    if name == 0:
+        raise UsageError(f"invalid peer name: {text}", hint="00:00:00:00:00:00 is reserved.")
+    return name
+
+
+def parse_endpoint(text: str) -> tuple[str, int]:
+    """Parse IP:PORT. Raises UsageError if either is missing."""
+    with suppress(UsageError):
+        host, port = parse_host_port(text)
+        if host:
+            return host, port
+    raise UsageError(f"invalid address: {text}, should be ip:port")
+
+
+def _parse_listener(text: str) -> str:
+    parse_endpoint(text)
+    return text
+
+
+def _normalize_listener(text: str) -> str | None:
+    """Accept IP:PORT. As in Weave Net, an empty IP means all addresses."""
+    if not text:
+        return None
+    host, port = split_host_port(text)
+    if not (port.isascii() and port.isdigit() and 0 < int(port) < 65536):
+        raise UsageError(f"invalid address: {text!r}", hint="Example: 10.0.0.1:53.")
+    return f"{format_address(parse_address(host or '0.0.0.0'))}:{port}"
+
+
+def _normalize_domain(text: str) -> str:
+    """Reject an empty domain, such as that of an unset variable: weaveDNS would answer for all names."""
+    if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?", text, re.ASCII):
+        raise UsageError(f"invalid domain: {text!r}", hint="Example: weave.local.")
+    return text
+
+
+#: How to parse the kinds of values that several options have.
+_SUBNET = {
+    "parse": lambda text: parse_subnet(text) if text else None,
+    "normalize": lambda text: text and str(parse_subnet(text)),
+}
+_SUBNETS = {
+    "default": (),
+    "parse": parse_trusted_subnets,
+    "normalize": lambda text: ",".join(map(str, parse_trusted_subnets(text))) or None,
+}
+_LISTENER = {"parse": lambda text: _parse_listener(text) if text else None, "normalize": _normalize_listener}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options(DaemonOptions):
+    """The router's command line."""
+
+    peers: tuple[str, ...]
+    is_range_given: bool
+    """If False, the default range applies, unless this host already shares another one with its peers."""
+
+    nickname: str = option("--nickname", "NAME", "Display name of this host (default: its hostname)")
+    name: PeerName | None = option(
+        "--name",
+        "MAC",
+        "Unique peer name (default: derived from the machine ID)",
+        parse=_parse_name,
+        normalize=lambda text: format_peer_name(parse_peer_name(text)),
+    )
+    discovery: bool = switch("--no-discovery", "Connect only to the given peers", default=True)
+    connection_limit: int = option(
+        "--conn-limit",
+        "N",
+        "Maximum number of connections; 0: no limit (default 200)",
+        default=200,
+        limits=(0, None),
+    )
+    lowest_protocol_version: int = option(
+        "--min-protocol-version",
+        "N",
+        "Lowest mesh protocol version to accept (default 1; with a password 2)",
+        limits=(1, 2),
+    )
+    dns_domain: str = option(
+        "--dns-domain",
+        "DOMAIN",
+        "Domain of weaveDNS (default weave.local)",
+        default=DEFAULT_DOMAIN,
+        parse=lambda text: text.removesuffix(".") + ".",
+        normalize=_normalize_domain,
+    )
+    dns_ttl: int = option(
+        "--dns-ttl", "SECONDS", "TTL of weaveDNS records (default 1)", default=1, limits=(0, 2**31 - 1)
+    )
+    metrics_address: str | None = option(
+        "--metrics-addr", "IP:PORT", "Additional address that serves only Prometheus metrics", **_LISTENER
+    )
+    address_range: Cidr | None = option(
+        "--ipalloc-range",
+        "CIDR",
+        "Address range, the same on all hosts; empty: no allocation (default 10.32.0.0/12)",
+        **_SUBNET,
+    )
+    default_subnet: Cidr | None = option(
+        "--ipalloc-default-subnet",
+        "CIDR",
+        "Default subnet for containers (default: the whole range)",
+        **_SUBNET,
+    )
+    first_ring: IpamInit = option(
+        "--ipalloc-init",
+        "HOW",
+        "How hosts first divide the range: consensus[=N], seed=NAME,... or observer (default consensus)",
+        normalize=lambda text: str(parse_ipam_init(text)) if text else None,
+    )
+    ipv6: bool = switch("--ipv6", "Also assign IPv6 addresses to containers")
+    ipv6_subnet: Cidr6 | None = option(
+        "--ipv6-subnet",
+        "CIDR",
+        "IPv6 subnet, the same on all hosts; implies --ipv6 (default: a unique local /64)",
+        parse=parse_subnet6,
+        normalize=lambda text: str(parse_subnet6(text)),
+    )
+    init_peer_count: int | None = option(
+        "--init-peer-count",
+        "N",
+        "Initial number of hosts; same as --ipalloc-init consensus=N",
+        limits=(0, None),
+    )
+    resumes: bool = switch("--resume", "Connect to the same peers as before the last stop")
+    wants_dns: bool = switch("--no-dns", "Disable weaveDNS", default=True)
+    dns_listen: tuple[str, int] | None = option(
+        "--dns-listen-address",
+        "IP:PORT",
+        "Address on which weaveDNS listens (default: port 53 on Docker's bridge)",
+        normalize=_normalize_listener,
+    )
+    dns_allow_recursion: tuple[Cidr, ...] = option(
+        "--dns-allow-recursion",
+        "CIDR,...",
+        "With --dns-listen-address, resolve external names for these clients (default: only this host)",
+        **_SUBNETS,
+    )
+    host: str | None = option(
+        "--host",
+        "IP",
+        "Address of this host to use for connections with peers (default: all)",
+        parse=lambda text: text or None,
+        normalize=lambda text: normalize_ip(text) if text else None,
+    )
+    port: int = option("--port", "N", "TCP port (default $WEAVE_PORT)", default=MESH_PORT, limits=(1, 65534))
+    trusted_subnets: tuple[Cidr, ...] = option(
+        "--trusted-subnets",
+        "CIDR,...",
+        "Do not encrypt between hosts in these subnets; set it on both",
+        **_SUBNETS,
+    )
+
+    # Options of Weave Net 2. Variables are preferred, because other commands need these settings as well.
+    mtu: int | None = option("--mtu", None, "Same as WEAVE_MTU", limits=(576, 65535), visibility="hidden")
+    wants_fastdp: bool = switch("--no-fastdp", "Same as WEAVE_NO_FASTDP", default=True, visibility="hidden")
+    status_address: str | None = option(
+        "--status-addr", None, "Same as WEAVE_STATUS_ADDR", visibility="hidden", **_LISTENER
+    )
+
+    password_file: str | None = option(
+        "--password-file", "FILE", "File with the password (mode 0600)", visibility="internal"
+    )
+    dns_follows_bridge: bool = switch(
+        "--dns-follows-bridge",
+        "Listen for DNS on the current address of Docker's bridge, as soon as it has one",
+        aliases=("--dns-address-may-come",),  # in units of 0.1.0
+        visibility="internal",
+    )
+    resolv_conf: str = option(
+        "--resolv-conf", "FILE", "Upstream resolvers", default="/etc/resolv.conf", visibility="internal"
+    )
+    follows_host_names: bool = switch(
+        "--follow-host-names", "Sync /etc/hosts and /etc/resolv.conf with the host's", visibility="internal"
+    )
+    http_address: str = option(
+        "--http-addr",
+        "IP:PORT",
+        "Address of the HTTP API",
+        default=HTTP_ADDRESS,
+        parse=_parse_listener,
+        visibility="internal",
+    )
+    control_sockets: tuple[str, ...] = option(
+        "--control-socket",
+        "PATH",
+        "Unix socket of the API",
+        default=(),
+        repeatable=True,
+        visibility="internal",
+    )
+    http_changes: TcpChanges | None = option(
+        "--http-changes",
+        None,
+        "Who may make changes over TCP (default: root, or nobody if there is a control socket)",
+        parse=TcpChanges,
+        choices=tuple(TcpChanges),
+        visibility="internal",
+    )
+    docker_bridge: str = option(
+        "--docker-bridge", "NAME", "Docker's default bridge", default=DOCKER_BRIDGE, visibility="internal"
+    )
+    state_directory: str = option(
+        "--state-dir", "PATH", "Directory of the database", default=STATE_DIRECTORY, visibility="internal"
+    )
