@@ -9,11 +9,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from weave_cli.proxy.http.upstream import open_listener
-
 from weave_cli.net.proxy_listeners import Place
 from weave_cli.proxy.http.connection import ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
+from weave_cli.proxy.http.listening import open_listener
 from weave_cli.proxy.http.server import ProxyServer
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
