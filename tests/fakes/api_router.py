@@ -1,6 +1,6 @@
-"""A router without data path, DNS server and sockets: real mesh node, allocator, registry and services.
+"""A router without data path and DNS server, but with the real mesh node, allocator, registry and HTTP API.
 
-It has met one other peer, as the router had whose API was recorded (tests/vectors/http-samples.json).
+It is configured like the router whose API was recorded in tests/vectors/http-samples.json.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from weave_cli.net.networks import Network
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
+from weave_cli.router.dns.registry.kept_names import KeptNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.server import ApiServer
@@ -40,23 +41,23 @@ from weave_cli.router.reporting import ReportSources, make_report
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
-from weave_cli.router_api.rejoin_contract import Rejoined
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.responses import Rejoined
 
 US: Final = PeerName(0x7A0000000001)
 THEM: Final = PeerName(0x7A0000000002)
 _RANGE: Final = parse_cidr("10.32.0.0/12")
 _CONNECTION: Final = 1
 
-Ask = Callable[..., Coroutine[Any, Any, aiohttp.ClientResponse]]
+Request = Callable[..., Coroutine[Any, Any, aiohttp.ClientResponse]]
 
 
-async def _nobody_follows(_isolated_networks: frozenset[Network]) -> None:
+async def _ignore_networks(_isolated_networks: frozenset[Network]) -> None:
     """There is no data path."""
 
 
 class _Connections:
-    """What the report asks of the data path about connections."""
+    """The data path's connections, as far as the report needs them."""
 
     def attributes(self, conn_id: int) -> dict[str, Any]:
         return {"name": "vxlan", "mtu": 1450}
@@ -68,8 +69,8 @@ class _Connections:
         return {"vxlan": None, "sleeve": None}
 
 
-class _Plane:
-    """What the report asks of the data path."""
+class _Dataplane:
+    """The data path, as far as the report needs it."""
 
     macs = TapFdb()
     connections = _Connections()
@@ -86,7 +87,7 @@ class _DnsServer:
 
 @dataclass
 class Clock:
-    """Moves only when told to."""
+    """A clock that tests advance manually."""
 
     now: float = 1_795_479_981.0
 
@@ -95,7 +96,7 @@ class Clock:
 
 
 class ApiRouter:
-    """Plays the RouterService; `pump` does what the router's does, without messages."""
+    """Implements RouterService. `pump` works like the router's, but sends no messages."""
 
     instance = "4711"
     is_ready = True
@@ -109,7 +110,7 @@ class ApiRouter:
         self.dialled: list[str] = []
         self.has_left = False
         self.refusal: WeaveError | None = None
-        """What the host says to exposures."""
+        """The error that exposing an address fails with."""
         self.node = MeshNode(
             name=US,
             nickname="host1",
@@ -137,13 +138,22 @@ class ApiRouter:
         self.node.open_channel("IPallocation", self.allocator)
         self.node.open_channel("nameserver", self.registry)
         self.addresses = AllocatorService(self.allocator, self.clock, self.pump)
-        self.names = NameRecordService(self.registry, cast(Any, _DnsServer()), self.clock, self.pump)
+        self.names = NameRecordService(
+            self.registry,
+            cast(Any, _DnsServer()),
+            self.clock,
+            self.pump,
+            kept=KeptNames(self.store),
+            follower=None,
+            save_names=lambda entries: None,
+            remove_former=lambda *_: None,
+        )
         self.exposed: tuple[Exposure, ...] = ()
-        """What the host was asked to have on its bridge."""
+        """The addresses that the bridge should have."""
         self.ipv6_subnets = Ipv6Subnets()
         self.exposures = ExposureManager(self.store, self.want_exposures, self.pump)
-        self.exposures._is_recalled.set()  # there was no last run
-        self.isolated_networks = IsolatedNetworkManager(US, 6784, lambda: 1450, _nobody_follows)
+        self.exposures._is_recalled.set()  # there is no earlier run to restore
+        self.isolated_networks = IsolatedNetworkManager(US, 6784, lambda: 1450, _ignore_networks)
         channel = NetworkChannel(US, self.node)
         self.node.open_channel("networks", channel)
         self.networks = NetworkDirectory(
@@ -158,7 +168,7 @@ class ApiRouter:
         self.server = ApiServer(self, "127.0.0.1:0", changes=changes)
 
     def meet(self, topology: bytes, *, nickname: str = "host2") -> None:
-        """Connect with the other peer, which describes itself so."""
+        """Connect to the other peer and receive its topology gossip."""
         now = self.clock()
         features = Features(name=THEM, nickname=nickname, uid=17964041198233665175, conn_id=1, short_id=692)
         self.node.add_connection(
@@ -169,7 +179,7 @@ class ApiRouter:
         self.pump()
 
     async def start(self) -> str:
-        """The URL to ask at."""
+        """Start the API and return its base URL."""
         await self.server.start()
         return f"http://127.0.0.1:{self.server.port}"
 
@@ -180,7 +190,7 @@ class ApiRouter:
     def pump(self) -> None:
         self.store.commit()
         self.addresses.deliver()
-        # The node collects what happens for a moment before it acts; here moments are over at once.
+        # The node batches changes briefly before it acts; run those timers immediately.
         while (wake := self.node.next_wake()) < self.clock() + 1:
             self.node.on_wake(wake)
         while event := self.node.next_event():
@@ -192,7 +202,7 @@ class ApiRouter:
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[dict[str, Any]]:
         if want != "facts":
-            raise UsageError(f"nobody can be asked for {want!r}")
+            raise UsageError(f"unknown inquiry {want!r}")
         return [{"name": "7a:42:00:00:00:02", "nickname": "host2", "content": {"mtu": 1450}}]
 
     async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:
@@ -211,7 +221,7 @@ class ApiRouter:
                 now=self.clock(),
                 node=self.node,
                 targets=self.node.direct_targets(),
-                dataplane=cast(Any, _Plane()),
+                dataplane=cast(Any, _Dataplane()),
                 terminations=0,
                 is_encrypted=lambda conn_id: False,
                 round_trip_us=lambda conn_id: 310,
@@ -222,10 +232,10 @@ class ApiRouter:
         )
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
-        found, problems = await resolve_targets(peers)
-        self.node.connect(found, replace=replace, now=self.clock())
+        targets, errors = await resolve_targets(peers)
+        self.node.connect(targets, replace=replace, now=self.clock())
         self.pump()
-        return problems
+        return errors
 
     def forget(self, peers: Sequence[str]) -> None:
         self.node.forget(peers, self.clock())
@@ -238,17 +248,17 @@ class ApiRouter:
 
 
 @asynccontextmanager
-async def running(router: ApiRouter) -> AsyncIterator[Ask]:
-    """A client of a router's API: `await ask(method, path, **kwargs)`; the body of the answer is read."""
+async def running(router: ApiRouter) -> AsyncIterator[Request]:
+    """Start the API and yield a client: `await request(method, path, **kwargs)`, with the body read."""
     base = await router.start()
     async with aiohttp.ClientSession() as session:
 
-        async def ask(method: str, path: str, **kwargs: Any) -> aiohttp.ClientResponse:
-            async with session.request(method, URL(base + path, encoded=True), **kwargs) as answer:
-                await answer.read()
-            return answer
+        async def request(method: str, path: str, **kwargs: Any) -> aiohttp.ClientResponse:
+            async with session.request(method, URL(base + path, encoded=True), **kwargs) as response:
+                await response.read()
+            return response
 
         try:
-            yield ask
+            yield request
         finally:
             await router.stop()

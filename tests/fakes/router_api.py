@@ -1,4 +1,4 @@
-"""The router's HTTP API in memory, as far as daemons use it."""
+"""An in-memory fake of the routes of the router's HTTP API that daemons use."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from aiohttp import web
 
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
+from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
+from weave_cli.router_api.responses import AllocatorState
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -21,24 +23,29 @@ OTHER_ORIGIN = 0x7A0000000002
 
 
 class FakeRouterApi:
-    """Public attributes are what a test sets and looks at; `start`, `stop`: a router comes and goes."""
+    """Tests set and inspect the public attributes. `start` and `stop` simulate restarts.
+
+    Its error texts differ from the real ones, so that a client that depends on them fails its tests.
+    """
 
     def __init__(self) -> None:
         self.default_subnet = parse_cidr("10.32.0.0/12")
         self.domain: str | None = "weave.local."
-        self.ipam_status = "ready"
+        self.allocation_range = parse_cidr("10.0.0.0/8")
+        self.allocator_state = AllocatorState.READY
+        self.allocator_description = "a description for users"
         self.ring = asyncio.Event()
         """Allocations and claims wait for it."""
         self.ring.set()
         self.waiting = 0
-        """Calls that wait for it."""
+        """Number of calls that are waiting for the ring."""
         self.owned: dict[str, list[Cidr]] = {}
         self.foreign: dict[int, str] = {}
         """Addresses of other peers, with the peer's name."""
         self.names: set[tuple[str, int, int, str]] = set()
         """Container, origin, address, fqdn."""
         self.local_subnets: dict[int, str] = {}
-        """Of addresses whose names stay on this host."""
+        """By address, for names that stay on this host."""
         self.requests: list[str] = []
         self.instance = ""
         self.address = ""
@@ -61,7 +68,7 @@ class FakeRouterApi:
             self._runner = None
 
     def restart_forgetting_names(self) -> None:
-        """What clients see of a router that was restarted between two of their calls."""
+        """Simulate a restart between two calls of a client."""
         self.instance = uuid.uuid4().hex
         self.names.clear()
         self.local_subnets.clear()
@@ -78,7 +85,7 @@ class FakeRouterApi:
         )
 
     def _application(self) -> web.Application:
-        application = web.Application(middlewares=[self._stamp])
+        application = web.Application(middlewares=[self._record_request])
         application.add_routes(
             [
                 web.get("/ipinfo/defaultsubnet", self._default_subnet),
@@ -93,13 +100,13 @@ class FakeRouterApi:
                 web.delete("/name/{container}", self._remove_names),
                 web.delete("/name/{container}/{ip}", self._remove_names),
                 web.get("/report", self._report),
-                web.get("/status", self._status),
+                web.get("/ipinfo/status", self._allocator_status),
             ]
         )
         return application
 
     @web.middleware
-    async def _stamp(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def _record_request(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         self.requests.append(f"{request.method} {request.path_qs}")
         response: web.StreamResponse
         try:
@@ -124,9 +131,11 @@ class FakeRouterApi:
         subnet = self.default_subnet
         if "ip" in request.match_info:
             subnet = parse_cidr(f"{request.match_info['ip']}/{request.match_info['prefix']}")
+        if not subnet.network.overlaps(self.allocation_range.network):
+            return _error(f"bad subnet {subnet}", Reason.SUBNET_OUT_OF_RANGE)
         taken = {cidr.address for cidrs in self.owned.values() for cidr in cidrs} | set(self.foreign)
         usable = subnet.usable
-        address = next(one for one in range(usable.start, usable.end) if one not in taken)
+        address = next(candidate for candidate in range(usable.start, usable.end) if candidate not in taken)
         cidr = Cidr(address, subnet.prefix_len)
         self.owned.setdefault(self._ident(request, cidr), []).append(cidr)
         return web.Response(text=str(cidr))
@@ -136,20 +145,17 @@ class FakeRouterApi:
         cidr = parse_cidr(f"{request.match_info['ip']}/{request.match_info['prefix']}")
         ident = self._ident(request, cidr)
         if cidr.address in self.foreign:
-            owner = self.foreign[cidr.address]
-            text = f"Unable to claim: address {cidr} is owned by other peer {owner}\n"
-            return web.Response(status=400, text=text)
+            return _error(f"{cidr} belongs to {self.foreign[cidr.address]}", Reason.OWNED_BY_PEER)
         for other, cidrs in self.owned.items():
-            if other != ident and any(one.address == cidr.address for one in cidrs):
-                text = f"Unable to claim: address {cidr} is already owned by {other}\n"
-                return web.Response(status=400, text=text)
+            if other != ident and any(held.address == cidr.address for held in cidrs):
+                return _error(f"{cidr} is taken", Reason.ADDRESS_IN_USE, other)
         self.owned[ident] = [cidr]
         return web.Response(status=204)
 
     async def _delete(self, request: web.Request) -> web.Response:
         ident = request.match_info["id"]
         if self.owned.pop(ident, None) is None:
-            return web.Response(status=400, text=f"Delete: no addresses for {ident}\n")
+            return _error(f"unknown owner {ident}", Reason.OTHER)
         return web.Response(status=204)
 
     async def _domain(self, _request: web.Request) -> web.Response:
@@ -200,11 +206,8 @@ class FakeRouterApi:
         assert request.query["format"] == "{{.Router.Name}}"
         return web.Response(text=OWN_NAME)
 
-    async def _status(self, _request: web.Request) -> web.Response:
-        return web.Response(
-            text="        Version: 2.8.1\n\n        Service: router\n\n        Service: ipam\n"
-            f"         Status: {self.ipam_status}\n          Range: {self.default_subnet}\n"
-        )
+    async def _allocator_status(self, _request: web.Request) -> web.Response:
+        return web.json_response({"state": self.allocator_state, "description": self.allocator_description})
 
     async def _wait_for_ring(self) -> None:
         self.waiting += 1
@@ -217,6 +220,12 @@ class FakeRouterApi:
     def _ident(request: web.Request, cidr: Cidr) -> str:
         ident = request.match_info["id"]
         return format_address(cidr.address) if ident == "_" else ident
+
+
+def _error(text: str, reason: Reason, owner: str = "") -> web.Response:
+    return web.Response(
+        status=400, text=f"{text}\n", headers={ERROR_HEADER: format_error_header(reason, owner)}
+    )
 
 
 @asynccontextmanager

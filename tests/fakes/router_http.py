@@ -1,4 +1,4 @@
-"""A router's HTTP API on loopback that answers what it was told to, and remembers what it was asked."""
+"""An HTTP server on loopback that returns canned responses of the router's API and records the requests."""
 
 from __future__ import annotations
 
@@ -9,12 +9,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
+
+#: Status and body, optionally followed by the reason and the owner for the error header.
+CannedResponse = tuple[int, str] | tuple[int, str, Reason, str]
+
 
 @dataclass
 class FakeRouterApi:
-    """`answers` maps `METHOD TARGET` to status and body; anything else is a 404."""
+    """`answers` maps `METHOD TARGET` to a response; anything else is a 404."""
 
-    answers: dict[str, tuple[int, str]]
+    answers: dict[str, CannedResponse]
     asked: list[tuple[str, str]] = field(default_factory=list)
     """`METHOD TARGET` and body of each request."""
     accepts: list[str | None] = field(default_factory=list)
@@ -23,27 +28,30 @@ class FakeRouterApi:
 
 @contextmanager
 def serving(
-    answers: Mapping[str, tuple[int, str]], *, tls: ssl.SSLContext | None = None
+    answers: Mapping[str, CannedResponse], *, tls: ssl.SSLContext | None = None
 ) -> Iterator[FakeRouterApi]:
-    """The API, for as long as the context lasts; its `address` is `ip:port`."""
+    """Serve the responses inside the context; the fake's `address` is `ip:port`."""
     fake = FakeRouterApi(answers=dict(answers))
 
     class Handler(BaseHTTPRequestHandler):
-        def _answer(self) -> None:
+        def _respond(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0)).decode()
             request = f"{self.command} {self.path}"
             fake.asked.append((request, body))
             fake.accepts.append(self.headers.get("Accept"))
-            status, text = fake.answers.get(request, (404, "404 page not found\n"))
+            response = fake.answers.get(request, (404, "404 page not found\n"))
+            status, text = response[:2]
             self.send_response(status)
+            if len(response) == 4:
+                self.send_header(ERROR_HEADER, format_error_header(*response[2:]))
             self.send_header("Content-Length", str(len(text.encode())))
             self.end_headers()
             self.wfile.write(text.encode())
 
-        do_GET = do_POST = do_PUT = do_DELETE = _answer  # noqa: N815
+        do_GET = do_POST = do_PUT = do_DELETE = _respond  # noqa: N815
 
         def log_message(self, *_: object) -> None:
-            """Nothing: tests look at `asked`."""
+            """Log nothing: tests inspect `asked`."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     if tls is not None:

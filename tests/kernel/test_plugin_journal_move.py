@@ -1,4 +1,4 @@
-"""The journal of an earlier release moves into plugin/ without loss, even if the disk is full."""
+"""The journal of 0.2.0 and earlier moves into plugin/ without loss, even if the disk is full."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def _fill(disk: Path) -> None:
 
 def _read(path: Path) -> list[int]:
     with closing(Journal(str(path))) as journal:
-        return [one.address for one in journal.list_held()]
+        return [held.address for held in journal.list_held()]
 
 
 @pytest.mark.parametrize("has_directory", [False, True])
@@ -52,9 +52,9 @@ def test_move_on_a_full_disk(disk: Path, tmp_path: Path, was_killed: bool, has_d
         moved.parent.mkdir()
     _fill(disk)
     for _ in range(2):  # Docker starts the plugin again
-        with suppress(StoreError):  # it may refuse to start, but not start with less
+        with suppress(StoreError):  # it may refuse to start, but must not lose records
             assert _read(moved) == _ADDRESSES
     for filler in disk.glob("filler*"):
         filler.unlink()
     assert _read(moved) == _ADDRESSES
-    assert [one for one in disk.rglob("*") if one.is_file()] == [moved]
+    assert [path for path in disk.rglob("*") if path.is_file()] == [moved]

@@ -26,14 +26,14 @@ ENDPOINT = "0123456789abcdef" * 4
 
 
 class FakeIsolatedNetworks:
-    """A router that makes bridges at once, or is not there."""
+    """A router that creates bridges immediately, or is not running."""
 
     def __init__(self, host: Host | None = None) -> None:
         self._host = host
-        self.is_there = True
+        self.is_running = True
 
     async def ensure_isolated_network(self, key: str) -> None:
-        if not self.is_there:
+        if not self.is_running:
             raise RouterUnreachable("there is no router")
         bridge = derive_isolated_network(key).bridge
         if self._host is not None and bridge not in devices(self._host):
@@ -113,7 +113,7 @@ def test_requested_mac_address_is_used(underlay: Underlay, tmp_path: Path) -> No
     assert "02:aa:bb:cc:dd:01" in host.run("ip -br link show vethwg012345678")
 
 
-def test_an_interface_is_ours_whatever_the_user_calls_it(underlay: Underlay, tmp_path: Path) -> None:
+def test_guest_end_is_recognized_under_a_custom_name(underlay: Underlay, tmp_path: Path) -> None:
     host = underlay.host()
     host.run("ip link add weave type bridge")
     container = underlay.namespace("c")
@@ -125,12 +125,12 @@ def test_an_interface_is_ours_whatever_the_user_calls_it(underlay: Underlay, tmp
         underlay.run_in(container, "ip link set vethwg012345678 name lan0")
 
     on_host(host, tmp_path, scenario)
-    found = call_in(container, dump_interfaces)
-    assert [interface.name for interface in found if interface.is_guest] == ["lan0"]
+    interfaces = call_in(container, dump_interfaces)
+    assert [interface.name for interface in interfaces if interface.is_guest] == ["lan0"]
 
 
 def test_returned_guest_end_is_reused(underlay: Underlay, tmp_path: Path) -> None:
-    """Docker takes the device, calls it ethwe0, and gives it back under the name that it had."""
+    """Docker moves the device, renames it to ethwe0, and moves it back under its old name."""
     host = underlay.host()
     host.run("ip link add weave type bridge")
     container = underlay.namespace("c")
@@ -148,9 +148,7 @@ def test_returned_guest_end_is_reused(underlay: Underlay, tmp_path: Path) -> Non
     on_host(host, tmp_path, scenario)
 
 
-def test_pair_left_in_a_container_by_an_earlier_release_is_recreated(
-    underlay: Underlay, tmp_path: Path
-) -> None:
+def test_pair_left_in_a_container_by_an_old_build_is_recreated(underlay: Underlay, tmp_path: Path) -> None:
     host = underlay.host()
     host.run("ip link add weave type bridge")
     container = underlay.namespace("c")
@@ -188,7 +186,7 @@ def test_pairs_of_an_earlier_run_are_deleted(underlay: Underlay, tmp_path: Path)
     host.run("ip link add weave type bridge")
     before = Journal(str(tmp_path / "plugin.db"))
     before.mark_endpoint_gone(ENDPOINT)
-    before.mark_endpoint_gone("f" * 64)  # whose devices are gone already
+    before.mark_endpoint_gone("f" * 64)  # its devices are already gone
     before.close()
     host.run("ip link add vethwl012345678 type veth peer name vethwg012345678")
 
@@ -205,7 +203,7 @@ def test_close_deletes_remaining_pairs(underlay: Underlay, tmp_path: Path) -> No
 
     async def scenario(links: VethPairs, _journal: Journal) -> None:
         await links.create(ENDPOINT, None)
-        links.delete_later(ENDPOINT)  # and the scenario ends before its turn comes
+        links.delete_later(ENDPOINT)  # the scenario ends before the deletion runs
 
     on_host(host, tmp_path, scenario)
     assert devices(host) == {"lo", "eth0", "weave"}
@@ -219,14 +217,14 @@ def test_isolated_network_uses_its_own_bridge(underlay: Underlay, tmp_path: Path
     async def scenario(links: VethPairs, journal: Journal) -> None:
         journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="shop", mtu=1300))
         journal.save_endpoint(ENDPOINT, "n1", "10.40.0.1/16")
-        isolated_networks.is_there = False
+        isolated_networks.is_running = False
         with pytest.raises(HostError, match="no router"):
             await links.create(ENDPOINT, None)
-        isolated_networks.is_there = True
+        isolated_networks.is_running = True
         await links.create(ENDPOINT, None)
         assert f"master {derive_isolated_network('shop').bridge}" in host.run("ip link show vethwl012345678")
         assert "mtu 1300" in host.run("ip link show vethwg012345678")
-        isolated_networks.is_there = False  # what it made goes on serving
+        isolated_networks.is_running = False  # the existing bridge still works
         other = "f" * 64
         journal.save_endpoint(other, "n1", "10.40.0.2/16")
         await links.create(other, None)

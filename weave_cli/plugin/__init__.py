@@ -1,1 +1,1 @@
-"""The Docker network plugin: a program of its own, between Docker and the router's HTTP API."""
+"""The Docker network plugin: a daemon that connects Docker to the router's HTTP API."""

@@ -1,7 +1,6 @@
 """The networks that the plugin itself creates in Docker: the default one, and those of `weave network`.
 
-Docker calls the plugin while the plugin asks it to create a network, so the plugin's sockets must be
-listening by then.
+Docker calls the plugin while it creates such a network, so the plugin's sockets must already be listening.
 """
 
 from __future__ import annotations
@@ -30,13 +29,11 @@ from weave_cli.router_api.aio import AsyncRouterClient
 log = logging.getLogger(__name__)
 
 _RETRY_S: Final = 1.0
-_LONGEST_RETRY_S: Final = 10.0
+_MAX_RETRY_S: Final = 10.0
 
-#: After this time Docker has finished what a killed predecessor of this process asked for.
+#: By then Docker has finished any request that a killed predecessor of this process sent.
 _RECHECK_S: Final = 30.0
-
-
-#: Seconds between two queries to the router.
+#: Interval for polling the router's list of networks.
 _INTERVAL_S: Final = 2.0
 
 Row = Mapping[str, Any]
@@ -53,14 +50,14 @@ class _Networks:
         for container in await self._docker.call(lambda client: list(list_disconnected(client, network))):
             if container.is_lost:
                 self._warn_once(
-                    f"container {container.name} cannot start any more: it was created with the id of network"
-                    f" {network}, which was removed. Create it again with --network={network}.",
+                    f"container {container.name} can no longer start: it was created with the ID of network"
+                    f" {network}, which was removed. Recreate it with --network={network}.",
                 )
                 continue
             try:
                 await self._docker.call(reconnect, container, network)
                 log.info(
-                    "connected container %s to the new network %s; it was on a removed one",
+                    "connected container %s to the new network %s; its previous network was removed",
                     container.name,
                     network,
                 )
@@ -77,9 +74,9 @@ class _Networks:
 
 
 class DefaultNetwork(_Networks):
-    """Creates the default network `weave`, and creates it again after `docker network prune`.
+    """Creates the default network `weave`, and recreates it after `docker network prune`.
 
-    After an explicit `docker network rm` it stays away until the plugin restarts.
+    After an explicit `docker network rm` it is not recreated until the plugin restarts.
     """
 
     def __init__(
@@ -95,7 +92,7 @@ class DefaultNetwork(_Networks):
         self._wake.set()
 
     async def run(self) -> None:
-        """Check after each request, forever."""
+        """Check the network after each `check_again`, forever."""
         asyncio.get_running_loop().call_later(_RECHECK_S, self._wake.set)
         while True:
             await self._wake.wait()
@@ -117,21 +114,21 @@ class DefaultNetwork(_Networks):
                     last_message = error.message
                     log.warning("cannot create network %s yet: %s", self._name, last_message)
             await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * 2, _LONGEST_RETRY_S)
+            delay_s = min(delay_s * 2, _MAX_RETRY_S)
 
     async def _ensure_once(self) -> None:
         networks = await self._docker.call(list_driver_networks)
-        present = [network for network in networks if network.name == self._name]
-        if present:
-            self._log_existing(present[0].driver)
+        existing = [network for network in networks if network.name == self._name]
+        if existing:
+            self._log_existing(existing[0].driver)
             await self._remove_duplicates(
-                [network.id for network in present if network.driver == MESH_DRIVER]
+                [network.id for network in existing if network.driver == MESH_DRIVER]
             )
             await self._reconnect(self._name)
             return
         subnet = await self._router.default_subnet()
         subnet6 = await self._router.find_subnet6()
-        was_made = await self._docker.call(
+        was_created = await self._docker.call(
             create_network,
             self._name,
             driver=MESH_DRIVER,
@@ -139,22 +136,20 @@ class DefaultNetwork(_Networks):
             subnet6=str(subnet6 or ""),
             options=self._options,
         )
-        if was_made:
+        if was_created:
             log.info("created network %s with subnet %s", self._name, subnet)
             await self._reconnect(self._name)
 
     async def _remove_duplicates(self, network_ids: Sequence[str]) -> None:
-        """Keep one network of that name. Docker creates a second one if the plugin is killed during the first
-        request.
-        """
-        left = len(network_ids)
+        """Keep one network of that name. Killing the plugin while Docker creates it leaves a second one."""
+        remaining = len(network_ids)
         for network_id in reversed(network_ids):
-            if left == 1:
+            if remaining == 1:
                 return
             try:
                 await self._docker.call(remove_network, network_id)
                 log.warning("removed duplicate network %s (%s)", self._name, network_id[:12])
-                left -= 1
+                remaining -= 1
             except DockerError as error:  # it has containers: remove the other one instead
                 log.info("%s", error)
 
@@ -172,9 +167,9 @@ class DefaultNetwork(_Networks):
 
 
 class MeshWideNetworks(_Networks):
-    """Keeps the networks of `weave network` in step with the router's list.
+    """Keeps the networks of `weave network` in sync with the router's list.
 
-    A label marks them in Docker, so that no other network is ever touched.
+    They carry a label in Docker, so that other networks are never touched.
     """
 
     def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
@@ -182,7 +177,7 @@ class MeshWideNetworks(_Networks):
         self._synced: Sequence[tuple[object, ...]] | None = None
 
     def check_again(self) -> None:
-        """Compare again: Docker or the router was away, or networks were pruned."""
+        """Force a comparison: Docker or the router was unavailable, or networks were pruned."""
         self._synced = None
 
     async def run(self) -> None:
@@ -190,7 +185,7 @@ class MeshWideNetworks(_Networks):
             try:
                 await self.sync()
             except (DockerError, RouterError) as error:
-                log.debug("cannot synchronize the networks of all hosts yet: %s", error)
+                log.debug("cannot synchronize mesh-wide networks yet: %s", error)
             await asyncio.sleep(_INTERVAL_S)
 
     async def sync(self) -> None:
@@ -199,35 +194,35 @@ class MeshWideNetworks(_Networks):
         wanted = [(row["name"], row["version"], row["removed"]) for row in rows]
         if wanted == self._synced:
             return
-        present = {network.name: network for network in await self._docker.call(list_driver_networks)}
+        existing = {network.name: network for network in await self._docker.call(list_driver_networks)}
         self._synced = None
-        outcomes = [await self._sync_network(row, present.get(row["name"])) for row in rows]
+        outcomes = [await self._sync_network(row, existing.get(row["name"])) for row in rows]
         if all(outcomes):
             self._synced = wanted
 
-    async def _sync_network(self, row: Row, present: DockerNetwork | None) -> bool:
+    async def _sync_network(self, row: Row, existing: DockerNetwork | None) -> bool:
         """Create or remove one network; False if it has to be retried."""
         try:
             if row["removed"]:
-                return await self._remove(row, present)
-            return await self._create(row, present)
+                return await self._remove(row, existing)
+            return await self._create(row, existing)
         except DockerError as error:
             self._warn_once(f"network {row['name']}: {error.message}")
             return False
 
-    async def _create(self, row: Row, present: DockerNetwork | None) -> bool:
+    async def _create(self, row: Row, existing: DockerNetwork | None) -> bool:
         name, subnet6 = row["name"], row["options"].get(IPV6_OPTION, "") if has_ipv6() else ""
-        if present is not None:
-            if present.labels.get(SHARED_LABEL) != name:
+        if existing is not None:
+            if existing.labels.get(SHARED_LABEL) != name:
                 self._warn_once(
                     f"cannot create shared network {name}: this host has a different network of that name"
                 )
-            elif (present.subnet, present.subnet6) != (row["subnet"], subnet6):
-                # Removed and created again while this host was away, or created by a release without IPv6.
-                await self._remove(row, present)
+            elif (existing.subnet, existing.subnet6) != (row["subnet"], subnet6):
+                # Recreated while this host was offline, or created by 0.2.0 or earlier, which lack IPv6.
+                await self._remove(row, existing)
                 return False
             return True
-        was_made = await self._docker.call(
+        was_created = await self._docker.call(
             create_network,
             name,
             driver=GLOBAL_DRIVER,
@@ -237,13 +232,13 @@ class MeshWideNetworks(_Networks):
             labels={SHARED_LABEL: name},
             is_internal=row["internal"],
         )
-        if was_made:
+        if was_created:
             log.info("created shared network %s with subnet %s", name, row["subnet"])
             await self._reconnect(name)
-        return was_made
+        return was_created
 
-    async def _remove(self, row: Row, present: DockerNetwork | None) -> bool:
-        if present is not None and present.labels.get(SHARED_LABEL) == row["name"]:
-            await self._docker.call(remove_network, present.id)
+    async def _remove(self, row: Row, existing: DockerNetwork | None) -> bool:
+        if existing is not None and existing.labels.get(SHARED_LABEL) == row["name"]:
+            await self._docker.call(remove_network, existing.id)
             log.info("removed shared network %s", row["name"])
         return True

@@ -1,8 +1,8 @@
 """The plugin's database: networks, endpoints, addresses and DNS names, in SQLite.
 
-Everything is recorded before Docker is answered. Records that must survive a power failure are synced to
-disk; endpoints need not, as no container survives it. All calls come from one thread and block for one disk
-access at most.
+Everything is recorded before the plugin responds to Docker. Records that must survive a power failure are
+synced to disk; endpoints are not, because no container survives it. All calls come from one thread and block
+for one disk access at most.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ CREATE TABLE IF NOT EXISTS names (
 CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 """
 
-#: `realm` has the key of an isolated network; stored names stay, so that earlier releases can read them.
+#: `realm` holds the key of an isolated network. Column names must stay readable by 0.2.0 and earlier.
 _COLUMNS: Final = "driver, multicast, realm, mtu, is_guess"
 
 
@@ -60,7 +60,7 @@ class HeldAddress(NamedTuple):
 class ContainerAddress(NamedTuple):
     """The address that a container has or last had on a network.
 
-    is_configured: Docker asks for it at each start, as after `docker run --ip`.
+    is_configured: Docker requests it at each start, as after `docker run --ip`.
     """
 
     container: str
@@ -71,7 +71,7 @@ class ContainerAddress(NamedTuple):
 
 
 class Endpoint(NamedTuple):
-    """All is empty for an endpoint that is not recorded."""
+    """All fields are empty for an endpoint that is not recorded."""
 
     network: str = ""
     cidr: str = ""
@@ -92,7 +92,7 @@ class Journal:
         self._path = path
         with _translated_errors(f"open {path}"):
             Path(path).parent.mkdir(parents=True, exist_ok=True)
-            _move_from_former_place(Path(path))
+            _move_from_old_location(Path(path))
             try:
                 self._database = _open(path)
             except sqlite3.DatabaseError as error:
@@ -105,9 +105,9 @@ class Journal:
     def close(self) -> None:
         self._database.close()
 
-    def save_network(self, network_id: str, facts: NetworkConfig) -> None:
+    def save_network(self, network_id: str, config: NetworkConfig) -> None:
         query = f"INSERT OR REPLACE INTO networks (id, {_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?)"
-        self._write(query, (network_id, *facts), is_durable=True)
+        self._write(query, (network_id, *config), is_durable=True)
 
     def remove_network(self, network_id: str) -> None:
         self._write("DELETE FROM networks WHERE id = ?", (network_id,))
@@ -132,7 +132,7 @@ class Journal:
         return Endpoint(*self._row(f"SELECT {columns} FROM endpoints WHERE id = ?", (endpoint_id,)) or ())
 
     def has_endpoints(self, network_id: str) -> bool:
-        """Does the network have endpoints that Docker has not deleted?"""
+        """Whether the network has endpoints that Docker has not deleted."""
         return (
             self._row("SELECT 1 FROM endpoints WHERE NOT is_gone AND network = ?", (network_id,)) is not None
         )
@@ -156,10 +156,10 @@ class Journal:
             "UPDATE endpoints SET sandbox = ?, has_route = ? WHERE id = ?", (sandbox, has_route, endpoint_id)
         )
 
-    def has_route(self, sandbox: str, *, besides: str) -> bool:
-        """Does another endpoint in that sandbox have the multicast route?"""
+    def has_route(self, sandbox: str, *, excluding: str) -> bool:
+        """Whether another endpoint in the sandbox has the multicast route."""
         query = "SELECT 1 FROM endpoints WHERE sandbox = ? AND has_route AND NOT is_gone AND id <> ?"
-        return bool(sandbox) and self._row(query, (sandbox, besides)) is not None
+        return bool(sandbox) and self._row(query, (sandbox, excluding)) is not None
 
     def mark_endpoint_gone(self, endpoint_id: str) -> None:
         """Docker has deleted it; its interfaces may still exist."""
@@ -183,7 +183,7 @@ class Journal:
         return sorted(row[0] for row in self._rows(query, (format_address(address),) * 2))
 
     def list_endpoint_addresses(self) -> list[tuple[str, str]]:
-        """Id and address, without prefix length, of all endpoints that Docker has not deleted."""
+        """ID and address, without prefix length, of all endpoints that Docker has not deleted."""
         rows = self._rows("SELECT id, address FROM endpoints WHERE NOT is_gone", ())
         return [(endpoint_id, cidr.partition("/")[0]) for endpoint_id, cidr in rows]
 
@@ -193,7 +193,7 @@ class Journal:
         self._write(query, (address, prefix_len), is_durable=True)
 
     def mark_address_releasing(self, address: int) -> None:
-        """Record that the address must be released once the router answers."""
+        """Record that the address must be released once the router responds."""
         self._write(
             "INSERT INTO addresses (address, prefix_len, is_releasing) VALUES (?, 32, 1)"
             " ON CONFLICT (address) DO UPDATE SET is_releasing = 1",
@@ -207,7 +207,7 @@ class Journal:
         self._write(query, (address, prefix_len), is_durable=True)
 
     def list_kept(self) -> list[HeldAddress]:
-        """Addresses that the router holds for stopped containers, in the order in which these stopped."""
+        """Addresses that the router holds for stopped containers, in the order in which they stopped."""
         return self._list_addresses("is_kept")
 
     def save_container(self, container: str, entries: Collection[ContainerAddress], name: str = "") -> None:
@@ -255,9 +255,10 @@ class Journal:
         """Replace the registered names of a container; names: pairs of address and FQDN."""
         with self._transaction():
             self._database.execute("DELETE FROM names WHERE container = ?", (container,))
-            # SQLite's numbers are too small for IPv6.
+            # SQLite's integers are too small for IPv6.
             rows = [
-                (container, format_address(one) if is_address6(one) else one, fqdn) for one, fqdn in names
+                (container, format_address(address) if is_address6(address) else address, fqdn)
+                for address, fqdn in names
             ]
             self._database.executemany("INSERT INTO names VALUES (?, ?, ?)", rows)
 
@@ -294,16 +295,16 @@ class Journal:
             return self._database.execute(query, values).fetchall()
 
 
-def _move_from_former_place(path: Path) -> None:
-    """Earlier releases kept the database beside the router's."""
-    former = path.parent.parent / path.name
-    if path.parent.name != PLUGIN_STATE or path.exists() or not former.is_file():
+def _move_from_old_location(path: Path) -> None:
+    """0.2.0 and earlier kept the database in the same directory as the router's."""
+    old_path = path.parent.parent / path.name
+    if path.parent.name != PLUGIN_STATE or path.exists() or not old_path.is_file():
         return
-    # The database itself last: after a crash, the next start finishes the move.
-    for ending in ("-shm", "-wal", ""):
-        file = Path(f"{former}{ending}")
+    # Move the main file last, so that the next start finishes the move after a crash.
+    for suffix in ("-shm", "-wal", ""):
+        file = Path(f"{old_path}{suffix}")
         if file.is_file() and not file.is_symlink():
-            file.rename(f"{path}{ending}")
+            file.rename(f"{path}{suffix}")
 
 
 def _open(path: str) -> sqlite3.Connection:
@@ -324,7 +325,7 @@ def _open(path: str) -> sqlite3.Connection:
 
 
 def _migrate(database: sqlite3.Connection) -> None:
-    """Add columns that databases of earlier versions lack."""
+    """Add columns that databases of 0.2.0 and earlier lack."""
     for table, column in (
         ("networks", "realm TEXT NOT NULL DEFAULT ''"),
         ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
@@ -340,16 +341,16 @@ def _migrate(database: sqlite3.Connection) -> None:
 
 def _rename_corrupt(path: str) -> None:
     os.replace(path, f"{path}.broken")
-    for ending in ("-wal", "-shm"):
+    for suffix in ("-wal", "-shm"):
         with suppress(FileNotFoundError):
-            os.unlink(path + ending)
+            os.unlink(path + suffix)
 
 
 @contextmanager
-def _translated_errors(doing: str) -> Iterator[None]:
+def _translated_errors(action: str) -> Iterator[None]:
     try:
         yield
     except (sqlite3.Error, OSError) as error:
         raise StoreError(
-            f"cannot {doing}: {error}", hint="Is the disk full, or the directory not writable?"
+            f"cannot {action}: {error}", hint="Check that the disk is not full and the directory is writable."
         ) from error

@@ -5,7 +5,7 @@ Importing the rest of the plugin takes about that half second, and more on a bus
 
 A socket file outlives a killed process, and Docker then waits 15 s and more for each call at its next start.
 So a plugin in a container listens on a socket in its own file system. Docker's directory only gets a symbolic
-link to it through `/proc/PID/root`, which leads nowhere once the process has ended.
+link to it through `/proc/PID/root`, which dangles once the process has ended.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from weave_cli.base.plugin_sockets import follow, link_to
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 BACKLOG: Final = 128
-#: A path that nobody else can have: the next process with our PID may be that of any container.
+#: The path must be unique: a process of any container may get our PID next.
 _OWN_DIRECTORIES: Final = "/run/weave-plugin-alone"
 _OWN_DIRECTORY: Final = f"{_OWN_DIRECTORIES}/{os.urandom(16).hex()}"
 
@@ -34,7 +34,7 @@ class DriverSocket(NamedTuple):
 
     socket: socket.socket
     inode: int | None
-    """Inode of its file, which we remove at the end; None if the file belongs to somebody else."""
+    """Inode of its file, which we remove on exit; None if systemd owns the file."""
 
     def unlink(self, path: str) -> None:
         """Remove its file, unless another process has replaced it; may be called twice."""
@@ -48,28 +48,28 @@ def listen(
 ) -> DriverSocket:
     """Listen on `path`, atomically replacing a dead socket. Raises HostError.
 
-    own_directory: for the socket itself if `processes` is the host's /proc.
+    own_directory: holds the actual socket if `processes` is the host's /proc.
     """
     if _is_alive(path, processes):
         raise HostError(
             f"another process is already listening on {path}", hint="Is another weave plugin running?"
         )
-    new = f"{path}.new"  # Docker only looks for *.sock
-    process = _find_own_process(processes)
-    place = new if process is None else f"{own_directory}/{os.path.basename(path)}"
-    _remove_former()
+    temporary = f"{path}.new"  # Docker only looks for *.sock
+    pid = _find_host_pid(processes)
+    bind_path = temporary if pid is None else f"{own_directory}/{os.path.basename(path)}"
+    _remove_stale_directories()
     try:
         with ExitStack() as undo:
             os.makedirs(os.path.dirname(path), exist_ok=True)
-            for made in (new, place):  # we may still listen there ourselves
-                Path(made).unlink(missing_ok=True)
-            listener = undo.enter_context(bind_unix_socket(place, mode=0o600))
+            for stale in (temporary, bind_path):  # this process may have listened there before
+                Path(stale).unlink(missing_ok=True)
+            listener = undo.enter_context(bind_unix_socket(bind_path, mode=0o600))
             listener.setblocking(False)
             listener.listen(BACKLOG)
-            if process is not None:
-                os.symlink(link_to(place, process), new)
-            inode = os.lstat(new).st_ino
-            os.rename(new, path)
+            if pid is not None:
+                os.symlink(link_to(bind_path, pid), temporary)
+            inode = os.lstat(temporary).st_ino
+            os.rename(temporary, path)
             undo.pop_all()
     except OSError as error:
         raise HostError(f"cannot listen on {path}: {error.strerror}") from error
@@ -90,15 +90,15 @@ def listen_early(arguments: Sequence[str]) -> dict[str, DriverSocket]:
         return {}
 
 
-def _remove_former() -> None:
-    """Remove what earlier processes of this container have left."""
+def _remove_stale_directories() -> None:
+    """Remove the socket directories of earlier processes of this container."""
     with suppress(FileNotFoundError):
-        for former in os.scandir(_OWN_DIRECTORIES):
-            if former.path != _OWN_DIRECTORY:
-                shutil.rmtree(former.path, ignore_errors=True)
+        for entry in os.scandir(_OWN_DIRECTORIES):
+            if entry.path != _OWN_DIRECTORY:
+                shutil.rmtree(entry.path, ignore_errors=True)
 
 
-def _find_own_process(processes: str) -> str | None:
+def _find_host_pid(processes: str) -> str | None:
     """Our PID on the host; None if the host's /proc is not visible."""
     try:
         return os.readlink(f"{processes}/self")

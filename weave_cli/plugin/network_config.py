@@ -2,7 +2,7 @@
 
     works.weave.multicast            true: containers get a route for 224.0.0.0/4
     works.weave.isolated             false: join the network that all `weavemesh` networks share
-    works.weave.network              networks with the same value are one network, whatever their ids
+    works.weave.network              networks with the same value are one network, regardless of their IDs
     com.docker.network.driver.mtu    MTU of the containers' interfaces, in bytes
 
 Networks of drivers `weave` and `weave:swarm` are isolated by default; those of `weavemesh` never are.
@@ -29,17 +29,19 @@ from weave_cli.net.networks import derive_isolated_network
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
 _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
-_KNOWN: Final = frozenset({MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION})
+_KNOWN_OPTIONS: Final = frozenset(
+    {MULTICAST_OPTION, ISOLATED_OPTION, SHARED_KEY_OPTION, MTU_OPTION, IPV6_OPTION}
+)
 
-_SMALLEST_MTU: Final = 68  # minimum for IPv4, RFC 791
-_LARGEST_MTU: Final = 65_535
+_MIN_MTU: Final = 68  # minimum for IPv4, RFC 791
+_MAX_MTU: Final = 65_535
 
 
 class NetworkConfig(NamedTuple):
     """What the driver needs to know about a network to connect a container.
 
-    `isolated_network`: its key; empty for the automatic network. `mtu`: 0 for that of the
-    bridge. `is_guess`: the options are not known yet, these are the defaults.
+    `isolated_network`: its key; empty for the automatic network. `mtu`: 0 for the MTU of the bridge.
+    `is_guess`: the options are not known yet, so these are the defaults.
     """
 
     driver: str
@@ -51,10 +53,10 @@ class NetworkConfig(NamedTuple):
 
 def parse_config(driver: str, network_id: str, options: Mapping[str, object]) -> NetworkConfig:
     """Ignores values that are not strings. Raises UsageError naming the invalid option and its value."""
-    texts = {key: value for key, value in options.items() if isinstance(value, str)}
+    strings = {key: value for key, value in options.items() if isinstance(value, str)}
     supports_isolation = driver in _ISOLATED_DRIVERS
-    is_isolated = _parse_flag(texts, ISOLATED_OPTION, default=supports_isolation)
-    text = texts.get(SHARED_KEY_OPTION, "")
+    is_isolated = _parse_flag(strings, ISOLATED_OPTION, default=supports_isolation)
+    text = strings.get(SHARED_KEY_OPTION, "")
     if not supports_isolation and (is_isolated or text):
         option = SHARED_KEY_OPTION if text else ISOLATED_OPTION
         raise UsageError(
@@ -63,9 +65,9 @@ def parse_config(driver: str, network_id: str, options: Mapping[str, object]) ->
         )
     return NetworkConfig(
         driver=driver,
-        has_multicast=_parse_flag(texts, MULTICAST_OPTION, default=False),
+        has_multicast=_parse_flag(strings, MULTICAST_OPTION, default=False),
         isolated_network=derive_isolated_network(text or network_id).key if is_isolated else "",
-        mtu=_parse_mtu(texts.get(MTU_OPTION, "")),
+        mtu=_parse_mtu(strings.get(MTU_OPTION, "")),
     )
 
 
@@ -76,12 +78,12 @@ def default_config(driver: str, network_id: str) -> NetworkConfig:
 
 
 def unknown_options(options: Mapping[str, object]) -> tuple[str, ...]:
-    return tuple(sorted(options.keys() - _KNOWN))
+    return tuple(sorted(options.keys() - _KNOWN_OPTIONS))
 
 
-def _parse_flag(texts: Mapping[str, str], option: str, *, default: bool) -> bool:
+def _parse_flag(strings: Mapping[str, str], option: str, *, default: bool) -> bool:
     """An absent option gives the default, an empty one means true."""
-    text = texts.get(option)
+    text = strings.get(option)
     if text is None:
         return default
     if text in _TRUE or text in FALSE_VALUES:
@@ -92,9 +94,9 @@ def _parse_flag(texts: Mapping[str, str], option: str, *, default: bool) -> bool
 def _parse_mtu(text: str) -> int:
     if not text:
         return 0
-    if text.isascii() and text.isdigit() and _SMALLEST_MTU <= int(text[:6]) <= _LARGEST_MTU:
+    if text.isascii() and text.isdigit() and _MIN_MTU <= int(text[:6]) <= _MAX_MTU:
         return int(text)
     raise UsageError(
         f"invalid value of option {MTU_OPTION}: {text!r}",
-        hint=f"Use a number between {_SMALLEST_MTU} and {_LARGEST_MTU}.",
+        hint=f"Use a number between {_MIN_MTU} and {_MAX_MTU}.",
     )

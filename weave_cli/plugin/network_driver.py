@@ -1,7 +1,7 @@
 """Docker's network driver: connects containers with veth pairs to the bridge of their network.
 
-Docker never repeats CreateNetwork, and never accepts that a delete fails. So the driver also serves networks
-that it was never told about, and deleting something unknown succeeds.
+Docker never repeats CreateNetwork, and ignores failed deletions. So the driver also serves networks that it
+has no record of, and deleting something unknown succeeds.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _DOCKER_ADDRESS_SPACES: Final = frozenset({"LocalDefault", "GlobalDefault"})
 
 
 class NetworkDriver:
-    """Answers the NetworkDriver calls of one driver."""
+    """Handles the NetworkDriver calls of one driver."""
 
     def __init__(
         self,
@@ -40,13 +40,13 @@ class NetworkDriver:
         conflicts: ConflictDetector,
         *,
         is_global: bool,
-        on_unknown_network: Callable[[], Awaitable[None]] | None = None,
-        on_unused: Callable[[str], None] = lambda key: None,
-        check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]] | None = None,
+        on_unknown_network: Callable[[], Awaitable[None]],
+        on_unused: Callable[[str], None],
+        check_other_hosts: Callable[[str, Sequence[int]], Awaitable[None]],
     ) -> None:
         """name: of the driver; is_global: Docker shares its networks between hosts.
 
-        on_unknown_network: awaited when a container joins a network that we were not told about; on_unused:
+        on_unknown_network: awaited when a container joins a network without a record. on_unused:
         called with the key of an isolated network that was deleted or that a container has left.
         check_other_hosts: raises UsageError if another host uses one of the addresses on that bridge.
         """
@@ -82,7 +82,7 @@ class NetworkDriver:
 
     async def create_network(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_create_network(body)
-        facts = parse_config(self._name, request.network_id, request.options)
+        config = parse_config(self._name, request.network_id, request.options)
         if unknown := unknown_options(request.options):
             log.warning("network %s: unknown options %s", request.network_id, ", ".join(unknown))
         if not self._is_global and _DOCKER_ADDRESS_SPACES.intersection(request.address_spaces):
@@ -92,15 +92,15 @@ class NetworkDriver:
                 request.network_id,
                 self._name,
             )
-        self._journal.save_network(request.network_id, facts)
+        self._journal.save_network(request.network_id, config)
         return {}
 
     async def delete_network(self, body: Mapping[str, Any]) -> Reply:
         network_id = protocol.read_network_id(body)
-        facts = self._journal.find_network(network_id)
+        config = self._journal.find_network(network_id)
         self._journal.remove_network(network_id)
-        if facts is not None and facts.isolated_network:
-            self._on_unused(facts.isolated_network)
+        if config is not None and config.isolated_network:
+            self._on_unused(config.isolated_network)
         return {}
 
     async def create_endpoint(self, body: Mapping[str, Any]) -> Reply:
@@ -108,7 +108,7 @@ class NetworkDriver:
         if request.address6 is None:
             return await self._create_endpoint(request)
         # Two containers with the same `--ip6` may start at once.
-        await self._conflicts.grant(request.address6, besides=request.endpoint_id)
+        await self._conflicts.grant(request.address6, excluding=request.endpoint_id)
         try:
             return await self._create_endpoint(request)
         finally:
@@ -116,13 +116,12 @@ class NetworkDriver:
 
     async def _create_endpoint(self, request: CreateEndpointRequest) -> Reply:
         if self._journal.find_network(request.network_id) is None:
-            # Created on another host. Use the defaults unless Docker tells the options at once.
+            # Created on another host. Use the defaults unless Docker provides the options quickly.
             self._journal.save_network(request.network_id, default_config(self._name, request.network_id))
-            if self._on_unknown_network is not None:
-                await self._on_unknown_network()
+            await self._on_unknown_network()
         if request.address is not None and self._journal.find_serial(request.address) is not None:
-            # The last chance to notice: here Docker names the endpoint for the first time.
-            await self._conflicts.check(request.address, besides=request.endpoint_id)
+            # Last chance to detect a conflict: this is the first call that identifies the endpoint.
+            await self._conflicts.check(request.address, excluding=request.endpoint_id)
         else:
             await self._check_unallocated(request)
         self._journal.save_endpoint(
@@ -146,7 +145,7 @@ class NetworkDriver:
     async def _check_unallocated(self, request: CreateEndpointRequest) -> None:
         """Refuse addresses that did not come from the router's allocator if another host uses them."""
         config = self._journal.find_network(request.network_id)
-        if self._check_other_hosts is None or self._is_global or config is None:
+        if self._is_global or config is None:
             return
         if config.isolated_network == request.network_id:  # it exists on this host only
             return
@@ -170,50 +169,49 @@ class NetworkDriver:
         endpoint_id = protocol.read_endpoint_id(body)
         with suppress(UsageError, StoreError):
             address = parse_cidr(self._journal.read_endpoint(endpoint_id).cidr).address
-            if self._journal.find_serial(address) is not None:  # else we do not hear of its release
-                self._conflicts.hold_back(address)
+            if self._journal.find_serial(address) is not None:  # otherwise no ReleaseAddress follows
+                self._conflicts.reserve(address)
         self._forget(endpoint_id)
         return {}
 
     async def join(self, body: Mapping[str, Any]) -> Reply:
-        joining = protocol.parse_join(body)
-        facts = self._journal.find_network(joining.network_id)
+        request = protocol.parse_join(body)
+        config = self._journal.find_network(request.network_id)
         # Docker rejects a second network with the same route in a container.
         has_route = (
-            facts is not None
-            and facts.has_multicast
-            and not self._journal.has_route(joining.sandbox, besides=joining.endpoint_id)
+            config is not None
+            and config.has_multicast
+            and not self._journal.has_route(request.sandbox, excluding=request.endpoint_id)
         )
-        self._journal.save_join(joining.endpoint_id, joining.sandbox, has_route=has_route)
-        await self._links.ensure_guest(joining.endpoint_id)
-        reply = protocol.join_reply(joining.endpoint_id, has_multicast_route=has_route)
-        name = self._journal.read_endpoint(joining.endpoint_id).interface
+        self._journal.save_join(request.endpoint_id, request.sandbox, has_route=has_route)
+        await self._links.ensure_guest(request.endpoint_id)
+        reply = protocol.join_reply(request.endpoint_id, has_multicast_route=has_route)
+        name = self._journal.read_endpoint(request.endpoint_id).interface
         if name and not protocol.choose_name(reply, name):
             log.info(
-                "Docker before 29.8 ignores the interface name %s: only names that end in 0 work there", name
+                "Docker before 29.8 ignores the interface name %s: it supports only names that end in 0", name
             )
         return reply
 
     def _forget(self, endpoint_id: str) -> None:
-        facts = None
+        config = None
         try:
-            facts = self._journal.find_network_of(endpoint_id)
+            config = self._journal.find_network_of(endpoint_id)
             self._journal.mark_endpoint_gone(endpoint_id)
         except WeaveError as error:
             log.error("endpoint %s: %s", endpoint_id, error)
         self._links.delete_later(endpoint_id)
-        if facts is not None and facts.isolated_network:
-            self._on_unused(facts.isolated_network)
+        if config is not None and config.isolated_network:
+            self._on_unused(config.isolated_network)
 
 
-def endpoint_mac(address: int, network_id: str, facts: NetworkConfig | None, *, is_ours: bool) -> str:
-    """A MAC address derived from the IPv4 address, so that ARP caches stay valid when a container restarts or
-    another one takes over its address.
+def endpoint_mac(address: int, network_id: str, config: NetworkConfig | None, *, is_ours: bool) -> str:
+    """Derive a MAC address from the IPv4 address, so that ARP caches stay valid when the address is reused.
 
     It is locally administered and ends with the IPv4 address, which makes it unique within a network.
     is_ours: the router's allocator assigned the address, so it is unique across hosts. Docker may assign the
-    same address on several hosts; then the network's id makes the difference.
+    same address on several hosts; the network ID then keeps the MAC addresses distinct.
     """
-    scope = network_id if facts is None or not is_ours else facts.isolated_network
+    scope = network_id if config is None or not is_ours else config.isolated_network
     first, second = hashlib.sha256(b"weave endpoint " + scope.encode()).digest()[:2]
     return bytes((first & 0xFC | 0x02, second, *address.to_bytes(4, "big"))).hex(":")

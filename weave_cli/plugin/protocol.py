@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.engine.endpoint_options import INTERFACE_NAME_OPTION, MAC_OPTION
+from weave_cli.engine.facts import INTERFACE_NAME_OPTION, MAC_OPTION
 from weave_cli.net.addresses import (
     Cidr,
     Cidr6,
@@ -32,7 +32,7 @@ Reply = dict[str, Any]
 INTERFACE_PREFIX: Final = "ethwe"
 MULTICAST_ROUTE: Final = "224.0.0.0/4"
 
-#: Pool id of networks that weave 1.4 created; means the default subnet.
+#: Pool ID of networks that weave 1.4 created; means the default subnet.
 OLD_POOL_ID: Final = "weavepool"
 
 _GENERIC: Final = "com.docker.network.generic"
@@ -42,7 +42,7 @@ _ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
 _CONNECTED_ROUTE: Final = 1
 
 _ENDPOINT_DIGITS: Final = 9
-#: Docker's ids have 64 hex digits. Interfaces are named after them, so `%` must not pass: the kernel expands
+#: Docker's IDs have 64 hex digits. Interfaces are named after them, so `%` must not pass: the kernel expands
 #: `%d`.
 _ID = re.compile(r"[0-9A-Za-z_-]{1,128}", re.ASCII)
 _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}", re.ASCII)
@@ -51,18 +51,18 @@ _POOL_ID = re.compile(r"weave-([0-9a-f:./]+)-([0-9a-f:./]+)", re.ASCII)
 
 
 class BadRequest(WeaveError):
-    """Docker would not send this request; answered with status 400."""
+    """Docker would not send this request; the response has status 400."""
 
 
 class Pool(NamedTuple):
-    """A subnet, and the range in it to allocate from. Docker only stores the id."""
+    """A subnet, and the range in it to allocate from. Docker stores only the ID."""
 
     subnet: Cidr
-    part: Cidr
+    ip_range: Cidr
 
     @property
     def id(self) -> str:
-        return f"weave-{self.subnet}-{self.part}"
+        return f"weave-{self.subnet}-{self.ip_range}"
 
     @property
     def is_ipv6(self) -> bool:
@@ -78,7 +78,7 @@ class PoolRequest(NamedTuple):
     """RequestPool: `{"AddressSpace":..,"Pool":"10.40.0.0/16","SubPool":"","Options":{},"V6":false}`."""
 
     subnet: Cidr | None
-    part: Cidr | None
+    ip_range: Cidr | None
     is_ipv6: bool = False
 
 
@@ -90,7 +90,7 @@ class AddressRequest(NamedTuple):
     address: int | None
     is_gateway: bool
     is_optional: bool = False
-    """Docker asked for any address, and this one is our choice."""
+    """Docker requested any address, and the plugin chose this one."""
     container_name: str = ""
     """Sent by Docker 29.0 and later."""
 
@@ -113,7 +113,7 @@ class CreateEndpointRequest(NamedTuple):
     """As Docker sent it; may be empty."""
     mac: str | None
     option_mac: str | None = None
-    """That of MAC_OPTION."""
+    """The value of MAC_OPTION."""
     interface_name: str = ""
     """In the container; empty: Docker appends a number to INTERFACE_PREFIX."""
     address6: int | None = None
@@ -136,22 +136,26 @@ class JoinRequest(NamedTuple):
 
 
 def has_body(method: str) -> bool:
-    """Do Docker's requests of that method have a body? `method`: as in `NetworkDriver.Join`."""
+    """Whether Docker's requests for a method, such as `NetworkDriver.Join`, have a body."""
     return method.partition(".")[2] not in ("Activate", "GetCapabilities", "GetDefaultAddressSpaces")
 
 
 def parse_pool_request(body: Body) -> PoolRequest:
     """Raises UsageError for an invalid subnet or range."""
-    pool, part = _text(body, "Pool"), _text(body, "SubPool")
+    pool, sub_pool = _text(body, "Pool"), _text(body, "SubPool")
     ipv6 = bool(body.get("V6")) or is_ipv6(pool)
     parse = parse_subnet6 if ipv6 else parse_subnet
     subnet = parse(pool) if pool else None
-    if part and subnet is None:
-        raise UsageError(f"address range {part} without a subnet", hint="Add --subnet.")
-    inner = parse(part) if part else None
-    if inner and subnet and (inner.prefix_len < subnet.prefix_len or inner.address not in subnet.network):
-        raise UsageError(f"address range {inner} is not within subnet {subnet}")
-    return PoolRequest(subnet=subnet, part=inner, is_ipv6=ipv6)
+    if sub_pool and subnet is None:
+        raise UsageError(f"address range {sub_pool} without a subnet", hint="Add --subnet.")
+    ip_range = parse(sub_pool) if sub_pool else None
+    if (
+        ip_range
+        and subnet
+        and (ip_range.prefix_len < subnet.prefix_len or ip_range.address not in subnet.network)
+    ):
+        raise UsageError(f"address range {ip_range} is not within subnet {subnet}")
+    return PoolRequest(subnet=subnet, ip_range=ip_range, is_ipv6=ipv6)
 
 
 def parse_address_request(body: Body) -> AddressRequest:
@@ -171,14 +175,14 @@ def parse_address_request(body: Body) -> AddressRequest:
 
 
 def parse_pool_id(text: str) -> Pool | None:
-    """None for the pool id of weave 1.4. Raises UsageError for an unknown id."""
+    """None for the pool ID of weave 1.4. Raises UsageError for an unknown id."""
     if text == OLD_POOL_ID:
         return None
     match = _POOL_ID.fullmatch(text)
     if not match:
         raise UsageError(f"unknown pool id: {text!r}")
     parse = parse_subnet6 if is_ipv6(text) else parse_cidr
-    return Pool(subnet=parse(match[1]), part=parse(match[2]))
+    return Pool(subnet=parse(match[1]), ip_range=parse(match[2]))
 
 
 def parse_create_network(body: Body) -> CreateNetworkRequest:
@@ -250,7 +254,7 @@ def address_reply(address: int, prefix_len: int) -> Reply:
 
 
 def endpoint_reply(request: CreateEndpointRequest, mac: str) -> Reply:
-    """Contains the MAC address only if Docker did not set one: Docker rejects an answer that repeats it."""
+    """Contains the MAC address only if Docker did not set one: Docker rejects a reply that repeats it."""
     return {"Interface": {} if request.mac else {"MacAddress": mac}}
 
 
@@ -267,10 +271,9 @@ def join_reply(endpoint_id: str, *, has_multicast_route: bool) -> Reply:
 
 
 def choose_name(reply: Reply, name: str) -> bool:
-    """Put the user's name for the interface into the reply to Join; returns False if only Docker 29.8 and
-    later obey.
+    """Put the user's interface name into the reply to Join. Returns False if it needs Docker 29.8 or later.
 
-    Docker before that ignores DstName. It appends the lowest free number to DstPrefix, most often 0.
+    Older engines ignore DstName. They append the lowest free number to DstPrefix, usually 0.
     """
     reply["InterfaceName"]["DstName"] = name
     if len(name) == 1 or not name.endswith("0"):
@@ -290,19 +293,19 @@ def _text(body: Body, key: str) -> str:
 
 
 def _option_mac(body: Body) -> str | None:
-    """Ignores what is no MAC address: Docker repeats there its own in base64."""
+    """Ignores other formats: Docker puts its own MAC address there in base64."""
     options = body.get("Options")
     text = options.get(MAC_OPTION) if isinstance(options, Mapping) else None
     return text if isinstance(text, str) and _MAC.fullmatch(text) else None
 
 
 def _interface_name(body: Body) -> str:
-    """Raises UsageError for a name that the kernel refuses, as Docker reports that with less."""
+    """Raises UsageError for a name that the kernel would reject, because Docker's error is less clear."""
     name = _text(_object(body, "Options"), INTERFACE_NAME_OPTION)
     if name and not _INTERFACE_NAME.fullmatch(name):
         raise UsageError(
             f"invalid interface name {name!r}",
-            hint="It has up to 15 characters, without blanks, slashes and colons.",
+            hint="Use up to 15 characters, without spaces, slashes or colons.",
         )
     return name
 

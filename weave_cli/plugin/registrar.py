@@ -1,4 +1,4 @@
-"""Which names the plugin registers: those on its Docker networks, and those of `weave attach`.
+"""Registers the DNS names of containers on the plugin's networks, and of those from `weave attach`.
 
 Docker's own IPAM driver assigns addresses without regard to other hosts. So names stay on this host if their
 network exists only here, or if other hosts may have assigned the same address in it.
@@ -22,7 +22,7 @@ from weave_cli.engine.attachments import list_subnets
 from weave_cli.engine.client import Docker
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
-from weave_cli.engine.networks import list_rows
+from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.devices.container_links import read_addresses_behind
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
@@ -40,18 +40,18 @@ _START_DELAY_S: Final = 0.5
 #: A container that was connected before we subscribed reports its start within this time.
 _SUBSCRIPTION_GAP_S: Final = 60.0
 
-#: A connection that a restart of the plugin interrupted still looks like one. It is undone within this time.
-_UNDO_S: Final = 10.0
+#: A connect that a plugin restart interrupted still looks successful. Docker rolls it back within this time.
+_ROLLBACK_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class Uncoordinated:
-    """Subnets of a network of all hosts in which only fixed addresses can be taken to be unique."""
+    """Subnets of a mesh-wide network in which only fixed addresses are known to be unique."""
 
     subnets: tuple[Cidr, ...]
 
 
-#: A tuple: the subnets of a network that exists on this host only. None: all names are for all hosts.
+#: A tuple: the subnets of a network that exists on this host only. None: names are gossiped.
 LocalSubnets = tuple[Cidr, ...] | Uncoordinated | None
 
 
@@ -70,20 +70,20 @@ class PluginRegistrar(Registrar):
         self._drivers = drivers
         self._networks: dict[str, LocalSubnets] = {}
         self._owned: Mapping[str, Sequence[Cidr]] | None = None
-        """Addresses by container; kept for one comparison of all."""
-        self._gap_ends = float("-inf")
+        """Addresses by container; cached during a full comparison."""
+        self._gap_ends_at = float("-inf")
         for container, address, fqdn in journal.list_names():
             self._names[container] = {*self._names.get(container, ()), DnsName(container, address, fqdn)}
 
     def on_subscribed(self) -> None:
         """Compare everything. A container that is starting now has already reported its connection."""
-        self._gap_ends = asyncio.get_running_loop().time() + _SUBSCRIPTION_GAP_S
+        self._gap_ends_at = asyncio.get_running_loop().time() + _SUBSCRIPTION_GAP_S
         self.resync()
-        self._schedule(_UNDO_S, self._compare_all)
+        self._schedule(_ROLLBACK_S, self._compare_all)
 
     async def _handle(self, event: Event) -> None:
         if not isinstance(event, NetworkEvent):
-            if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends:
+            if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends_at:
                 self._starting.add(event.container_id)
             await super()._handle(event)
         elif event.driver not in self._drivers:
@@ -105,15 +105,19 @@ class PluginRegistrar(Registrar):
         self._networks = await self._docker.call(list_scopes, self._drivers)
         self._owned = None
         owned = await self._read_owned()
-        return [one for one, networks in running.items() if one in owned or networks & self._networks.keys()]
+        return [
+            container_id
+            for container_id, networks in running.items()
+            if container_id in owned or networks & self._networks.keys()
+        ]
 
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
         names: set[DnsName] = set()
-        for one in container.endpoints:
+        for endpoint in container.endpoints:
             # Docker still lists a network that it failed to connect the container to. Its address may be
             # another container's by now, but there is no interface.
-            if is_link_present(host_link(one.id)):
-                names |= make_endpoint_names(container, one, self._networks, domain)
+            if is_link_present(host_link(endpoint.id)):
+                names |= make_endpoint_names(container, endpoint, self._networks, domain)
         if is_link_present(attached := f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
             owned = (await self._read_owned()).get(container.id, ())
             for cidr in (*owned, *list_derived(read_addresses_behind(attached), owned)):
@@ -123,12 +127,12 @@ class PluginRegistrar(Registrar):
     async def _read_owned(self) -> Mapping[str, Sequence[Cidr]]:
         if self._owned is None:
             self._owned = {}
-            with self._logging_failure("ask for the addresses of containers"):
+            with self._logging_failure("list the addresses of containers"):
                 self._owned = await self._router.list_owned()
         return self._owned
 
     def _remember(self, container_id: str, names: Set[DnsName]) -> None:
-        """In the journal, too: the router cannot tell our names from those of `weave dns-add`."""
+        """Also record them in the journal: the router cannot distinguish them from `weave dns-add` names."""
         if names != self._names.get(container_id, frozenset()):
             try:
                 self._journal.save_names(container_id, ((name.address, name.fqdn) for name in names))
@@ -140,22 +144,24 @@ class PluginRegistrar(Registrar):
 def make_endpoint_names(
     container: RunningContainer, endpoint: NetworkEndpoint, networks: Mapping[str, LocalSubnets], domain: str
 ) -> set[DnsName]:
-    """Host name, container name, swarm service and aliases; networks: those that register names, by id."""
+    """Hostname, container name, swarm service and aliases. networks: those that register names, by ID."""
     if endpoint.network_id not in networks:
         return set()
-    more = (f"{container.name}.{domain}", f"{container.service}.{domain}", *endpoint.aliases)
+    extra_names = (f"{container.name}.{domain}", f"{container.service}.{domain}", *endpoint.aliases)
     names: set[DnsName] = set()
     for text, is_fixed in ((endpoint.address, endpoint.is_fixed), (endpoint.address6, endpoint.is_fixed6)):
         if text:
             address = parse_any_address(text)
             subnet = _find_local_subnet(address, networks[endpoint.network_id], is_fixed=is_fixed)
-            names |= make_names(container, address, domain, more, "" if subnet is None else str(subnet))
+            names |= make_names(
+                container, address, domain, extra_names, "" if subnet is None else str(subnet)
+            )
     return names
 
 
 def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubnets]:
-    """The networks of these drivers by id. Docker does not call the plugin for this."""
-    return {row["Id"]: _find_scope(row) for row in list_rows(client) if row["Driver"] in drivers}
+    """The networks of these drivers by ID. Docker does not call the plugin for this."""
+    return {row["Id"]: _find_scope(row) for row in list_network_rows(client) if row["Driver"] in drivers}
 
 
 def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
@@ -175,5 +181,5 @@ def _find_local_subnet(address: int, scope: LocalSubnets, *, is_fixed: bool) -> 
             if is_fixed
             else next((subnet for subnet in scope.subnets if address in subnet.network), None)
         )
-    alone = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
-    return next((subnet for subnet in scope if address in subnet.network), alone)
+    host_route = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
+    return next((subnet for subnet in scope if address in subnet.network), host_route)

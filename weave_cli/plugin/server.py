@@ -1,6 +1,6 @@
 """HTTP server for Docker's driver calls, one Unix socket per driver.
 
-Docker wastes 15 s on each `<driver>.sock` that nobody listens on. So a socket file appears only when it is
+Docker wastes 15 s on each `<driver>.sock` without a listener. So a socket file appears only when it is
 listening, replaces a dead one atomically, and is removed however the plugin ends. The files of sockets from
 systemd stay, because systemd keeps listening on them.
 """
@@ -18,7 +18,6 @@ from aiohttp import web
 
 from weave_cli.base.errors import WeaveError
 from weave_cli.daemon.socket_keeper import keep_socket
-from weave_cli.plugin.fault_injection import inject_fault
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequest
 
@@ -26,24 +25,24 @@ log = logging.getLogger(__name__)
 
 CallHandler = Callable[[Mapping[str, Any]], Awaitable[dict[str, Any]]]
 
-#: Docker waits forever for an answer, and locks the container meanwhile.
+#: Docker waits forever for a response, and locks the container meanwhile.
 DEADLINE_S: Final = 10.0
 
-#: Docker sends all published and exposed ports of a container: 16 MB if these are all that there are.
+#: Docker sends all published and exposed ports of a container: 16 MB for the whole port range.
 _BODY_LIMIT_BYTES: Final = 1 << 26
-#: Nobody here reads the ports, and parsing many takes seconds.
+#: The plugin does not need the ports, and parsing many takes seconds.
 _PORTS: Final = re.compile(rb'("com\.docker\.network\.(?:portmap|endpoint\.exposedports)":)\[[^]]*]')
 _KEEPALIVE_S: Final = 3600.0
 _SHUTDOWN_LIMIT_S: Final = 1.0
 
 
 def always(reply: dict[str, Any]) -> CallHandler:
-    """For a call whose answer never changes."""
+    """Return a handler with a constant reply."""
 
-    async def answer(_body: Mapping[str, Any]) -> dict[str, Any]:
+    async def handle(_body: Mapping[str, Any]) -> dict[str, Any]:
         return reply
 
-    return answer
+    return handle
 
 
 class DriverServer:
@@ -55,17 +54,17 @@ class DriverServer:
         calls: Mapping[str, CallHandler],
         *,
         deadline_s: float = DEADLINE_S,
-        handed: DriverSocket | None = None,
+        listener: DriverSocket | None = None,
     ) -> None:
-        """calls: by method, as in `NetworkDriver.Join`; handed: a socket that already listens at `path`."""
+        """calls: by method, as in `NetworkDriver.Join`; listener: a socket that already listens at `path`."""
         self.path = path
-        self._socket = handed
+        self._socket = listener
         self._calls = calls
         self._deadline_s = deadline_s
         self._runner: web.ServerRunner | None = None
         self._site: web.SockSite | None = None
         self._keeper: asyncio.Task[None] | None = None
-        """Makes the socket's file again."""
+        """Recreates the socket file if it is deleted."""
 
     async def start(self) -> None:
         """Raises HostError if another process listens there, or the path is not writable."""
@@ -84,13 +83,13 @@ class DriverServer:
         await self._site.start()
 
     async def _listen_again(self) -> None:
-        former = self._site
+        previous = self._site
         await self._accept_on(listen(self.path))
-        if former is not None:
-            await former.stop()  # its connections go on
+        if previous is not None:
+            await previous.stop()  # established connections stay open
 
     def unlink(self) -> None:
-        """Remove the socket file for good, unless another process has replaced it; may be called twice."""
+        """Remove the socket file permanently, unless another process has replaced it. Idempotent."""
         if self._keeper is not None:
             self._keeper.cancel()
         if self._socket is not None:
@@ -109,11 +108,7 @@ class DriverServer:
             return web.Response(status=404, text="404 page not found\n")
         try:
             async with asyncio.timeout(self._deadline_s):
-                body = await _read_body(request)
-                inject_fault(name, "before")
-                reply = await call(body)
-                inject_fault(name, "after")
-                return _respond(200, reply)
+                return _respond(200, await call(await _read_body(request)))
         except BadRequest as error:
             log.warning("%s: bad request: %s", name, error)
             return web.Response(status=400, text=f"{error}\n")

@@ -3,7 +3,7 @@
 When Docker stops, it stops all containers at the same time, ours included, and then calls Leave,
 DeleteEndpoint and ReleaseAddress for each. Without the plugin each call would take 15 s and more, and
 endpoints and addresses would be left behind. Docker's API is already closed by then; after a `docker stop` of
-the plugin alone it still answers.
+the plugin alone it still responds.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ log = logging.getLogger(__name__)
 
 #: Docker kills us after PLUGIN_STOP_GRACE_S, and we need time to exit.
 _LIMIT_S: Final = 75.0
-#: For the next endpoint. Containers that ignore the signal are killed after ten seconds.
-_PATIENCE_S: Final = 15.0
+#: Time to wait for the next deletion. Docker kills containers that ignore the signal after ten seconds.
+_IDLE_LIMIT_S: Final = 15.0
 _POLL_S: Final = 0.1
 #: Docker releases the last address right after deleting the last endpoint.
 _LAST_RELEASE_S: Final = 0.5
-_ANSWER_S: Final = 1.0
+_API_TIMEOUT_S: Final = 1.0
 _DOCKER: Final = "dockerd"
 #: A Docker that is shutting down closed its event stream at most this long before it stops us.
 _SHUTDOWN_GAP_S: Final = 0.5
-#: Allowance for the time until we noticed, and until we asked.
+#: Allowance for the delay in noticing the closed stream, and in checking the processes.
 _SLACK_S: Final = 1.0
 
 
 async def is_docker_ending(docker: AsyncDockerClient, settings: Settings) -> bool:
-    """A killed Docker that is just restarting also stops containers, but makes no more calls for them.
+    """Whether Docker shuts down. After a crash it also stops containers, but makes no more calls for them.
 
     systemd restarts it after a tenth of a second.
     """
@@ -55,8 +55,8 @@ async def is_docker_ending(docker: AsyncDockerClient, settings: Settings) -> boo
     )
 
 
-async def is_docker_reachable(settings: Settings, timeout_s: float = _ANSWER_S) -> bool:
-    """Does Docker's API answer? It does not during a shutdown."""
+async def is_docker_reachable(settings: Settings, timeout_s: float = _API_TIMEOUT_S) -> bool:
+    """Whether Docker's API responds. It does not during a shutdown."""
     try:
         await in_thread(lambda: call(settings, "GET", "/version", timeout_s=timeout_s), "docker")
     except DockerError:
@@ -65,7 +65,7 @@ async def is_docker_reachable(settings: Settings, timeout_s: float = _ANSWER_S) 
 
 
 async def has_docker_started(within_s: float, *, processes: str = HOST_PROCESSES) -> bool:
-    """Did a dockerd start within that time? False if the host's processes are not visible."""
+    """Whether a dockerd started within that time; False if the host's processes are not visible."""
     return await in_thread(lambda: any(age_s <= within_s for age_s in _read_ages(processes)), "docker")
 
 
@@ -84,22 +84,22 @@ def _read_ages(processes: str) -> Iterator[float]:
 async def drain_endpoints(
     journal: Journal, is_ending: Callable[[], Awaitable[bool]], *, limit_s: float = _LIMIT_S
 ) -> None:
-    """If Docker is shutting down, wait until all endpoints are deleted, or no more are."""
+    """If Docker is shutting down, wait until all endpoints are deleted or the deletions stop."""
     loop = asyncio.get_running_loop()
     ends_at = loop.time() + limit_s
     try:
-        left = journal.list_endpoints(is_gone=False)
-        if not left or not await is_ending():
+        remaining = journal.list_endpoints(is_gone=False)
+        if not remaining or not await is_ending():
             return
-        log.info("Docker is shutting down: waiting for %d endpoints to be deleted", len(left))
+        log.info("Docker is shutting down: waiting for endpoints to be deleted (%d left)", len(remaining))
         deleted_at = loop.time()
-        while left and loop.time() < min(ends_at, deleted_at + _PATIENCE_S):
+        while remaining and loop.time() < min(ends_at, deleted_at + _IDLE_LIMIT_S):
             await asyncio.sleep(_POLL_S)
-            before, left = left, journal.list_endpoints(is_gone=False)
-            if len(left) < len(before):
+            before, remaining = remaining, journal.list_endpoints(is_gone=False)
+            if len(remaining) < len(before):
                 deleted_at = loop.time()
         await asyncio.sleep(_LAST_RELEASE_S)
-        if left:
-            log.warning("%d endpoints were not deleted in time", len(left))
+        if remaining:
+            log.warning("timed out waiting for endpoints to be deleted (%d left)", len(remaining))
     except StoreError as error:
         log.error("%s", error)

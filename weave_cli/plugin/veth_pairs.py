@@ -38,7 +38,7 @@ log = logging.getLogger(__name__)
 
 #: Seconds until a failed deletion is retried.
 _RETRY_S: Final = 1.0
-_LAST_CLEARING_S: Final = 2.0
+_CLOSE_LIMIT_S: Final = 2.0
 
 _HOST_PREFIX: Final = host_link("")
 
@@ -51,7 +51,7 @@ class VethPairs:
         self._journal = journal
         self._startup = startup
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="links")
-        self._gone: list[str] = []
+        self._pending_deletions: list[str] = []
         self._wake = asyncio.Event()
 
     async def create(self, endpoint_id: str, mac: str | None, *addresses: int) -> str:
@@ -72,17 +72,17 @@ class VethPairs:
             await self._ensure_isolated_network(config.isolated_network, bridge)
         loop = asyncio.get_running_loop()
         create = partial(_create, endpoint_id, mac, bridge, mtu, is_named=bool(endpoint.interface))
-        made = await loop.run_in_executor(self._thread, create)
+        veth = await loop.run_in_executor(self._thread, create)
         if any(map(is_address6, addresses)):
             # Docker would fail with an error that does not mention the MTU.
             hint = (
                 f"Raise WEAVE_MTU on this host or the network's {MTU_OPTION}, or use a network without IPv6."
             )
-            check_ipv6_mtu(made.mtu, "the network's MTU", hint)
+            check_ipv6_mtu(veth.mtu, "the network's MTU", hint)
         if addresses:
             # Docker need not wait for this; the container is up a moment later.
-            self._thread.submit(_announce, made.mac, addresses, bridge, uplinks)
-        return made.mac
+            self._thread.submit(_announce, veth.mac, addresses, bridge, uplinks)
+        return veth.mac
 
     async def _ensure_isolated_network(self, key: str, bridge: str) -> None:
         """Without a router an existing bridge still works."""
@@ -90,13 +90,15 @@ class VethPairs:
             await self._router.ensure_isolated_network(key)
         except RouterUnreachable as error:
             if not is_link_present(bridge):
-                raise BridgeAbsent(f"{error.message} It makes the bridge of this network.") from error
+                raise BridgeAbsent(
+                    f"{error.message}. The router creates the bridge of this network."
+                ) from error
 
     async def ensure_guest(self, endpoint_id: str) -> None:
         """Ensure that the guest end is on the host for Docker to take, with a new pair if necessary.
 
-        The old one is gone if a container that was connected by an earlier release is restarted: that release
-        prevented Docker from moving the guest end back.
+        Builds before 0.1.0 prevented Docker from moving the guest end back, so it is gone after a restart
+        of a container that they connected.
         """
         if not is_link_present(guest_link(endpoint_id)):
             log.info("endpoint %s has lost its veth pair: creating it again", endpoint_id)
@@ -104,7 +106,7 @@ class VethPairs:
 
     def delete_later(self, endpoint_id: str) -> None:
         """Delete the endpoint's pair in the background: the kernel needs 20 ms, and Docker need not wait."""
-        self._gone.append(endpoint_id)
+        self._pending_deletions.append(endpoint_id)
         self._wake.set()
 
     async def list_unknown(self, endpoint_ids: Collection[str]) -> frozenset[str]:
@@ -115,13 +117,13 @@ class VethPairs:
         names = await asyncio.get_running_loop().run_in_executor(self._thread, list_links, "vethw")
         present = frozenset(names)
         ours = frozenset(name for name in present if name.startswith(_HOST_PREFIX))
-        halves = frozenset(
+        unfinished = frozenset(
             name
             for name in present
             if name.startswith(HOST_LINK_PREFIX)
             and name.replace(HOST_LINK_PREFIX, MOVING_LINK_PREFIX) in present
         )
-        return self.without(ours, endpoint_ids) | halves
+        return self.without(ours, endpoint_ids) | unfinished
 
     def without(self, devices: Collection[str], endpoint_ids: Collection[str]) -> frozenset[str]:
         """The interfaces that belong to none of these endpoints."""
@@ -133,10 +135,10 @@ class VethPairs:
 
     async def run(self) -> None:
         """Delete the pairs of deleted endpoints forever, beginning with those of an earlier run."""
-        self._gone = [*self._journal.list_endpoints(is_gone=True), *self._gone]
+        self._pending_deletions = [*self._journal.list_endpoints(is_gone=True), *self._pending_deletions]
         while True:
             self._wake.clear()
-            if await self._clear():
+            if await self._delete_pending():
                 await self._wake.wait()
             else:
                 await asyncio.sleep(_RETRY_S)
@@ -144,16 +146,18 @@ class VethPairs:
     async def close(self) -> None:
         """Delete the remaining pairs if that is quick."""
         try:
-            async with asyncio.timeout(_LAST_CLEARING_S):
-                await self._clear()
+            async with asyncio.timeout(_CLOSE_LIMIT_S):
+                await self._delete_pending()
         except TimeoutError:
-            log.warning("%d veth pairs remain and will be deleted at the next start", len(self._gone))
+            log.warning(
+                "remaining veth pairs (%d) will be deleted at the next start", len(self._pending_deletions)
+            )
         self._thread.shutdown(wait=False, cancel_futures=True)
 
-    async def _clear(self) -> bool:
+    async def _delete_pending(self) -> bool:
         """Delete the remaining pairs; False if the kernel or the disk refuses."""
-        while self._gone:
-            endpoint_id = self._gone[0]
+        while self._pending_deletions:
+            endpoint_id = self._pending_deletions[0]
             try:
                 if is_link_present(host_link(endpoint_id)):
                     await self.delete(host_link(endpoint_id))
@@ -161,17 +165,17 @@ class VethPairs:
             except (HostError, StoreError) as error:
                 log.warning("could not delete the veth pair of endpoint %s, retrying: %s", endpoint_id, error)
                 return False
-            self._gone.remove(endpoint_id)
+            self._pending_deletions.remove(endpoint_id)
         return True
 
 
 def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_named: bool) -> VethInfo:
-    made = create_endpoint_veth(
+    veth = create_endpoint_veth(
         host_link(endpoint_id), guest_link(endpoint_id), bridge=bridge, mac=mac, most_mtu=mtu or None
     )
     if is_named:
         mark_guest(guest_link(endpoint_id))
-    return made
+    return veth
 
 
 def _announce(mac: str, addresses: Sequence[int], bridge: str, uplinks: Collection[str]) -> None:

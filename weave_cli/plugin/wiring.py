@@ -14,7 +14,7 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrac
 from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
-from weave_cli.base.settings import Settings, plugin_look_s
+from weave_cli.base.settings import Settings
 from weave_cli.daemon.program import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -27,9 +27,8 @@ from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
-from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.conflicts import ConflictDetector, RemoteConflicts
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
-from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.ipam.start_detection import StartDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.listener import DriverSocket
@@ -38,19 +37,16 @@ from weave_cli.plugin.options import PluginOptions
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
 from weave_cli.plugin.recovery.orphans import LeakCounter
-from weave_cli.plugin.recovery.reconciler import RECONCILE_INTERVAL_S, Reconciler
-from weave_cli.plugin.recovery.unrecorded_endpoints import UnrecordedEndpoints
+from weave_cli.plugin.recovery.reconciler import RECONCILE_INTERVAL_S, Reconciler, UnrecordedEndpoints
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.presence import tell_router
+from weave_cli.router_api.aio import AsyncRouterClient, tell_router
 
 log = logging.getLogger(__name__)
 
-
-#: Journal entry: does the engine share networks between hosts?
+#: Journal key for whether the engine shares networks between hosts.
 _SHARING_KEY: Final = "engine shares networks"
 _ENGINE_LIMIT_S: Final = 1.0
 #: After a network is deleted, its containers' interfaces remain for up to a second.
@@ -59,7 +55,7 @@ _REMOVAL_DELAY_S: Final = 3.0
 
 class Plugin:
     def __init__(self, options: PluginOptions, settings: Settings, sockets: dict[str, DriverSocket]) -> None:
-        """sockets: those that listen already, by path. Raises StoreError if the journal is unusable."""
+        """sockets: already listening, by path. Raises StoreError if the journal is unusable."""
         drivers = (SWARM_DRIVER,) if options.managed else (MESH_DRIVER, GLOBAL_DRIVER)
         self._options = options
         self._settings = settings
@@ -78,10 +74,12 @@ class Plugin:
             journal, lambda *ids: docker.call(has_endpoint, *ids), is_unrecorded_in_use=unrecorded.has_address
         )
         keeper = self._keeper = AddressKeeper(docker, journal, releases, drivers=drivers)
-        # A service has its sockets from systemd.
-        is_container = not options.managed and all(one.inode is not None for one in sockets.values())
+        # A systemd service gets its sockets from systemd.
+        is_container = not options.managed and all(
+            listener.inode is not None for listener in sockets.values()
+        )
         self._starts = StartDetector(
-            settings, docker, journal, conflicts, drivers=drivers, defers=is_container
+            settings, docker, journal, conflicts, drivers=drivers, defers_starts=is_container
         )
         self._addresses = IpamDriver(router, journal, releases, startup, conflicts, keeper, self._starts)
         self._monitor = RouterMonitor(router)
@@ -99,7 +97,6 @@ class Plugin:
         )
         self._remote_conflicts = RemoteConflicts(router)
         self._leaks = LeakCounter()
-        interval_s = plugin_look_s() or RECONCILE_INTERVAL_S
         self._reconciler = Reconciler(
             docker,
             router,
@@ -110,13 +107,13 @@ class Plugin:
             self._leaks,
             drivers=drivers,
             unrecorded=unrecorded,
-            interval_s=interval_s,
+            interval_s=RECONCILE_INTERVAL_S,
         )
         self._monitor.add_listener(releases.wake)
         self._monitor.add_listener(self._resync)
 
     async def serve(self, stop: asyncio.Event) -> None:
-        """Answer Docker until `stop` is set. Raises HostError if a socket cannot be opened."""
+        """Serve Docker until `stop` is set. Raises HostError if a socket cannot be opened."""
         options = self._options
         try:
             if options.swarm_socket:
@@ -127,7 +124,7 @@ class Plugin:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._default.check_again)
             if options.global_socket:  # last, as it may wait for Docker
                 await self.open_driver(GLOBAL_DRIVER, options.global_socket)
-                self._tasks.add(supervise("networks of all hosts", self._mesh_wide.run))
+                self._tasks.add(supervise("mesh-wide networks", self._mesh_wide.run))
             await stop.wait()
             log.info("stopping")
             await drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings))
@@ -152,16 +149,16 @@ class Plugin:
             self._conflicts,
             is_global=is_global,
             on_unknown_network=self._reconciler.refresh_options,
-            on_unused=self._clear_isolated_network,
+            on_unused=self._drop_isolated_network_later,
             check_other_hosts=self._remote_conflicts.check,
         ).calls()
         if name != SWARM_DRIVER:
             calls |= self._addresses.calls()
-        kinds = dict.fromkeys(method.partition(".")[0] for method in calls)
-        calls["Plugin.Activate"] = always({"Implements": list(kinds)})
+        interfaces = dict.fromkeys(method.partition(".")[0] for method in calls)
+        calls["Plugin.Activate"] = always({"Implements": list(interfaces)})
         calls = {method: _require_body(call) if has_body(method) else call for method, call in calls.items()}
         calls[LEAKS_CALL] = self._leaks.handle_call
-        server = DriverServer(path, calls, handed=self._sockets.pop(path, None))
+        server = DriverServer(path, calls, listener=self._sockets.pop(path, None))
         await server.start()
         self._servers.append(server)
 
@@ -180,22 +177,22 @@ class Plugin:
     def _list_tasks(self) -> Mapping[str, Callable[[], Awaitable[None]]]:
         options = self._options
         tasks: dict[str, Callable[[], Awaitable[None]]] = {
-            "links": self._links.run,
+            "veth pairs": self._links.run,
             "releases": self._releases.run,
-            "router": self._monitor.run,
+            "router monitor": self._monitor.run,
             "events": partial(self._docker.follow_events, self._on_subscribed, self._on_event),
-            "names": self._registrar.run,
-            "comparison": self._reconciler.run,
+            "DNS names": self._registrar.run,
+            "reconciler": self._reconciler.run,
             "kept addresses": self._keeper.run,
             "restarts": self._restarter.run,
-            "engine": self._check_engine,
+            "engine check": self._check_engine,
         }
         if not options.managed:
             root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
-            tasks["presence"] = partial(tell_router, options.http_address, "plugin", _describe(options))
-            tasks["router's socket"] = partial(keep_router_linked, options.http_address, root)
-        if HOST_FILES.is_dir():  # in a container that sees the host's files, for the router's container
-            tasks |= {"resolv.conf": keep_copies, "lock of iptables": keep_lock_shared}
+            tasks["registration"] = partial(tell_router, options.http_address, "plugin", _describe(options))
+            tasks["router socket"] = partial(keep_router_linked, options.http_address, root)
+        if HOST_FILES.is_dir():  # done here on behalf of the router's container
+            tasks |= {"resolv.conf": keep_copies, "iptables lock": keep_lock_shared}
         if options.mesh_socket and options.mesh_network_name:
             tasks["default network"] = self._default.run
         return tasks
@@ -221,14 +218,14 @@ class Plugin:
             self._default.check_again()
 
     async def _wait_until_connected(self, container_id: str, waiting: int) -> None:
-        known = [one for one in self._journal.list_container_addresses() if one.container == container_id]
+        known = [
+            entry for entry in self._journal.list_container_addresses() if entry.container == container_id
+        ]
         with self._starts.expect(container_id, waiting):
             await self._conflicts.wait_for_endpoints(max(1, len(known)))
 
-    def _clear_isolated_network(self, key: str) -> None:
-        """Remove the network's devices once its containers' interfaces are gone; otherwise the router does it
-        later.
-        """
+    def _drop_isolated_network_later(self, key: str) -> None:
+        """Remove the network's devices once they are unused. If that fails, the router removes them later."""
         task = asyncio.get_running_loop().create_task(self._drop_isolated_network(key))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -250,36 +247,38 @@ class Plugin:
             except DockerError as error:
                 log.info("%s", error)
                 continue
-            answer = "yes" if shares else "no"
-            if self._journal.find_fact(_SHARING_KEY) not in (answer, None):
+            is_shared = "yes" if shares else "no"
+            if self._journal.find_fact(_SHARING_KEY) not in (is_shared, None):
                 log.warning(
                     "Docker %s networks between hosts now: restart the plugin, then Docker, to update"
                     " driver %s",
                     "can share" if shares else "can no longer share",
                     GLOBAL_DRIVER,
                 )
-            self._journal.save_fact(_SHARING_KEY, answer)
+            self._journal.save_fact(_SHARING_KEY, is_shared)
 
     async def _shares_networks(self, path: str) -> bool:
         """Ask Docker, or use the journal if Docker is not up yet: it may be waiting at this socket."""
-        answer = self._journal.find_fact(_SHARING_KEY)
-        if answer is None or path not in self._sockets:
+        is_shared = self._journal.find_fact(_SHARING_KEY)
+        if is_shared is None or path not in self._sockets:
             try:
                 async with asyncio.timeout(_ENGINE_LIMIT_S):
-                    answer = "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
-                self._journal.save_fact(_SHARING_KEY, answer)
+                    is_shared = (
+                        "yes" if (await self._docker.call(read_engine_facts)).has_cluster_store else "no"
+                    )
+                self._journal.save_fact(_SHARING_KEY, is_shared)
             except (DockerError, TimeoutError) as error:
                 log.warning("cannot find out whether Docker shares networks: %s", describe_error(error))
-        if answer != "yes":
+        if is_shared != "yes":
             log.info("no cluster store: networks of driver %s are local to this host", GLOBAL_DRIVER)
-        return answer == "yes"
+        return is_shared == "yes"
 
 
 def _require_body(call: CallHandler) -> CallHandler:
     """Reject a request that lost its body.
 
     Docker 20.10 repeats a call whose connection broke, but with an empty body. Without this check RequestPool
-    would return a pool that nobody asked for.
+    would return a pool that was not requested.
     """
 
     async def checked(body: Mapping[str, Any]) -> dict[str, Any]:
@@ -294,7 +293,7 @@ def _require_body(call: CallHandler) -> CallHandler:
 
 
 def _describe(options: PluginOptions) -> list[tuple[str, str]]:
-    """For the router's report. Docker calls a driver after its socket."""
+    """Details for the router's report. Docker names a driver after its socket."""
     return [
         ("socket", options.global_socket),
         ("driver", Path(options.global_socket).stem),

@@ -1,40 +1,43 @@
-"""AsyncRouterClient: the router's HTTP API for daemons, on aiohttp. Knows no Docker and no plugin.
+"""Asynchronous client of the router's HTTP API, for daemons.
 
-Connections are kept open between calls. Cancelling a call closes its connection, and the router then gives up
-what it was waiting for.
+Connections are reused. Cancelling a call closes its connection, which cancels the request in the router.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 import aiohttp
 from yarl import URL
 
-from weave_cli.base.errors import describe_error
+from weave_cli.base.errors import RouterError, describe_error
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
-from weave_cli.router_api.responses import Answer
-from weave_cli.router_api.sync import RouterUnreachable
-from weave_cli.router_api.ways import find_control_socket
+from weave_cli.router_api.error_reasons import ERROR_HEADER
+from weave_cli.router_api.responses import AllocatorStatus, Response
+from weave_cli.router_api.sync import RouterUnreachable, find_control_socket
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-#: Users read it in the error of `docker run`; containers/recovery.py looks for it there.
+#: Appears in the error of `docker run`. Docker stores only the text, so engine/recovery.py matches on it.
 ABSENT: Final = "the weave router is not running; start it with 'weave launch'"
 
 _CONNECT_TIMEOUT_S: Final = 3.0
-_ANSWER_TIMEOUT_S: Final = 5.0
-_KEEP_OPEN_S: Final = 60.0
+_RESPONSE_TIMEOUT_S: Final = 5.0
+_KEEPALIVE_S: Final = 60.0
+_STATUS_TIMEOUT_S: Final = 1.0
+_REGISTER_RETRY_S: Final = 1.0
+#: Routers of 0.2.0 and earlier do not support registration.
+_UNSUPPORTED_RETRY_S: Final = 60.0
 
 
 def _method(
     endpoint: Callable[P, Call[T]],
 ) -> Callable[Concatenate[AsyncRouterClient, P], Coroutine[Any, Any, T]]:
-    """A method that sends the call, with the same arguments."""
+    """Turn an endpoint into a method that takes the same arguments and sends the call."""
 
     async def send(client: AsyncRouterClient, /, *arguments: P.args, **options: P.kwargs) -> T:
         return await client.send(endpoint(*arguments, **options))
@@ -53,7 +56,7 @@ class AsyncRouterClient:
         self._address = address
         self._base = f"http://{address}"
         self._sessions: dict[str | None, aiohttp.ClientSession] = {}
-        """By the path of the router's socket; None: over TCP."""
+        """By path of the router's socket; None for TCP."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -81,24 +84,24 @@ class AsyncRouterClient:
     ensure_isolated_network = _method(endpoints.ensure_isolated_network)
     drop_isolated_network = _method(endpoints.drop_isolated_network)
 
-    async def allocator_status(self) -> str | None:
-        """As in `awaiting consensus (...)`; None without an allocator."""
-        return await self.send(endpoints.get_allocator_status(), timeout_s=1.0)
+    async def allocator_status(self) -> AllocatorStatus:
+        status = await self.send(endpoints.get_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
+        return status or await self.send(endpoints.get_legacy_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
 
-    async def send(self, call: Call[T], *, timeout_s: float = _ANSWER_TIMEOUT_S) -> T:
-        """The result of the call. Raises RouterUnreachable without an answer, RouterError if refused.
+    async def send(self, call: Call[T], *, timeout_s: float = _RESPONSE_TIMEOUT_S) -> T:
+        """Return the result of the call. Raises RouterUnreachable without a response, else RouterError.
 
-        A waiting call has no time limit but the caller's own.
+        `timeout_s` does not apply to blocking calls.
         """
-        limit = aiohttp.ClientTimeout(
-            total=None if call.is_waiting else timeout_s, sock_connect=_CONNECT_TIMEOUT_S
+        limits = aiohttp.ClientTimeout(
+            total=None if call.is_blocking else timeout_s, sock_connect=_CONNECT_TIMEOUT_S
         )
         try:
             try:
-                answer = await self._ask(call, limit)
+                response = await self._request(call, limits)
             except (aiohttp.ServerDisconnectedError, ConnectionResetError):
-                # A router that was restarted has closed the connection that we kept from the one before.
-                answer = await self._ask(call, limit)
+                # The router was restarted, which closed the connection that we tried to reuse.
+                response = await self._request(call, limits)
         except aiohttp.ClientConnectorError as error:
             raise RouterUnreachable(ABSENT) from error
         except TimeoutError as error:
@@ -107,35 +110,51 @@ class AsyncRouterClient:
             raise RouterUnreachable(
                 f"the router did not answer {call.method} {call.path}: {describe_error(error)}"
             ) from error
-        return call.read(answer)
+        return call.read(response)
 
-    async def _ask(self, call: Call[T], limit: aiohttp.ClientTimeout) -> Answer:
+    async def _request(self, call: Call[T], limits: aiohttp.ClientTimeout) -> Response:
         path = find_control_socket(self._address)
         if path is not None:
             try:
-                return await self._ask_by(path, call, limit)
+                return await self._request_via(path, call, limits)
             except aiohttp.ClientConnectorError:
-                pass  # nobody listens there any more
-        return await self._ask_by(None, call, limit)
+                pass  # stale socket
+        return await self._request_via(None, call, limits)
 
-    async def _ask_by(self, path: str | None, call: Call[T], limit: aiohttp.ClientTimeout) -> Answer:
+    async def _request_via(self, path: str | None, call: Call[T], limits: aiohttp.ClientTimeout) -> Response:
         url = URL(self._base + call.target, encoded=True)
-        async with self._opened(path).request(
-            call.method, url, data=call.body, headers=call.headers, timeout=limit, allow_redirects=False
+        async with self._get_session(path).request(
+            call.method, url, data=call.body, headers=call.headers, timeout=limits, allow_redirects=False
         ) as response:
-            return Answer(
+            return Response(
                 status=response.status,
                 text=await response.text(encoding="utf-8", errors="replace"),
                 instance=response.headers.get(endpoints.INSTANCE_HEADER, ""),
+                error_header=response.headers.get(ERROR_HEADER),
             )
 
-    def _opened(self, path: str | None) -> aiohttp.ClientSession:
+    def _get_session(self, path: str | None) -> aiohttp.ClientSession:
         if path not in self._sessions:
-            # No limit: every allocation that waits holds a connection.
+            # No limit: each pending allocation holds a connection.
             connector = (
-                aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEP_OPEN_S)
+                aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEPALIVE_S)
                 if path is None
-                else aiohttp.UnixConnector(path, limit=0, keepalive_timeout=_KEEP_OPEN_S)
+                else aiohttp.UnixConnector(path, limit=0, keepalive_timeout=_KEEPALIVE_S)
             )
             self._sessions[path] = aiohttp.ClientSession(connector=connector, loop=asyncio.get_running_loop())
         return self._sessions[path]
+
+
+async def tell_router(http_address: str, daemon: str, facts: Iterable[tuple[str, str]]) -> None:
+    """Keep the daemon, `plugin` or `proxy`, listed in the router's report. Runs until cancelled."""
+    call = endpoints.register_daemon(daemon, tuple(facts))
+    async with AsyncRouterClient(http_address) as router:
+        while True:
+            delay_s = _REGISTER_RETRY_S
+            try:
+                await router.send(call)
+            except RouterUnreachable:
+                pass
+            except RouterError:
+                delay_s = _UNSUPPORTED_RETRY_S
+            await asyncio.sleep(delay_s)

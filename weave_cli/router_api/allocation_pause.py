@@ -1,7 +1,7 @@
-"""No new addresses while a command tells the router which ones are in use.
+"""Pauses address allocation while a command registers the addresses in use with the router.
 
-The command holds a lock on a file of the host's /run, which the router sees, too. So the pause ends
-with the command at the latest, and can begin before the router runs.
+The command locks a file in the host's /run, which the router also sees. So the pause can begin before the
+router runs, and ends when the command exits at the latest.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ _LOCK: Final = f"{ROUTER_DIRECTORY}/allocation.lock"
 
 @contextmanager
 def pause_allocation(path: Path | None = None) -> Iterator[None]:
-    """Let the router of this host give out no new addresses meanwhile. Raises OSError."""
+    """Stop this host's router from allocating addresses inside the context. Raises OSError."""
     path = path or on_host(_LOCK)
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
-        # Any user who can open the file could hold the lock for ever.
+        # Any user who can open the file could hold the lock forever.
         os.fchmod(descriptor, 0o600)
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
@@ -35,10 +35,10 @@ def pause_allocation(path: Path | None = None) -> Iterator[None]:
 
 
 def is_allocation_paused(path: str = _LOCK) -> bool:
-    """For the router."""
+    """Whether a command holds the lock. Called by the router."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    except OSError:  # no command has made it yet
+    except OSError:  # no command has created it yet
         return False
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -1,10 +1,9 @@
-"""One question to weaveDNS for the addresses of a name, over UDP, and over TCP when the answer is long.
+"""Minimal DNS client that queries weaveDNS for the addresses of a name, over UDP with fallback to TCP.
 
-It does without dnspython, whose import alone takes half as long as a command that only asks may last.
+dnspython is not used: its import alone takes half of the time budget of a read-only command.
 
-    question  id | flags 0x0100 | 1 0 0 0 | name | type A 1 or AAAA 28 | class IN 1    (RFC 1035, section 4)
-    answer    id | flags | counts of questions, answers, others | questions | answers: name, type, class, TTL,
-              length, bytes
+    query     id | flags 0x0100 | 1 0 0 0 | name | type A 1 or AAAA 28 | class IN 1    (RFC 1035, section 4)
+    response  id | flags | section counts | questions | answers: name, type, class, TTL, length, data
 """
 
 from __future__ import annotations
@@ -16,142 +15,142 @@ import time
 from typing import Final
 
 _PORT: Final = 53
-_HEAD: Final = struct.Struct("!6H")
+_HEADER: Final = struct.Struct("!6H")
 _RECORD: Final = struct.Struct("!HHIH")
 _LENGTH: Final = struct.Struct("!H")
 _TYPE_A, _TYPE_AAAA = 1, 28
 _CLASS_IN: Final = 1
-_IS_ANSWER: Final = 0x8000
-_IS_CUT: Final = 0x0200
-_RECURSION_DESIRED: Final = 0x0100
-_LONGEST_LABEL: Final = 63
-_LONGEST_NAME: Final = 253
+_FLAG_RESPONSE: Final = 0x8000
+_FLAG_TRUNCATED: Final = 0x0200
+_FLAG_RECURSION_DESIRED: Final = 0x0100
+_MAX_LABEL_LENGTH: Final = 63
+_MAX_NAME_LENGTH: Final = 253
 _MAX_BYTES: Final = 65535
 _POINTER: Final = 0xC0
 
 
 class BadName(ValueError):
-    """No name of DNS can be spelt so."""
+    """The name is not a valid DNS name."""
 
 
 class BadAnswer(ValueError):
-    """The answer is not what RFC 1035 says; the text tells why."""
+    """The response does not conform to RFC 1035."""
 
 
 def ask_addresses(
     name: str, server: str, *, timeout_s: float, port: int | None = None, ipv6: bool = False
 ) -> list[str]:
-    """The addresses, in the order of the answer; empty for an unknown name.
+    """Return the addresses in the order of the response; an empty list for an unknown name.
 
-    Raises BadName, BadAnswer, TimeoutError, and OSError when nobody listens there.
+    Raises BadName, BadAnswer, TimeoutError, or OSError if no server listens.
     """
-    ident = int.from_bytes(os.urandom(2), "big")
-    question = make_question(name, ident, ipv6=ipv6)
-    place = (server, port or _PORT)
-    answer = _ask_by_datagram(question, ident, place, timeout_s)
-    if read_head(answer)[1] & _IS_CUT:
-        answer = _ask_by_stream(question, place, timeout_s)
-    return read_addresses(answer, ident)
+    query_id = int.from_bytes(os.urandom(2), "big")
+    query = make_question(name, query_id, ipv6=ipv6)
+    target = (server, port or _PORT)
+    response = _query_udp(query, query_id, target, timeout_s)
+    if _parse_header(response)[1] & _FLAG_TRUNCATED:
+        response = _query_tcp(query, target, timeout_s)
+    return read_addresses(response, query_id)
 
 
-def make_question(name: str, ident: int, *, ipv6: bool = False) -> bytes:
-    """The bytes of the question; raises BadName."""
+def make_question(name: str, query_id: int, *, ipv6: bool = False) -> bytes:
+    """Encode a query. Raises BadName."""
     return (
-        _HEAD.pack(ident, _RECURSION_DESIRED, 1, 0, 0, 0)
-        + _spell(name)
+        _HEADER.pack(query_id, _FLAG_RECURSION_DESIRED, 1, 0, 0, 0)
+        + _encode_name(name)
         + struct.pack("!HH", _TYPE_AAAA if ipv6 else _TYPE_A, _CLASS_IN)
     )
 
 
-def read_head(data: bytes) -> tuple[int, int]:
-    """Id and flags of an answer; raises BadAnswer."""
-    if len(data) < _HEAD.size:
-        raise BadAnswer("the answer is too short")
-    ident, flags, *_ = _HEAD.unpack_from(data)
-    if not flags & _IS_ANSWER:
-        raise BadAnswer("the answer is a question")
-    return ident, flags
+def _parse_header(data: bytes) -> tuple[int, int]:
+    """Return ID and flags of a response. Raises BadAnswer."""
+    if len(data) < _HEADER.size:
+        raise BadAnswer("the response is too short")
+    query_id, flags, *_ = _HEADER.unpack_from(data)
+    if not flags & _FLAG_RESPONSE:
+        raise BadAnswer("received a query instead of a response")
+    return query_id, flags
 
 
-def read_addresses(data: bytes, ident: int) -> list[str]:
-    """The addresses among the answers; raises BadAnswer."""
-    if read_head(data)[0] != ident:
-        raise BadAnswer("the answer is to another question")
-    _, _, questions, answers, *_ = _HEAD.unpack_from(data)
-    place, found = _HEAD.size, []
+def read_addresses(data: bytes, query_id: int) -> list[str]:
+    """Return the addresses in the answer section. Raises BadAnswer."""
+    if _parse_header(data)[0] != query_id:
+        raise BadAnswer("the response belongs to another query")
+    _, _, questions, answers, *_ = _HEADER.unpack_from(data)
+    offset, addresses = _HEADER.size, []
     try:
         for _ in range(questions):
-            place = _skip_name(data, place) + 4
+            offset = _skip_name(data, offset) + 4
         for _ in range(answers):
-            place = _skip_name(data, place)
-            kind, of_class, _, length = _RECORD.unpack_from(data, place)
-            place += _RECORD.size
-            if len(data) < place + length:
-                raise BadAnswer("the answer is cut off")
-            if of_class == _CLASS_IN and (kind, length) in ((_TYPE_A, 4), (_TYPE_AAAA, 16)):
-                family = socket.AF_INET if kind == _TYPE_A else socket.AF_INET6
-                found.append(socket.inet_ntop(family, data[place : place + length]))
-            place += length
+            offset = _skip_name(data, offset)
+            record_type, record_class, _, length = _RECORD.unpack_from(data, offset)
+            offset += _RECORD.size
+            if len(data) < offset + length:
+                raise BadAnswer("the response is truncated")
+            if record_class == _CLASS_IN and (record_type, length) in ((_TYPE_A, 4), (_TYPE_AAAA, 16)):
+                family = socket.AF_INET if record_type == _TYPE_A else socket.AF_INET6
+                addresses.append(socket.inet_ntop(family, data[offset : offset + length]))
+            offset += length
     except (IndexError, struct.error) as error:
-        raise BadAnswer("the answer is cut off") from error
-    return found
+        raise BadAnswer("the response is truncated") from error
+    return addresses
 
 
-def _spell(name: str) -> bytes:
-    """Labels with their lengths, and the root."""
-    whole = name.removesuffix(".")
+def _encode_name(name: str) -> bytes:
+    """Encode length-prefixed labels, followed by the root label."""
+    relative = name.removesuffix(".")
     try:
-        labels = [label.encode("ascii") for label in whole.split(".")] if whole else []
+        labels = [label.encode("ascii") for label in relative.split(".")] if relative else []
     except UnicodeEncodeError as error:
-        raise BadName("it has letters beyond ASCII") from error
-    if not all(0 < len(label) <= _LONGEST_LABEL for label in labels):
-        raise BadName(f"parts between dots have 1 to {_LONGEST_LABEL} letters")
-    if len(whole) > _LONGEST_NAME:
-        raise BadName(f"it is longer than {_LONGEST_NAME} letters")
+        raise BadName("it contains non-ASCII characters") from error
+    if not all(0 < len(label) <= _MAX_LABEL_LENGTH for label in labels):
+        raise BadName(f"each label must have 1 to {_MAX_LABEL_LENGTH} characters")
+    if len(relative) > _MAX_NAME_LENGTH:
+        raise BadName(f"it is longer than {_MAX_NAME_LENGTH} characters")
     return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
 
 
-def _skip_name(data: bytes, place: int) -> int:
-    """Where the name ends that begins here; raises IndexError when it does not."""
-    while length := data[place]:
+def _skip_name(data: bytes, offset: int) -> int:
+    """Return the offset after the name. Raises IndexError if the name is truncated."""
+    while length := data[offset]:
         if length & _POINTER:
-            return place + 2
-        place += 1 + length
-    return place + 1
+            return offset + 2
+        offset += 1 + length
+    return offset + 1
 
 
-def _ask_by_datagram(question: bytes, ident: int, place: tuple[str, int], timeout_s: float) -> bytes:
-    """Passes over what answers another question: somebody may send to our port."""
-    until = time.monotonic() + timeout_s
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as opened:
-        opened.connect(place)
-        opened.send(question)
-        while (left := until - time.monotonic()) > 0:
-            opened.settimeout(left)
-            answer = opened.recv(_MAX_BYTES)
-            if answer[:2] == _LENGTH.pack(ident) and _has_no_other_question(answer, question):
-                return answer
+def _query_udp(query: bytes, query_id: int, target: tuple[str, int], timeout_s: float) -> bytes:
+    """Ignores responses to other queries: anyone can send to our port."""
+    deadline = time.monotonic() + timeout_s
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        sock.connect(target)
+        sock.send(query)
+        while (remaining_s := deadline - time.monotonic()) > 0:
+            sock.settimeout(remaining_s)
+            response = sock.recv(_MAX_BYTES)
+            if response[:2] == _LENGTH.pack(query_id) and _matches_question(response, query):
+                return response
     raise TimeoutError
 
 
-def _has_no_other_question(answer: bytes, question: bytes) -> bool:
-    """An error may have no question at all."""
-    repeated = answer[_HEAD.size : len(question)]
-    return not repeated or repeated.lower() == question[_HEAD.size :].lower()
+def _matches_question(response: bytes, query: bytes) -> bool:
+    """An error response may omit the question section."""
+    repeated = response[_HEADER.size : len(query)]
+    return not repeated or repeated.lower() == query[_HEADER.size :].lower()
 
 
-def _ask_by_stream(question: bytes, place: tuple[str, int], timeout_s: float) -> bytes:
-    with socket.create_connection(place, timeout_s) as opened:
-        opened.sendall(_LENGTH.pack(len(question)) + question)
-        (length,) = _LENGTH.unpack(_receive(opened, _LENGTH.size))
-        return _receive(opened, length)
+def _query_tcp(query: bytes, target: tuple[str, int], timeout_s: float) -> bytes:
+    with socket.create_connection(target, timeout_s) as sock:
+        sock.sendall(_LENGTH.pack(len(query)) + query)
+        (length,) = _LENGTH.unpack(_receive(sock, _LENGTH.size))
+        return _receive(sock, length)
 
 
-def _receive(opened: socket.socket, count: int) -> bytes:
+def _receive(sock: socket.socket, count: int) -> bytes:
     data = b""
     while len(data) < count:
-        more = opened.recv(count - len(data))
-        if not more:
-            raise BadAnswer("the answer is cut off")
-        data += more
+        chunk = sock.recv(count - len(data))
+        if not chunk:
+            raise BadAnswer("the response is truncated")
+        data += chunk
     return data

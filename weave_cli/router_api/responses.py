@@ -1,28 +1,27 @@
-"""How the answers of the router's HTTP API are read. No I/O.
+"""Parses the responses of the router's HTTP API. No I/O.
 
-All readers raise RouterError: with the router's own text when it refused the call, or saying what is wrong
-with its answer.
+All parsers raise RequestRefused for an error response, and RouterError for a malformed one.
 """
 
 from __future__ import annotations
 
 import json
-import re
+from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
+from weave_cli.router_api import legacy
+from weave_cli.router_api.error_reasons import RequestRefused, parse_error_header
 
-#: Body of a 200 answer when the router gave an operation up: the container died, or the router stops.
-_CANCELLED: Final = "cancelled"
-
-_IPAM_STATUS = re.compile(r"Service: ipam\s+Status: ([^\n]+)")
+#: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
+CANCELLED: Final = "cancelled"
 
 
 class NoAllocator(RouterError):
-    """The router was launched without addresses to give out."""
+    """The router was launched without an allocation range."""
 
     code = Code.ALLOCATION_OFF
 
@@ -41,12 +40,12 @@ class NoDns(RouterError):
         super().__init__("weaveDNS is disabled", hint="The router was launched with --no-dns.")
 
 
-class Answer(NamedTuple):
-    """instance: which process of the router answered; empty if it does not say."""
-
+class Response(NamedTuple):
     status: int
     text: str
     instance: str = ""
+    """Identifies the router process; empty if the header is missing."""
+    error_header: str | None = None
 
     @property
     def is_success(self) -> bool:
@@ -54,26 +53,54 @@ class Answer(NamedTuple):
 
 
 class Contact(NamedTuple):
-    """A router that answers: another `instance` means that it was restarted and has forgotten our names."""
+    """A running router. A new `instance` means that it was restarted and has lost our DNS names."""
 
     instance: str
     domain: str | None
-    """weaveDNS's domain with final dot; None when weaveDNS is switched off."""
+    """weaveDNS's domain with trailing dot; None if weaveDNS is disabled."""
+
+
+class AllocatorState(StrEnum):
+    """The values are part of the API."""
+
+    READY = "ready"
+    EXHAUSTED = "exhausted"
+    """Requests are waiting because no address is free."""
+    UNAVAILABLE = "unavailable"
+    """It cannot allocate for another reason, such as missing consensus."""
+    DISABLED = "disabled"
+
+
+class AllocatorStatus(NamedTuple):
+    state: AllocatorState
+    description: str
+    """For error messages, such as `awaiting consensus (quorum: 2, known: 1)`."""
+
+
+class Rejoined(StrEnum):
+    """The result of `weave rejoin`."""
+
+    NOTHING = "nothing"
+    """Nothing keeps this host out of the mesh."""
+    ACCEPTED = "accepted"
+    """Other peers keep the addresses that they took over."""
+    RENAMED = "renamed"
+    """The router gets a new peer name at its next start."""
 
 
 class NameRecord(NamedTuple):
-    """A living name: `origin` is the peer that registered it."""
+    """An active DNS name; `origin` is the peer that registered it."""
 
     container: str
     origin: int
     address: int
     fqdn: str
     local_subnet: str = ""
-    """Of the address, if its network exists on this host only: no other host knows the name then."""
+    """The address's subnet if its network is local to this host; other hosts do not know such a name."""
 
 
 class MeshWideNetwork(NamedTuple):
-    """A network of all hosts; `hosts`: where containers are on it, by nickname."""
+    """A network that exists on all hosts; `hosts`: the nicknames of those with containers on it."""
 
     name: str
     subnet: str
@@ -87,7 +114,7 @@ class MeshWideNetwork(NamedTuple):
         return dict(self.options).get(IPV6_OPTION, "")
 
     def as_data(self) -> dict[str, object]:
-        """As programs read it."""
+        """The representation in JSON output."""
         return {
             "name": self.name,
             "subnet": self.subnet,
@@ -97,87 +124,104 @@ class MeshWideNetwork(NamedTuple):
         }
 
 
-def check(answer: Answer, *, refused: Code | None = None) -> None:
-    """refused: the code of the error when the router refused the call."""
-    if not answer.is_success:
-        reason = answer.text.strip() or f"the router refused with status {answer.status}"
-        raise RouterError(reason, code=refused)
+def check(response: Response, *, refused: Code | None = None) -> None:
+    """Raise RequestRefused for an error response. refused: the code of that exception."""
+    if response.is_success:
+        return
+    if response.error_header is None:
+        reason, owner = legacy.parse_error_text(response.text)
+    else:
+        reason, owner = parse_error_header(response.error_header)
+    message = response.text.strip() or f"the router responded with status {response.status}"
+    raise RequestRefused(message, reason, owner=owner, code=refused)
 
 
-def read_text(answer: Answer) -> str:
-    check(answer)
-    return answer.text
+def read_text(response: Response) -> str:
+    check(response)
+    return response.text
 
 
-def read_json(answer: Answer) -> Any:
-    text = read_text(answer)
+def read_json(response: Response) -> Any:
+    text = read_text(response)
     try:
         return json.loads(text)
     except ValueError as error:
-        raise RouterError(f"the router answered with no JSON but {text[:40]!r}") from error
+        raise RouterError(f"the router's response is not valid JSON: {text[:40]!r}") from error
 
 
-def read_takeover(answer: Answer) -> str:
-    check(answer, refused=Code.TAKEOVER_REFUSED)
-    return answer.text.strip()
+def read_takeover(response: Response) -> str:
+    check(response, refused=Code.TAKEOVER_REFUSED)
+    return response.text.strip()
 
 
-def check_allocator(answer: Answer) -> None:
-    """For calls that the allocator answers, perhaps late; raises NoAllocator if there is none."""
-    if answer.status == 404:
-        raise NoAllocator
-    check(answer)
-    if answer.text == _CANCELLED:
+def read_rejoin_result(response: Response) -> Rejoined:
+    if response.status == 404:
         raise RouterError(
-            "the router gave up before there was an address: it may be stopping",
+            "the running router is version 0.2.0 or earlier, which does not support rejoin",
+            hint="Upgrade it with 'weave stop' and 'weave launch'.",
+        )
+    text = read_text(response).strip()
+    try:
+        return Rejoined(text)
+    except ValueError:
+        raise RouterError(f"unexpected response from the router: {text[:40]!r}") from None
+
+
+def check_allocator(response: Response) -> None:
+    """Check the response to an allocator call. Raises NoAllocator if allocation is disabled."""
+    if response.status == 404:
+        raise NoAllocator
+    check(response)
+    if response.text == CANCELLED:
+        raise RouterError(
+            "the router cancelled the address request: it may be stopping",
             hint="Try again.",
             code=Code.ALLOCATION_ENDED,
         )
 
 
-def read_cidr(answer: Answer) -> Cidr:
-    """Raises NoAllocator if there is none."""
-    check_allocator(answer)
-    return _parse_cidr(answer.text.strip())
+def read_cidr(response: Response) -> Cidr:
+    check_allocator(response)
+    return _parse_cidr(response.text.strip())
 
 
-def find_cidr(answer: Answer) -> Cidr | None:
-    return None if answer.status == 404 else _parse_cidr(read_text(answer).strip())
+def find_cidr(response: Response) -> Cidr | None:
+    return None if response.status == 404 else _parse_cidr(read_text(response).strip())
 
 
-def read_cidrs(answer: Answer) -> tuple[Cidr, ...]:
-    """None without an allocator."""
-    return () if answer.status == 404 else tuple(map(_parse_cidr, read_text(answer).split()))
+def read_cidrs(response: Response) -> tuple[Cidr, ...]:
+    """Empty without an allocator."""
+    return () if response.status == 404 else tuple(map(_parse_cidr, read_text(response).split()))
 
 
-def read_owned(answer: Answer) -> dict[str, tuple[Cidr, ...]]:
-    """Addresses by owner; none without an allocator."""
-    if answer.status == 404:
+def read_owned(response: Response) -> dict[str, tuple[Cidr, ...]]:
+    """Addresses by owner; empty without an allocator."""
+    if response.status == 404:
         return {}
-    rows = read_json(answer)["owned"] or ()
+    rows = read_json(response)["owned"] or ()
     return {row["containerid"]: tuple(map(_parse_cidr, row["addrs"])) for row in rows}
 
 
-def read_released(answer: Answer) -> bool:
-    """Did the owner have addresses?"""
-    if answer.status in (400, 404):
+def read_released(response: Response) -> bool:
+    """Whether the owner had addresses."""
+    if response.status in (400, 404):
         return False
-    check(answer)
+    check(response)
     return True
 
 
-def check_present(answer: Answer) -> None:
-    """404 is no error: there was nothing to do."""
-    if answer.status != 404:
-        check(answer)
+def check_present(response: Response) -> None:
+    """Like `check`, but accepts 404: there was nothing to do."""
+    if response.status != 404:
+        check(response)
 
 
-def read_contact(answer: Answer) -> Contact:
-    domain = None if answer.status == 404 else read_text(answer).strip()
-    return Contact(instance=answer.instance, domain=domain)
+def read_contact(response: Response) -> Contact:
+    domain = None if response.status == 404 else read_text(response).strip()
+    return Contact(instance=response.instance, domain=domain)
 
 
-def read_names(answer: Answer) -> list[NameRecord]:
+def read_names(response: Response) -> list[NameRecord]:
     return [
         NameRecord(
             container=row["ContainerID"],
@@ -186,12 +230,12 @@ def read_names(answer: Answer) -> list[NameRecord]:
             fqdn=row["Hostname"],
             local_subnet=row.get("LocalSubnet", ""),
         )
-        for row in read_json(answer) or ()
+        for row in read_json(response) or ()
         if not row["Tombstone"]
     ]
 
 
-def read_networks(answer: Answer) -> list[MeshWideNetwork]:
+def read_networks(response: Response) -> list[MeshWideNetwork]:
     return [
         MeshWideNetwork(
             name=row["name"],
@@ -200,33 +244,42 @@ def read_networks(answer: Answer) -> list[MeshWideNetwork]:
             is_internal=row["internal"],
             hosts=tuple(row["hosts"]),
         )
-        for row in read_json(answer)
+        for row in read_json(response)
         if not row["removed"]
     ]
 
 
-def read_inquiry(answer: Answer) -> list[dict[str, Any]]:
-    """A router that does not know the call answers nothing: an empty list."""
-    rows: list[dict[str, Any]] = [] if answer.status == 404 else read_json(answer)
+def read_inquiry(response: Response) -> list[dict[str, Any]]:
+    """Empty if the router does not have this route."""
+    rows: list[dict[str, Any]] = [] if response.status == 404 else read_json(response)
     return rows
 
 
-def read_peer_name(answer: Answer) -> PeerName:
-    text = read_text(answer)
+def read_peer_name(response: Response) -> PeerName:
+    text = read_text(response)
     try:
         return parse_peer_name(text.strip())
     except UsageError as error:
-        raise RouterError(f"the router gave no peer name but {text!r}") from error
+        raise RouterError(f"the router returned an invalid peer name: {text!r}") from error
 
 
-def read_allocator_status(answer: Answer) -> str | None:
-    """As in `awaiting consensus (...)`; None without an allocator."""
-    found = _IPAM_STATUS.search(answer.text)
-    return found[1] if found else None
+def read_allocator_status(response: Response) -> AllocatorStatus | None:
+    return None if response.status == 404 else _parse_allocator_status(read_json(response))
+
+
+def read_legacy_allocator_status(response: Response) -> AllocatorStatus:
+    return _parse_allocator_status(legacy.parse_status_page(response.text))
+
+
+def _parse_allocator_status(fields: Any) -> AllocatorStatus:
+    try:
+        return AllocatorStatus(AllocatorState(fields["state"]), fields["description"])
+    except (KeyError, TypeError, ValueError) as error:
+        raise RouterError(f"the router returned an invalid allocator status: {fields!r:.80}") from error
 
 
 def _parse_cidr(text: str) -> Cidr:
     try:
         return parse_any_cidr(text)
     except UsageError as error:
-        raise RouterError(f"the router answered with no address but {text!r}") from error
+        raise RouterError(f"the router returned an invalid address: {text!r}") from error

@@ -1,38 +1,60 @@
-"""RouterClient: the router's HTTP API for the command line. Blocking; knows no Docker and prints nothing.
+"""Blocking client of the router's HTTP API, for the command line.
 
-It rests on http.client rather than on requests, whose import alone costs more than all of `weave dns-args`.
+It uses http.client, because importing requests takes longer than all of `weave dns-args`.
 """
 
 from __future__ import annotations
 
 import http.client
+import os
 import socket
 from collections.abc import Callable
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
+from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, describe_error
+from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import parse_host_port
+from weave_cli.base.names import DOCKER_DIRECTORY, STATE_DIRECTORY
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
-from weave_cli.router_api.responses import Answer, NoAllocator
-from weave_cli.router_api.ways import find_control_socket
+from weave_cli.router_api.error_reasons import ERROR_HEADER
+from weave_cli.router_api.responses import NoAllocator, Response
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 _CONNECT_TIMEOUT_S: Final = 3.0
-_ANSWER_TIMEOUT_S: Final = 60.0
+_RESPONSE_TIMEOUT_S: Final = 60.0
 
 
 class RouterUnreachable(RouterError):
-    """Nobody answers at the router's address: it is not running, or not yet."""
+    """The router does not respond: it is not running, or not yet."""
 
     code = Code.ROUTER_UNREACHABLE
 
 
+def find_control_socket(address: str) -> str | None:
+    """Return an accessible Unix socket of the router at `ip:port`, possibly a stale one.
+
+    Clients fall back to TCP: routers of 0.1.0 have no such socket and accept changes there. The plugin's
+    container sees the router's state directory, and the host's /run as the directory of Docker's socket.
+    All other clients see the host's file system.
+    """
+    # Routers of 0.2.0 have only the second path.
+    host_paths = control_socket(address, ROUTER_DIRECTORY), control_socket(address)
+    candidates = (
+        control_socket(address, STATE_DIRECTORY),
+        *(str(on_host(path)) for path in host_paths),
+        *(f"{DOCKER_DIRECTORY}{path.removeprefix('/run')}" for path in host_paths),
+    )
+    return next((path for path in candidates if os.access(path, os.R_OK | os.W_OK)), None)
+
+
 def _method(endpoint: Callable[P, Call[T]]) -> Callable[Concatenate[RouterClient, P], T]:
-    """A method that sends the call, with the same arguments."""
+    """Turn an endpoint into a method that takes the same arguments and sends the call."""
 
     def send(client: RouterClient, /, *arguments: P.args, **options: P.kwargs) -> T:
         return client.send(endpoint(*arguments, **options))
@@ -41,7 +63,7 @@ def _method(endpoint: Callable[P, Call[T]]) -> Callable[Concatenate[RouterClient
 
 
 class RouterClient:
-    """One connection per call: every command makes one or two. Most methods are described in `endpoints`."""
+    """Opens a connection per call, as commands make only a few. Most methods are described in `endpoints`."""
 
     def __init__(self, address: str) -> None:
         """address: `ip:port` of the API."""
@@ -71,18 +93,18 @@ class RouterClient:
     remove_names = _method(endpoints.remove_names)
 
     def is_ready(self) -> bool:
-        """Does it answer, and is all of it up?"""
+        """Whether the router responds and has finished starting."""
         try:
             return self.get_status().status == 200
         except RouterUnreachable:
             return False
 
     def find_domain(self) -> str | None:
-        """weaveDNS's domain with final dot; None when weaveDNS is switched off."""
+        """weaveDNS's domain with trailing dot; None if weaveDNS is disabled."""
         return self.send(endpoints.get_contact()).domain
 
     def has_allocator(self) -> bool:
-        """False when the router was launched without addresses to give out."""
+        """False if the router was launched without an allocation range."""
         try:
             self.send(endpoints.get_default_subnet())
         except NoAllocator:
@@ -90,7 +112,7 @@ class RouterClient:
         return True
 
     def claim(self, ident: str, cidr: Cidr, *, check_alive: bool, no_error_on_unknown: bool = False) -> None:
-        """Make this address `ident`'s; without an allocator nobody else gives it out, so all is well."""
+        """Assign the address to `ident`. Succeeds without an allocator, which cannot cause a conflict."""
         try:
             self.send(
                 endpoints.claim(
@@ -101,39 +123,39 @@ class RouterClient:
             pass
 
     def send(self, call: Call[T]) -> T:
-        """The result of the call. Raises RouterUnreachable without an answer, RouterError if refused."""
+        """Return the result of the call. Raises RouterUnreachable without a response, else RouterError."""
         connection = None
         try:
             connection = self._connect()
-            connection.sock.settimeout(None if call.is_waiting else _ANSWER_TIMEOUT_S)
+            connection.sock.settimeout(None if call.is_blocking else _RESPONSE_TIMEOUT_S)
             connection.request(call.method, call.target, body=call.body, headers=call.headers)
-            response = connection.getresponse()
-            answer = Answer(status=response.status, text=response.read().decode("utf-8", "replace"))
+            raw = connection.getresponse()
+            text = raw.read().decode("utf-8", "replace")
+            response = Response(status=raw.status, text=text, error_header=raw.getheader(ERROR_HEADER))
         except (OSError, http.client.HTTPException) as error:
             reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachable(
-                f"the router does not answer at {self._address}: {reason}",
-                hint="Is it running? Start it with 'weave launch'; 'docker logs weave' shows what it says.",
+                f"cannot connect to the router at {self._address}: {reason}",
+                hint="Start it with 'weave launch', or see 'docker logs weave'.",
             ) from error
         finally:
             if connection is not None:
                 connection.close()
-        return call.read(answer)
+        return call.read(response)
 
     def _connect(self) -> http.client.HTTPConnection:
         path = find_control_socket(self._address)
         if path is not None:
-            way: http.client.HTTPConnection = _SocketConnection(path)
+            connection: http.client.HTTPConnection = _SocketConnection(path)
             try:
-                way.connect()
-            except OSError:  # nobody listens there any more, or it is not for us
-                way.close()
+                connection.connect()
+            except OSError:  # stale socket, or permission denied
+                connection.close()
             else:
-                return way
-        host, _, port = self._address.rpartition(":")
-        way = http.client.HTTPConnection(host.strip("[]"), int(port), timeout=_CONNECT_TIMEOUT_S)
-        way.connect()
-        return way
+                return connection
+        connection = http.client.HTTPConnection(*parse_host_port(self._address), timeout=_CONNECT_TIMEOUT_S)
+        connection.connect()
+        return connection
 
 
 class _SocketConnection(http.client.HTTPConnection):

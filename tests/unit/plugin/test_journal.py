@@ -1,4 +1,4 @@
-"""What the plugin remembers over its own death."""
+"""The journal's records survive crashes and upgrades."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.network_config import NetworkConfig
 
 ADDRESS = parse_address("10.32.0.1")
-FACTS = NetworkConfig(driver="weave", has_multicast=True, isolated_network="shop", mtu=1300)
+CONFIG = NetworkConfig(driver="weave", has_multicast=True, isolated_network="shop", mtu=1300)
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def path(tmp_path: Path) -> str:
 
 def test_records_survive_a_crash(path: str) -> None:
     journal = Journal(path)
-    journal.save_network("n1", FACTS)
+    journal.save_network("n1", CONFIG)
     journal.save_endpoint("e1", "n1", "10.32.0.1/12", "eth0")
     journal.save_join("e1", "/var/run/docker/netns/s1", has_route=True)
     journal.save_address(ADDRESS, 12)
@@ -36,11 +36,11 @@ def test_records_survive_a_crash(path: str) -> None:
     journal.save_names("c2", [])
 
     again = Journal(path)  # the first one was never closed, as after SIGKILL
-    assert again.find_network("n1") == FACTS
+    assert again.find_network("n1") == CONFIG
     assert again.find_network("n2") is None
     assert again.list_endpoints(is_gone=False) == ["e1"]
     assert (again.read_endpoint("e1").interface, again.read_endpoint("e2").interface) == ("eth0", "")
-    assert again.has_route("/var/run/docker/netns/s1", besides="e2")
+    assert again.has_route("/var/run/docker/netns/s1", excluding="e2")
     assert [(held.address, held.prefix_len) for held in again.list_held()] == [(ADDRESS, 12)]
     assert again.find_fact("engine shares networks") == "no"
     assert again.list_names() == [("c1", ADDRESS, "a.weave.local."), ("c1", ADDRESS, "b.weave.local.")]
@@ -52,11 +52,11 @@ def test_has_route_considers_other_live_endpoints_of_the_sandbox(path: str) -> N
     journal = Journal(path)
     journal.save_endpoint("e1", "n1", "")
     journal.save_join("e1", "s1", has_route=True)
-    assert not journal.has_route("s1", besides="e1")
-    assert not journal.has_route("s2", besides="e2")
-    assert not journal.has_route("", besides="e2")
+    assert not journal.has_route("s1", excluding="e1")
+    assert not journal.has_route("s2", excluding="e2")
+    assert not journal.has_route("", excluding="e2")
     journal.mark_endpoint_gone("e1")
-    assert not journal.has_route("s1", besides="e2")
+    assert not journal.has_route("s1", excluding="e2")
     journal.close()
 
 
@@ -154,15 +154,15 @@ def test_containers_of_earlier_versions_get_names(path: str) -> None:
 
 def test_finds_the_network_of_an_endpoint(path: str) -> None:
     journal = Journal(path)
-    journal.save_network("n1", FACTS)
+    journal.save_network("n1", CONFIG)
     journal.save_endpoint("e1", "n1", "10.32.0.1/12")
     journal.save_endpoint("e2", "n2", "10.32.0.2/12")
-    assert journal.find_network_of("e1") == FACTS
+    assert journal.find_network_of("e1") == CONFIG
     assert journal.find_network_of("e2") is None
     assert journal.has_endpoints("n1") and journal.has_endpoints("n2")
     journal.mark_endpoint_gone("e1")
     assert not journal.has_endpoints("n1")
-    assert journal.list_networks() == [("n1", FACTS)]
+    assert journal.list_networks() == [("n1", CONFIG)]
     journal.close()
 
 
@@ -177,4 +177,4 @@ def test_database_of_an_earlier_release_moves_with_its_log(tmp_path: Path, log_d
     for start in range(2):
         with closing(Journal(str(volume / "plugin/plugin.db"))) as moved:
             assert moved.read_endpoint("e1").network == "n1"
-        (volume / "plugin.db").touch(exist_ok=start > 0)  # it is gone, and a later one counts for nothing
+        (volume / "plugin.db").touch(exist_ok=start > 0)  # it was moved, and a new one is ignored

@@ -1,4 +1,4 @@
-"""Where the plugin listens, and how early."""
+"""The plugin's sockets, and listening before slow imports."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.errors import HostError
-from weave_cli.plugin import listener as listening
+from weave_cli.plugin import listener as listener_module
 from weave_cli.plugin.listener import listen, listen_early
 
 pytestmark = pytest.mark.unit
@@ -58,26 +58,26 @@ def test_socket_link_breaks_when_the_process_ends(tmp_path: Path) -> None:
 
 
 def test_only_managed_plugins_listen_early(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listening, "PLUGIN_SOCKET_DIRECTORY", str(tmp_path))
+    monkeypatch.setattr(listener_module, "PLUGIN_SOCKET_DIRECTORY", str(tmp_path))
     assert listen_early(["--journal=x"]) == {}
     assert not list(tmp_path.iterdir())
     ((path, listener),) = listen_early(["--managed", "--journal=x"]).items()
     with socket.socket(socket.AF_UNIX) as caller:
         caller.connect(path)
-    assert listen_early(["--managed"]) == {}  # the program will say why
+    assert listen_early(["--managed"]) == {}  # the plugin logs the error later
     listener.socket.close()
 
 
 def test_listener_has_no_slow_imports() -> None:
-    asked = "import sys, weave_cli.plugin.listener; print(*sys.modules)"
+    program = "import sys, weave_cli.plugin.listener; print(*sys.modules)"
     modules = subprocess.run(
-        [sys.executable, "-c", asked], capture_output=True, text=True, check=True, timeout=60
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
     ).stdout.split()
     assert not {"aiohttp", "asyncio", "argparse", "logging", "sqlite3"}.intersection(modules)
 
 
-def test_nobody_can_guess_where_a_plugin_in_a_container_listens() -> None:
-    """Else a container whose process gets the PID of a dead plugin could answer Docker in its place."""
+def test_socket_directory_in_a_container_is_unpredictable() -> None:
+    """Otherwise a container whose process gets the PID of a dead plugin could impersonate it."""
     program = "from weave_cli.plugin import listener; print(listener._OWN_DIRECTORY)"
-    places = {subprocess.check_output([sys.executable, "-c", program], text=True) for _ in range(2)}
-    assert len(places) == 2
+    directories = {subprocess.check_output([sys.executable, "-c", program], text=True) for _ in range(2)}
+    assert len(directories) == 2

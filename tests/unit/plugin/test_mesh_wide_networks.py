@@ -1,24 +1,22 @@
-"""Networks of all hosts, brought to one host's Docker."""
+"""The plugin creates and removes mesh-wide networks in Docker."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import Any, cast
 
-from tests.fakes.attached_engine import FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from weave_cli.plugin.docker_networks import MeshWideNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
 
 
 class Engine(FakeEngine):
-    """Tells the names of its networks."""
-
     def names(self) -> set[str]:
-        return {network["Name"] for network in self.networks}
+        return {network["Name"] for network in self.network_rows}
 
 
 class Router:
-    """Plays the client: rows as the API gives them."""
+    """A fake client that returns rows in the API's format."""
 
     def __init__(self) -> None:
         self.rows: list[dict[str, Any]] = []
@@ -55,21 +53,21 @@ def test_networks_follow_the_routers_list() -> None:
     host = Host()
     host.router.rows = [row("shop")]
     host.sync()
-    (made,) = host.engine.networks
-    assert (made["Driver"], made["IPAM"]["Driver"]) == ("weave", "weave")
-    assert made["Options"] == {"works.weave.multicast": "true", "works.weave.network": "name:shop"}
-    assert made["Labels"]["works.weave.network"] == "shop"
-    host.engine.calls.clear()
+    (network,) = host.engine.network_rows
+    assert (network["Driver"], network["IPAM"]["Driver"]) == ("weave", "weave")
+    assert network["Options"] == {"works.weave.multicast": "true", "works.weave.network": "name:shop"}
+    assert network["Labels"]["works.weave.network"] == "shop"
+    host.engine.queries.clear()
     host.sync()
-    assert host.engine.calls == [], "nothing changed, so Docker is not asked"
+    assert host.engine.queries == [], "nothing changed, so Docker is not called"
     host.router.rows = [row("shop", 2, removed=True)]
     host.sync()
-    assert host.engine.networks == []
+    assert host.engine.network_rows == []
 
 
 def test_foreign_network_of_the_same_name_is_kept() -> None:
     host = Host()
-    host.engine.add_network("shop", "bridge")
+    host.engine.add_network_row("shop", "bridge")
     for rows in ([row("shop")], [row("shop", 2, removed=True)]):
         host.router.rows = rows
         host.sync()
@@ -83,17 +81,17 @@ def test_recreated_network_is_recreated_here() -> None:
     host.router.rows = [row("shop", 3, subnet="10.33.9.0/24")]
     for _ in range(2):
         host.sync()
-    (made,) = host.engine.networks
-    assert made["IPAM"]["Config"][0]["Subnet"] == "10.33.9.0/24"
+    (network,) = host.engine.network_rows
+    assert network["IPAM"]["Config"][0]["Subnet"] == "10.33.9.0/24"
 
 
 def test_docker_is_checked_again_after_an_outage() -> None:
     host = Host()
     host.router.rows = [row("shop")]
     host.sync()
-    host.engine.networks.clear()
+    host.engine.network_rows.clear()
     host.sync()
-    assert host.engine.networks == []
+    assert host.engine.network_rows == []
     host.shared.check_again()
     host.sync()
     assert host.engine.names() == {"shop"}

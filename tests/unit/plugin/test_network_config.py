@@ -1,4 +1,4 @@
-"""What the options of a network mean, and which ones are refused."""
+"""Parsing and validation of network options."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from weave_cli.plugin.network_config import NetworkConfig, default_config, parse
 
 
 @pytest.mark.parametrize(
-    ("word", "is_on"),
+    ("value", "is_on"),
     [(None, False), ("", True), ("true", True), ("1", True), ("T", True), ("false", False), ("0", False)],
 )
-def test_multicast_option_accepts_go_booleans_and_empty(word: str | None, is_on: bool) -> None:
-    options = {} if word is None else {"works.weave.multicast": word}
+def test_multicast_option_accepts_go_booleans_and_empty(value: str | None, is_on: bool) -> None:
+    options = {} if value is None else {"works.weave.multicast": value}
     assert parse_config("weavemesh", "n1", options).has_multicast is is_on
 
 
@@ -41,7 +41,7 @@ def test_mtu_option_is_parsed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("driver", "option", "word"),
+    ("driver", "option", "value"),
     [
         ("weave", "works.weave.multicast", "yes"),
         ("weave", "works.weave.isolated", "no"),
@@ -54,9 +54,9 @@ def test_mtu_option_is_parsed() -> None:
         ("weave", "com.docker.network.driver.mtu", "1" * 5000),
     ],
 )
-def test_invalid_option_values_are_refused(driver: str, option: str, word: str) -> None:
+def test_invalid_option_values_are_refused(driver: str, option: str, value: str) -> None:
     with pytest.raises(UsageError):
-        parse_config(driver, "n1", {option: word})
+        parse_config(driver, "n1", {option: value})
 
 
 def test_unknown_options_are_listed() -> None:

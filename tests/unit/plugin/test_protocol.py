@@ -1,4 +1,4 @@
-"""Docker's words as values and back."""
+"""Parsing of Docker's requests, and the format of the replies."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ENDPOINT = "ebe371eb1fb8ef217f89fbbaf3252e701dcc6a5df871ad7bf96dfcd6aa84b68d"
 
 
 def test_pool_reply_has_the_network_address_as_gateway() -> None:
-    pool = Pool(subnet=parse_cidr("10.40.0.0/16"), part=parse_cidr("10.40.3.0/24"))
+    pool = Pool(subnet=parse_cidr("10.40.0.0/16"), ip_range=parse_cidr("10.40.3.0/24"))
     assert protocol.pool_reply(pool) == {
         "PoolID": "weave-10.40.0.0/16-10.40.3.0/24",
         "Pool": "10.40.0.0/16",
@@ -37,7 +37,7 @@ def test_unknown_pool_ids_are_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("body", "words"),
+    ("body", "message"),
     [
         ({"Pool": "10.40.0.1/16"}, "bits after network prefix"),
         ({"Pool": "10.40.0.0/31"}, "smaller than minimum size"),
@@ -48,8 +48,8 @@ def test_unknown_pool_ids_are_refused(text: str) -> None:
         ({"Pool": "10.40.0.0/24", "SubPool": "10.40.0.0/16"}, "not within subnet"),
     ],
 )
-def test_invalid_pools_are_refused(body: dict[str, Any], words: str) -> None:
-    with pytest.raises(UsageError, match=words):
+def test_invalid_pools_are_refused(body: dict[str, Any], message: str) -> None:
+    with pytest.raises(UsageError, match=message):
         protocol.parse_pool_request(body)
 
 

@@ -1,4 +1,4 @@
-"""Containers become DNS names: which ones, and that they stay right whatever goes away and comes back."""
+"""Registration of containers' DNS names, also across restarts of Docker, the router and the plugin."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
 from tests.fakes.router_api import OTHER_ORIGIN, FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.attach.registrar.dns_names import DnsName
@@ -27,48 +27,47 @@ from weave_cli.router_api.aio import AsyncRouterClient
 DRIVERS = ("weavemesh", "weave")
 
 
-class Watched:
-    """A watcher between a fake engine and a fake router, with Docker's events by hand."""
+class Host:
+    """A registrar with a fake engine and a fake router. Tests send Docker's events manually."""
 
     def __init__(self, router: FakeRouterApi, client: AsyncRouterClient, journal: Journal) -> None:
         self.journal = journal
         self.router = router
         self.engine = FakeEngine()
-        self.engine.add_network("net", "weavemesh")
-        self.engine.add_network("other", "bridge")
+        self.engine.add_network_row("net", "weavemesh")
+        self.engine.add_network_row("other", "bridge")
         self.docker = FakeDocker(self.engine)
         self.client = client
         self.monitor = RouterMonitor(client, interval_s=0.01)
         self.absent_links: set[str] = set()
         self.registrar = PluginRegistrar(self.docker, client, self.monitor, journal, DRIVERS)
 
-    def container(self, name: str, *, address: str = "10.32.0.1", network: str = "net") -> FakeAttached:
+    def container(self, name: str, *, address: str = "10.32.0.1", network: str = "net") -> FakeContainer:
         return self.engine.add(name, hostname=f"{name}.weave.local", addresses={network: address})
 
-    def network_event(self, action: str, container: FakeAttached, *, driver: str = "weavemesh") -> None:
+    def network_event(self, action: str, container: FakeContainer, *, driver: str = "weavemesh") -> None:
         self.registrar.on_event(
             NetworkEvent(action=action, network_id="net", driver=driver, container_id=container.id)
         )
 
-    def container_event(self, action: str, container: FakeAttached) -> None:
+    def container_event(self, action: str, container: FakeContainer) -> None:
         self.registrar.on_event(ContainerEvent(action=action, container_id=container.id))
 
-    def start(self, container: FakeAttached) -> None:
-        """As Docker tells of it: connect, then start."""
+    def start(self, container: FakeContainer) -> None:
+        """Send the events in Docker's order: connect, then start."""
         self.network_event("connect", container)
         self.container_event("start", container)
 
-    def end(self, container: FakeAttached) -> None:
-        """As Docker tells of it: death, then disconnection."""
+    def end(self, container: FakeContainer) -> None:
+        """Send the events in Docker's order: die, then disconnect."""
         container.is_running = False
         self.container_event("die", container)
         self.network_event("disconnect", container)
 
-    async def has_looked(self) -> None:
-        """The look at everything, with which it begins, is over."""
-        await until(lambda: "list containers" in self.engine.calls)
+    async def wait_for_first_sync(self) -> None:
+        await until(lambda: "list containers" in self.engine.queries)
 
-    async def has(self, container: FakeAttached, *names: str) -> None:
+    async def wait_for_names(self, container: FakeContainer, *names: str) -> None:
         await until(lambda: self.router.fqdns(container.id) == sorted(names))
 
 
@@ -76,24 +75,24 @@ def wanted_names(container: RunningContainer) -> set[DnsName]:
     networks = {"net": None, "net2": None}
     return {
         name
-        for one in container.endpoints
-        for name in make_endpoint_names(container, one, networks, "weave.local.")
+        for endpoint in container.endpoints
+        for name in make_endpoint_names(container, endpoint, networks, "weave.local.")
     }
 
 
-def watching(scenario: Callable[[Watched], Awaitable[None]]) -> None:
+def with_host(scenario: Callable[[Host], Awaitable[None]]) -> None:
     async def run(journal: Journal) -> None:
         async with running_router() as router, AsyncRouterClient(router.address) as client:
-            watched = Watched(router, client, journal)
+            host = Host(router, client, journal)
             patch.setattr(
-                "weave_cli.plugin.registrar.is_link_present", lambda name: name not in watched.absent_links
+                "weave_cli.plugin.registrar.is_link_present", lambda name: name not in host.absent_links
             )
             patch.setattr("weave_cli.attach.registrar.registrar._RETRY_S", 0.01)
-            tasks = [asyncio.create_task(watched.monitor.run()), asyncio.create_task(watched.registrar.run())]
+            tasks = [asyncio.create_task(host.monitor.run()), asyncio.create_task(host.registrar.run())]
             try:
                 async with asyncio.timeout(20):
-                    await until(lambda: watched.monitor.contact)
-                    await scenario(watched)
+                    await until(lambda: host.monitor.contact)
+                    await scenario(host)
             finally:
                 for task in tasks:
                     task.cancel()
@@ -141,7 +140,7 @@ def test_container_gets_names_within_the_domain(
     tasks = wanted_names(replace(container, service="web"))
     assert {name.fqdn for name in tasks} == expected | {"web.weave.local."}
     own = {name.fqdn for name in tasks if name.is_hostname}
-    assert own == expected & {"c.weave.local."}, "reverse look-ups are answered with it"
+    assert own == expected & {"c.weave.local."}, "reverse lookups return the hostname"
     assert {format_address(name.address) for name in names} == {"10.32.0.1"}
 
 
@@ -161,46 +160,46 @@ def test_docker_events_are_parsed() -> None:
 
 
 def test_names_are_removed_with_their_container() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        watched.end(container)
-        await watched.has(container)
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        host.end(container)
+        await host.wait_for_names(container)
 
-    watching(scenario)
+    with_host(scenario)
 
 
-def test_names_on_a_network_of_one_host_are_told_as_such() -> None:
+def test_names_on_a_host_local_network_are_registered_as_local() -> None:
     """The addresses come from Docker, and other hosts may have given them to other containers."""
 
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()
-        watched.engine.add_network("shop", "weave", config=[{"Subnet": "172.20.0.0/16"}])
-        watched.engine.networks[-1]["Scope"] = "local"
-        both = watched.container("both")
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        host.engine.add_network_row("shop", "weave", config=[{"Subnet": "172.20.0.0/16"}])
+        host.engine.network_rows[-1]["Scope"] = "local"
+        both = host.container("both")
         both.addresses["shop"] = "172.20.0.2"
-        watched.registrar.on_event(
+        host.registrar.on_event(
             NetworkEvent(action="connect", network_id="shop", driver="weave", container_id=both.id)
         )
-        watched.start(both)
-        await watched.has(both, "both.weave.local.=10.32.0.1", "both.weave.local.=172.20.0.2")
-        assert watched.router.local_subnets == {parse_address("172.20.0.2"): "172.20.0.0/16"}
-        watched.registrar.resync()
-        watched.router.restart_forgetting_names()
-        await watched.has(both, "both.weave.local.=10.32.0.1", "both.weave.local.=172.20.0.2")
-        assert watched.router.local_subnets == {parse_address("172.20.0.2"): "172.20.0.0/16"}
-        watched.end(both)
-        await watched.has(both)
+        host.start(both)
+        await host.wait_for_names(both, "both.weave.local.=10.32.0.1", "both.weave.local.=172.20.0.2")
+        assert host.router.local_subnets == {parse_address("172.20.0.2"): "172.20.0.0/16"}
+        host.registrar.resync()
+        host.router.restart_forgetting_names()
+        await host.wait_for_names(both, "both.weave.local.=10.32.0.1", "both.weave.local.=172.20.0.2")
+        assert host.router.local_subnets == {parse_address("172.20.0.2"): "172.20.0.0/16"}
+        host.end(both)
+        await host.wait_for_names(both)
 
-    watching(scenario)
+    with_host(scenario)
 
 
 _SHOP = (parse_any_cidr("fd00::/64"), parse_cidr("10.40.0.0/16"))
 
 
 @pytest.mark.parametrize(
-    ("facts", "subnets"),
+    ("fields", "subnets"),
     [
         ({}, _SHOP),
         ({"Scope": "global"}, None),
@@ -211,317 +210,317 @@ _SHOP = (parse_any_cidr("fd00::/64"), parse_cidr("10.40.0.0/16"))
         ({"Driver": "weave:swarm", "Scope": "swarm"}, None),
     ],
 )
-def test_which_networks_exist_on_one_host_only(facts: dict[str, Any], subnets: LocalSubnets) -> None:
+def test_which_networks_exist_on_one_host_only(fields: dict[str, Any], subnets: LocalSubnets) -> None:
     engine = FakeEngine()
-    engine.add_network("bridge", "bridge")
-    engine.add_network("shop", "weave", config=[{"Subnet": "fd00::/64"}, {"Subnet": "10.40.7.1/16"}])
-    engine.networks[-1].update({"Scope": "local", **facts})
+    engine.add_network_row("bridge", "bridge")
+    engine.add_network_row("shop", "weave", config=[{"Subnet": "fd00::/64"}, {"Subnet": "10.40.7.1/16"}])
+    engine.network_rows[-1].update({"Scope": "local", **fields})
     assert list_scopes(engine.client, ("weave", "weavemesh", "weave:swarm")) == {"shop": subnets}
 
 
 def test_ignores_containers_on_other_drivers_networks() -> None:
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()
-        foreign = watched.container("foreign", network="other")
-        watched.network_event("connect", foreign, driver="bridge")
-        watched.container_event("start", foreign)
-        ours = watched.container("ours")
-        watched.start(ours)
-        await watched.has(ours, "ours.weave.local.=10.32.0.1")
-        assert f"inspect {foreign.id[-2:]}" not in watched.engine.calls
-        assert watched.engine.calls.count(f"inspect {ours.id[-2:]}") == 1
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        foreign = host.container("foreign", network="other")
+        host.network_event("connect", foreign, driver="bridge")
+        host.container_event("start", foreign)
+        ours = host.container("ours")
+        host.start(ours)
+        await host.wait_for_names(ours, "ours.weave.local.=10.32.0.1")
+        assert f"inspect {foreign.id[-2:]}" not in host.engine.queries
+        assert host.engine.queries.count(f"inspect {ours.id[-2:]}") == 1
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_ignores_containers_that_end_immediately() -> None:
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()
-        short, stays = watched.container("short"), watched.container("stays", address="10.32.0.2")
-        watched.start(short)
-        watched.end(short)
-        watched.container_event("destroy", short)
-        watched.start(stays)
-        await watched.has(stays, "stays.weave.local.=10.32.0.2")
-        await until(lambda: f"DELETE /name/{short.id}" in watched.router.requests)
-        assert f"inspect {short.id[-2:]}" not in watched.engine.calls
-        # Its death and its removal are one to the router.
-        assert watched.router.requests.count(f"DELETE /name/{short.id}") == 1
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        short, stays = host.container("short"), host.container("stays", address="10.32.0.2")
+        host.start(short)
+        host.end(short)
+        host.container_event("destroy", short)
+        host.start(stays)
+        await host.wait_for_names(stays, "stays.weave.local.=10.32.0.2")
+        await until(lambda: f"DELETE /name/{short.id}" in host.router.requests)
+        assert f"inspect {short.id[-2:]}" not in host.engine.queries
+        # Its die and destroy events cause only one request.
+        assert host.router.requests.count(f"DELETE /name/{short.id}") == 1
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_starting_container_does_not_delay_others() -> None:
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()
-        named = watched.container("named")
-        watched.start(named)
-        await watched.has(named, "named.weave.local.=10.32.0.1")
-        starting = watched.container("starting", address="10.32.0.2")
-        done = watched.engine.calls = watched.router.requests
-        watched.start(starting)
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        named = host.container("named")
+        host.start(named)
+        await host.wait_for_names(named, "named.weave.local.=10.32.0.1")
+        starting = host.container("starting", address="10.32.0.2")
+        done = host.engine.queries = host.router.requests
+        host.start(starting)
         named.is_running = False
-        watched.container_event("die", named)
-        await watched.has(starting, "starting.weave.local.=10.32.0.2")
+        host.container_event("die", named)
+        await host.wait_for_names(starting, "starting.weave.local.=10.32.0.2")
         assert done.index(f"DELETE /name/{named.id}") < done.index(f"inspect {starting.id[-2:]}")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_immediate_restart_keeps_the_name() -> None:
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()
-        container = watched.container("a")
-        watched.start(container)
-        watched.container_event("die", container)
-        watched.network_event("disconnect", container)
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        await until(lambda: f"DELETE /name/{container.id}" in watched.router.requests)
-        await asyncio.sleep(0.6)  # the withdrawal of the first life does not come now
-        await watched.has(container, "a.weave.local.=10.32.0.1")
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        container = host.container("a")
+        host.start(container)
+        host.container_event("die", container)
+        host.network_event("disconnect", container)
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        await until(lambda: f"DELETE /name/{container.id}" in host.router.requests)
+        await asyncio.sleep(0.6)  # no delayed removal from the first run follows
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_connecting_a_running_container_registers_its_name() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("late")
-        watched.network_event("connect", container)
-        await watched.has(container, "late.weave.local.=10.32.0.1")
+    async def scenario(host: Host) -> None:
+        container = host.container("late")
+        host.network_event("connect", container)
+        await host.wait_for_names(container, "late.weave.local.=10.32.0.1")
         container.addresses.clear()
-        watched.network_event("disconnect", container)
-        await watched.has(container)
+        host.network_event("disconnect", container)
+        await host.wait_for_names(container)
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_stale_names_are_removed_at_startup() -> None:
-    """But not one that an operator gave."""
+    """A name from `weave dns-add` stays."""
 
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()
-        container = watched.container("a")
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        watched.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
-        container.addresses.clear()  # and nobody tells this watcher
-        later = PluginRegistrar(watched.docker, watched.client, watched.monitor, watched.journal, DRIVERS)
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()
+        container = host.container("a")
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        host.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
+        container.addresses.clear()  # without an event
+        later = PluginRegistrar(host.docker, host.client, host.monitor, host.journal, DRIVERS)
         task = asyncio.create_task(later.run())
         later.resync()
-        await watched.has(container, "given.weave.local.=10.32.0.1")
-        await until(lambda: watched.journal.list_names() == [])
+        await host.wait_for_names(container, "given.weave.local.=10.32.0.1")
+        await until(lambda: host.journal.list_names() == [])
         task.cancel()
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_a_network_that_docker_failed_to_connect_gives_no_name() -> None:
-    """Docker lists the network and the address all the same."""
+    """Docker lists the network and the address nevertheless."""
 
-    async def scenario(watched: Watched) -> None:
-        watched.engine.add_network("shop", "weave")
-        container = watched.container("a")
+    async def scenario(host: Host) -> None:
+        host.engine.add_network_row("shop", "weave")
+        container = host.container("a")
         container.addresses["shop"] = "10.31.1.1"  # which would be registered first
-        watched.absent_links.add(host_link("shop-a"))
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
+        host.absent_links.add(host_link("shop-a"))
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_a_container_that_loses_an_address_loses_all_names_for_it() -> None:
-    """Also one that an operator gave: another container may get the address."""
+    """Including names from `weave dns-add`: another container may get the address."""
 
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        watched.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        host.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
         container.addresses["net"] = "10.32.0.2"
-        watched.network_event("disconnect", container)
-        await watched.has(container, "a.weave.local.=10.32.0.2")
+        host.network_event("disconnect", container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.2")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_rename_changes_only_the_container_name() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("old")
+    async def scenario(host: Host) -> None:
+        container = host.container("old")
         container.hostname = "host.weave.local"
-        watched.start(container)
-        await watched.has(container, "host.weave.local.=10.32.0.1", "old.weave.local.=10.32.0.1")
+        host.start(container)
+        await host.wait_for_names(container, "host.weave.local.=10.32.0.1", "old.weave.local.=10.32.0.1")
         container.name = "new"
-        watched.container_event("rename", container)
-        await watched.has(container, "host.weave.local.=10.32.0.1", "new.weave.local.=10.32.0.1")
+        host.container_event("rename", container)
+        await host.wait_for_names(container, "host.weave.local.=10.32.0.1", "new.weave.local.=10.32.0.1")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_router_restart_registers_all_names_again() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        watched.router.restart_forgetting_names()
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        await watched.router.stop()
-        await until(lambda: watched.monitor.contact is None)
-        watched.router.names.clear()
-        await watched.router.start()
-        await watched.has(container, "a.weave.local.=10.32.0.1")
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        host.router.restart_forgetting_names()
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        await host.router.stop()
+        await until(lambda: host.monitor.contact is None)
+        host.router.names.clear()
+        await host.router.start()
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_container_stopped_during_router_outage_loses_its_names() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        await watched.router.stop()
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        await host.router.stop()
         container.is_running = False
-        watched.container_event("die", container)
-        await until(lambda: watched.monitor.contact is None)
-        await watched.router.start()
-        await watched.has(container)
+        host.container_event("die", container)
+        await until(lambda: host.monitor.contact is None)
+        await host.router.start()
+        await host.wait_for_names(container)
 
-    watching(scenario)
+    with_host(scenario)
 
 
-def test_restarted_router_is_told_of_containers_that_ended_meanwhile() -> None:
-    """It has no such name any more, but answers with former ones for a while."""
+def test_restarted_router_is_notified_of_containers_that_stopped_meanwhile() -> None:
+    """It has lost the name, but still serves names from before its restart for a while."""
 
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        watched.start(container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
-        await watched.router.stop()
-        watched.end(container)
-        await until(lambda: watched.monitor.contact is None)
-        watched.router.names.clear()
-        watched.router.requests.clear()
-        await watched.router.start()
-        await until(lambda: f"DELETE /name/{container.id}" in watched.router.requests)
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
+        await host.router.stop()
+        host.end(container)
+        await until(lambda: host.monitor.contact is None)
+        host.router.names.clear()
+        host.router.requests.clear()
+        await host.router.start()
+        await until(lambda: f"DELETE /name/{container.id}" in host.router.requests)
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_new_subscription_triggers_resync() -> None:
-    async def scenario(watched: Watched) -> None:
-        dead, unseen = watched.container("dead"), watched.container("unseen", address="10.32.0.2")
-        watched.router.add_name(dead.id, "10.32.0.1", "dead.weave.local.")
+    async def scenario(host: Host) -> None:
+        dead, unseen = host.container("dead"), host.container("unseen", address="10.32.0.2")
+        host.router.add_name(dead.id, "10.32.0.1", "dead.weave.local.")
         dead.is_running = False
-        watched.registrar.resync()
-        await watched.has(unseen, "unseen.weave.local.=10.32.0.2")
-        await watched.has(dead)
+        host.registrar.resync()
+        await host.wait_for_names(unseen, "unseen.weave.local.=10.32.0.2")
+        await host.wait_for_names(dead)
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_container_connected_before_subscription_is_registered_at_start() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
         container.is_running = False
-        watched.registrar.on_subscribed()
-        await until(lambda: watched.engine.calls.count("list containers") == 2)
+        host.registrar.on_subscribed()
+        await until(lambda: host.engine.queries.count("list containers") == 2)
         container.is_running = True
-        watched.container_event("start", container)
-        await watched.has(container, "a.weave.local.=10.32.0.1")
+        host.container_event("start", container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_foreign_names_are_kept() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        stranger = "f" * 64
-        watched.router.add_name(container.id, "10.32.0.1", "by-hand.weave.local.")
-        watched.router.add_name(stranger, "10.32.0.9", "far.weave.local.", origin=OTHER_ORIGIN)
-        watched.router.add_name("weave:extern", "10.1.1.1", "printer.weave.local.")
-        watched.router.add_name("weave:expose", "10.32.0.8", "host.weave.local.")
-        watched.registrar.resync()
-        await watched.has(container, "a.weave.local.=10.32.0.1", "by-hand.weave.local.=10.32.0.1")
-        assert watched.router.fqdns(stranger) == ["far.weave.local.=10.32.0.9"]
-        assert watched.router.fqdns("weave:extern") == ["printer.weave.local.=10.1.1.1"]
-        assert watched.router.fqdns("weave:expose") == ["host.weave.local.=10.32.0.8"]
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        remote = "f" * 64
+        host.router.add_name(container.id, "10.32.0.1", "by-hand.weave.local.")
+        host.router.add_name(remote, "10.32.0.9", "far.weave.local.", origin=OTHER_ORIGIN)
+        host.router.add_name("weave:extern", "10.1.1.1", "printer.weave.local.")
+        host.router.add_name("weave:expose", "10.32.0.8", "host.weave.local.")
+        host.registrar.resync()
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1", "by-hand.weave.local.=10.32.0.1")
+        assert host.router.fqdns(remote) == ["far.weave.local.=10.32.0.9"]
+        assert host.router.fqdns("weave:extern") == ["printer.weave.local.=10.1.1.1"]
+        assert host.router.fqdns("weave:expose") == ["host.weave.local.=10.32.0.8"]
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_failed_docker_requests_are_retried() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.container("a")
-        watched.docker.is_away = True
-        watched.start(container)
+    async def scenario(host: Host) -> None:
+        container = host.container("a")
+        host.docker.is_away = True
+        host.start(container)
         await asyncio.sleep(0.05)
-        assert watched.router.names == set()
-        watched.docker.is_away = False
-        await watched.has(container, "a.weave.local.=10.32.0.1")
+        assert host.router.names == set()
+        host.docker.is_away = False
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_does_nothing_without_weavedns() -> None:
-    async def scenario(watched: Watched) -> None:
-        await watched.has_looked()  # that comparison began with weaveDNS
-        watched.router.domain = None
-        await until(lambda: watched.monitor.contact and watched.monitor.contact.domain is None)
-        watched.start(watched.container("a"))
-        watched.registrar.resync()
+    async def scenario(host: Host) -> None:
+        await host.wait_for_first_sync()  # that comparison began with weaveDNS
+        host.router.domain = None
+        await until(lambda: host.monitor.contact and host.monitor.contact.domain is None)
+        host.start(host.container("a"))
+        host.registrar.resync()
         await asyncio.sleep(0.05)
-        assert watched.router.names == set()
-        assert not any(request.startswith("PUT") for request in watched.router.requests)
+        assert host.router.names == set()
+        assert not any(request.startswith("PUT") for request in host.router.requests)
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_attached_container_keeps_names_after_router_restart() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.engine.add("a", hostname="a", domainname="weave.local", pid=7)
-        watched.engine.add("bare", hostname="bare.weave.local")
-        watched.router.owned[container.id] = [parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.9/12")]
+    async def scenario(host: Host) -> None:
+        container = host.engine.add("a", hostname="a", domainname="weave.local", pid=7)
+        host.engine.add("bare", hostname="bare.weave.local")
+        host.router.owned[container.id] = [parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.9/12")]
         names = ("a.weave.local.=10.2.1.1", "a.weave.local.=10.32.0.9")
-        watched.registrar.resync()
-        await watched.has(container, *names)
-        watched.router.restart_forgetting_names()
-        await watched.has(container, *names)
-        assert len(watched.router.names) == 2
+        host.registrar.resync()
+        await host.wait_for_names(container, *names)
+        host.router.restart_forgetting_names()
+        await host.wait_for_names(container, *names)
+        assert len(host.router.names) == 2
 
-    watching(scenario)
+    with_host(scenario)
 
 
 def test_names_from_commands_follow_stop_and_start() -> None:
-    async def scenario(watched: Watched) -> None:
-        container = watched.engine.add("a", hostname="a.weave.local", pid=7)
-        watched.router.owned[container.id] = [parse_cidr("10.2.1.1/24")]
-        watched.router.add_name(container.id, "10.2.1.1", "a.weave.local.")
-        watched.router.add_name(container.id, "10.2.1.1", "by-hand.weave.local.")
-        watched.container_event("die", container)
-        await watched.has(container)
-        # The command that restarted it named it before we heard of the death.
-        watched.container_event("start", container)
-        await watched.has(container, "a.weave.local.=10.2.1.1")
+    async def scenario(host: Host) -> None:
+        container = host.engine.add("a", hostname="a.weave.local", pid=7)
+        host.router.owned[container.id] = [parse_cidr("10.2.1.1/24")]
+        host.router.add_name(container.id, "10.2.1.1", "a.weave.local.")
+        host.router.add_name(container.id, "10.2.1.1", "by-hand.weave.local.")
+        host.container_event("die", container)
+        await host.wait_for_names(container)
+        # The command that restarted it registered the name before the die event arrived.
+        host.container_event("start", container)
+        await host.wait_for_names(container, "a.weave.local.=10.2.1.1")
         container.is_running = False
-        watched.container_event("die", container)
-        watched.container_event("destroy", container)
-        await watched.has(container)
+        host.container_event("die", container)
+        host.container_event("destroy", container)
+        await host.wait_for_names(container)
 
-    watching(scenario)
+    with_host(scenario)
 
 
-def test_connection_that_is_undone_after_a_restart_of_the_plugin_loses_its_name(
+def test_connection_that_is_rolled_back_after_a_restart_of_the_plugin_loses_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("weave_cli.plugin.registrar._UNDO_S", 0.5)
+    monkeypatch.setattr("weave_cli.plugin.registrar._ROLLBACK_S", 0.5)
 
-    async def scenario(watched: Watched) -> None:
-        box = watched.container("box")
-        watched.registrar.on_subscribed()
-        await watched.has(box, "box.weave.local.=10.32.0.1")
-        await asyncio.sleep(0.2)  # nothing else is about to be compared
-        # Docker tells of no disconnection, and goes on listing the address.
-        watched.absent_links.add(host_link(f"net-{box.name}"))
-        await watched.has(box)
+    async def scenario(host: Host) -> None:
+        box = host.container("box")
+        host.registrar.on_subscribed()
+        await host.wait_for_names(box, "box.weave.local.=10.32.0.1")
+        await asyncio.sleep(0.2)  # lets other comparisons finish
+        # Docker sends no disconnect event, and still lists the address.
+        host.absent_links.add(host_link(f"net-{box.name}"))
+        await host.wait_for_names(box)
 
-    watching(scenario)
+    with_host(scenario)

@@ -1,4 +1,4 @@
-"""The sockets: as Docker speaks to them, and as nobody should."""
+"""The driver's socket server, with valid and invalid requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from weave_cli.base.errors import HostError, RouterError, UsageError
-from weave_cli.engine.endpoint_options import MAC_OPTION
+from weave_cli.engine.facts import MAC_OPTION
 from weave_cli.plugin.protocol import BadRequest
 from weave_cli.plugin.server import DriverServer
 
@@ -30,7 +30,7 @@ async def _advise(_body: Mapping[str, Any]) -> dict[str, Any]:
     raise UsageError("invalid value of option mtu: '10'", hint="Use a larger one.")
 
 
-async def _misread(_body: Mapping[str, Any]) -> dict[str, Any]:
+async def _reject(_body: Mapping[str, Any]) -> dict[str, Any]:
     raise BadRequest("EndpointID is missing")
 
 
@@ -47,14 +47,14 @@ CALLS = {
     "A.Echo": _echo,
     "A.Refuse": _refuse,
     "A.Advise": _advise,
-    "A.Misread": _misread,
+    "A.Reject": _reject,
     "A.Break": _break,
     "A.Hang": _hang,
 }
 
 
 def docker_request(path: str, body: bytes = b"", *, method: str = "POST") -> bytes:
-    """As Docker 20.10 writes it: an empty Host header."""
+    """Format a request as Docker 20.10 does, with an empty Host header."""
     head = (
         f"{method} {path} HTTP/1.1\r\nHost: \r\nUser-Agent: Go-http-client/1.1\r\n"
         f"Content-Length: {len(body)}\r\nAccept: application/vnd.docker.plugins.v1.2+json\r\n\r\n"
@@ -63,9 +63,9 @@ def docker_request(path: str, body: bytes = b"", *, method: str = "POST") -> byt
 
 
 async def exchange(path: str, *requests: bytes) -> list[tuple[int, bytes]]:
-    """Status and body of each request, all on one connection; fewer when it is closed before."""
+    """Status and body of each request, all on one connection; fewer if the server closes it early."""
     reader, writer = await asyncio.open_unix_connection(path)
-    answers: list[tuple[int, bytes]] = []
+    responses: list[tuple[int, bytes]] = []
     try:
         for request in requests:
             writer.write(request)
@@ -75,12 +75,12 @@ async def exchange(path: str, *requests: bytes) -> list[tuple[int, bytes]]:
                 for line in head.split(b"\r\n")
                 if line.lower().startswith(b"content-length:")
             )
-            answers.append((int(head.split()[1]), await reader.readexactly(length)))
+            responses.append((int(head.split()[1]), await reader.readexactly(length)))
     except (asyncio.IncompleteReadError, ConnectionError):
-        return answers
+        return responses
     finally:
         writer.close()
-    return answers
+    return responses
 
 
 def with_server(
@@ -100,12 +100,12 @@ def with_server(
 
 def test_one_connection_serves_many_calls(tmp_path: Path) -> None:
     async def scenario(server: DriverServer) -> None:
-        answers = await exchange(
+        responses = await exchange(
             server.path, docker_request("/A.Echo"), docker_request("/A.Echo", b'{"NetworkID":"n"}')
         )
-        assert [status for status, _ in answers] == [200, 200]
-        assert [json.loads(body) for _, body in answers] == [{"Got": {}}, {"Got": {"NetworkID": "n"}}]
-        assert answers[0][1].endswith(b"\n")
+        assert [status for status, _ in responses] == [200, 200]
+        assert [json.loads(body) for _, body in responses] == [{"Got": {}}, {"Got": {"NetworkID": "n"}}]
+        assert responses[0][1].endswith(b"\n")
 
     with_server(tmp_path, scenario)
 
@@ -119,15 +119,15 @@ def test_one_connection_serves_many_calls(tmp_path: Path) -> None:
         (docker_request("/A.Echo", b"[1]"), 400),
         (docker_request("/A.Echo", b"\xff\xfe"), 400),
         (docker_request("/A.Echo", b"[" * 100_000), 400),
-        (docker_request("/A.Misread"), 400),
+        (docker_request("/A.Reject"), 400),
     ],
 )
 def test_invalid_requests_are_refused_in_plain_text(
     tmp_path: Path, request_bytes: bytes, status: int
 ) -> None:
     async def scenario(server: DriverServer) -> None:
-        ((got, body),) = await exchange(server.path, request_bytes)
-        assert got == status
+        ((actual, body),) = await exchange(server.path, request_bytes)
+        assert actual == status
         assert not body.startswith(b"{")
 
     with_server(tmp_path, scenario)
@@ -171,9 +171,9 @@ def test_a_container_may_publish_all_ports(tmp_path: Path) -> None:
     async def scenario(server: DriverServer) -> None:
         body = json.dumps({"Options": options, "SandboxKey": "s"}, separators=(",", ":")).encode()
         assert len(body) > 8 << 20
-        ((status, answer),) = await exchange(server.path, docker_request("/A.Echo", body))
+        ((status, reply),) = await exchange(server.path, docker_request("/A.Echo", body))
         assert status == 200
-        assert json.loads(answer)["Got"] == {
+        assert json.loads(reply)["Got"] == {
             "Options": {key: value if key == MAC_OPTION else [] for key, value in options.items()},
             "SandboxKey": "s",
         }

@@ -1,4 +1,4 @@
-"""Seeing containers off: only while Docker ends, and not for ever."""
+"""The plugin waits for endpoints to be deleted only while Docker shuts down, and with a time limit."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from weave_cli.base.settings import read_settings
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.shutdown import drain_endpoints, has_docker_started, is_docker_reachable
 
+UNREACHABLE_DOCKER = read_settings({"DOCKER_HOST": "unix:///nonexistent/docker.sock"})
+
 
 @pytest.mark.parametrize(("is_ending", "limit_s"), [(False, 60.0), (True, 0.3)])
 def test_drain_ends_if_docker_keeps_running_or_time_is_up(
@@ -21,12 +23,12 @@ def test_drain_ends_if_docker_keeps_running_or_time_is_up(
     journal = Journal(str(tmp_path / "plugin.db"))
     journal.save_endpoint("e", "n", "10.32.0.1/12")
 
-    async def answer() -> bool:
+    async def is_docker_ending() -> bool:
         return is_ending
 
     async def run() -> None:
         async with asyncio.timeout(20):
-            await drain_endpoints(journal, answer, limit_s=limit_s)
+            await drain_endpoints(journal, is_docker_ending, limit_s=limit_s)
 
     asyncio.run(run())
     assert journal.list_endpoints(is_gone=False) == ["e"]
@@ -39,7 +41,7 @@ def test_drain_waits_for_the_last_endpoint(tmp_path: Path) -> None:
         journal.save_endpoint(name, "n", "10.32.0.1/12")
 
     async def is_ending() -> bool:
-        return not await is_docker_reachable(AWAY)
+        return not await is_docker_reachable(UNREACHABLE_DOCKER)
 
     async def run() -> None:
         async with asyncio.timeout(20):
@@ -58,19 +60,19 @@ def test_recently_started_docker_is_recognized(tmp_path: Path) -> None:
     program = tmp_path / "dockerd"
     shutil.copy("/bin/sleep", program)
     started = subprocess.Popen([str(program), "600"])
-    shown, old = tmp_path / "shown" / str(started.pid), tmp_path / "old" / "7"
-    shown.parent.mkdir()
+    recent, old = tmp_path / "shown" / str(started.pid), tmp_path / "old" / "7"
+    recent.parent.mkdir()
     old.mkdir(parents=True)
 
     def is_new(processes: Path) -> bool:
         return asyncio.run(has_docker_started(within_s=60, processes=str(processes)))
 
     try:
-        shown.symlink_to(f"/proc/{started.pid}")
-        assert is_new(shown.parent)
+        recent.symlink_to(f"/proc/{started.pid}")
+        assert is_new(recent.parent)
         (old / "stat").write_text(f"7 (dockerd) S {'0 ' * 40}")
         assert not is_new(old.parent)
-        (old / "stat").write_text((shown / "stat").read_text().replace("(dockerd)", "(other)"))
+        (old / "stat").write_text((recent / "stat").read_text().replace("(dockerd)", "(other)"))
         assert not is_new(old.parent)
         assert not is_new(tmp_path / "none")
     finally:
@@ -78,19 +80,18 @@ def test_recently_started_docker_is_recognized(tmp_path: Path) -> None:
         started.wait()
 
 
-AWAY = read_settings({"DOCKER_HOST": "unix:///nonexistent/docker.sock"})
-
-
-async def test_drain_goes_on_while_endpoints_are_deleted(
+async def test_drain_continues_while_endpoints_are_deleted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("weave_cli.plugin.shutdown._PATIENCE_S", 1.0)
+    monkeypatch.setattr("weave_cli.plugin.shutdown._IDLE_LIMIT_S", 0.7)
+    monkeypatch.setattr("weave_cli.plugin.shutdown._POLL_S", 0.01)
+    monkeypatch.setattr("weave_cli.plugin.shutdown._LAST_RELEASE_S", 0.0)
     journal = Journal(str(tmp_path / "plugin.db"))
     for name in "abcdefgh":
         journal.save_endpoint(name, "n", "10.32.0.1/12")
     task = asyncio.create_task(drain_endpoints(journal, lambda: asyncio.sleep(0, True)))
     for name in "abcdefg":
-        await asyncio.sleep(0.3)
+        await asyncio.sleep(0.12)
         journal.mark_endpoint_gone(name)
     assert not task.done()
     await asyncio.wait_for(task, 20)

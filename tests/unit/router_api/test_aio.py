@@ -12,6 +12,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import parse_peer_name
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.router_api.responses import AllocatorState
 from weave_cli.router_api.sync import RouterUnreachable
 
 CONTAINER = "c" * 64
@@ -31,19 +32,17 @@ async def test_allocates_in_default_and_in_given_subnet() -> None:
         assert router.requests == ["POST /ip/_", "POST /ip/_/10.40.0.0/16"]
 
 
-async def test_claims_and_tells_whose_an_address_is() -> None:
+async def test_refused_claim_has_the_routers_message() -> None:
     async with router_and_client() as (router, client):
         router.foreign[parse_address("10.32.0.9")] = "7a:00:00:00:00:02(host2)"
         await client.claim(parse_cidr("10.32.0.8/12"))
         assert list(router.owned) == ["10.32.0.8"]
         with pytest.raises(RouterError) as caught:
             await client.claim(parse_cidr("10.32.0.9/12"))
-        assert caught.value.message == (
-            "Unable to claim: address 10.32.0.9/12 is owned by other peer 7a:00:00:00:00:02(host2)"
-        )
+        assert caught.value.message == "10.32.0.9/12 belongs to 7a:00:00:00:00:02(host2)"
 
 
-async def test_release_of_what_is_not_held_is_no_error() -> None:
+async def test_releasing_a_free_address_succeeds() -> None:
     async with router_and_client() as (router, client):
         cidr = await client.allocate()
         assert await client.release(cidr.address) is True
@@ -51,7 +50,7 @@ async def test_release_of_what_is_not_held_is_no_error() -> None:
         assert router.owned == {}
 
 
-async def test_cancelled_allocation_is_given_up_by_the_router() -> None:
+async def test_cancelled_allocation_is_cancelled_in_the_router() -> None:
     async with router_and_client() as (router, client):
         router.ring.clear()
         with pytest.raises(TimeoutError):
@@ -63,14 +62,14 @@ async def test_cancelled_allocation_is_given_up_by_the_router() -> None:
         assert router.owned == {}
 
 
-async def test_reads_what_is_owned() -> None:
+async def test_lists_owned_addresses() -> None:
     async with router_and_client() as (router, client):
         assert await client.list_owned() == {}
         router.owned["weave:expose"] = [parse_cidr("10.32.0.1/12")]
         assert await client.list_owned() == {"weave:expose": (parse_cidr("10.32.0.1/12"),)}
 
 
-async def test_names_come_and_go_one_by_one() -> None:
+async def test_adds_and_removes_names() -> None:
     async with router_and_client() as (router, client):
         address = parse_address("10.32.0.1")
         await client.add_name(CONTAINER, address, "a.weave.local.")
@@ -85,7 +84,7 @@ async def test_names_come_and_go_one_by_one() -> None:
         assert [record.fqdn for record in await client.list_names()] == ["c.weave.local."]
 
 
-async def test_another_process_of_the_router_shows() -> None:
+async def test_restart_changes_the_instance() -> None:
     async with router_and_client() as (router, client):
         before = await client.contact()
         await router.stop()
@@ -95,15 +94,15 @@ async def test_another_process_of_the_router_shows() -> None:
         assert before.instance != after.instance
 
 
-async def test_router_without_dns_and_without_allocator() -> None:
+async def test_allocator_works_without_dns() -> None:
     async with router_and_client() as (router, client):
         router.domain = None
         assert (await client.contact()).domain is None
-        assert await client.allocator_status() == "ready"
+        assert (await client.allocator_status()).state is AllocatorState.READY
         assert str(await client.default_subnet()) == "10.32.0.0/12"
 
 
-async def test_says_so_when_nobody_listens() -> None:
+async def test_stopped_router_is_reported() -> None:
     async with router_and_client() as (router, client):
         await router.stop()
         with pytest.raises(RouterUnreachable) as caught:
@@ -112,7 +111,7 @@ async def test_says_so_when_nobody_listens() -> None:
 
 
 @pytest.mark.parametrize("reply", [b"", b"SSH-2.0-x\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{]"])
-async def test_nonsense_from_the_port_is_a_router_problem(reply: bytes) -> None:
+async def test_malformed_response_is_a_router_error(reply: bytes) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(reply)
@@ -127,6 +126,7 @@ async def test_nonsense_from_the_port_is_a_router_problem(reply: bytes) -> None:
             client.list_owned(),
             client.list_names(),
             client.default_subnet(),
+            client.allocator_status(),
         ):
             with pytest.raises(RouterError):
                 await call

@@ -1,4 +1,4 @@
-"""One question to weaveDNS, held against dnspython: what we ask it understands, what it answers we do."""
+"""The DNS client, checked against dnspython's encoder and decoder."""
 
 from __future__ import annotations
 
@@ -19,91 +19,91 @@ from weave_cli.router_api.dns_question import BadAnswer, BadName, ask_addresses,
 _ADDRESSES = [f"10.32.0.{number}" for number in range(1, 51)]
 
 
-def _answer(question: bytes, *addresses: str) -> dns.message.Message:
-    asked = dns.message.from_wire(question)
-    found = dns.message.make_response(asked)
-    name = asked.question[0].name
+def _response(query: bytes, *addresses: str) -> dns.message.Message:
+    parsed = dns.message.from_wire(query)
+    response = dns.message.make_response(parsed)
+    name = parsed.question[0].name
     if addresses:
-        found.answer.append(dns.rrset.from_text(name, 1, "IN", "A", *addresses))
-    return found
+        response.answer.append(dns.rrset.from_text(name, 1, "IN", "A", *addresses))
+    return response
 
 
 @pytest.mark.parametrize("name", ["web", "web.weave.local", "web.weave.local.", "_x.a-b", "a" * 63, "."])
-def test_question_is_understood(name: str) -> None:
-    asked = dns.message.from_wire(make_question(name, 7))
-    assert asked.id == 7 and asked.flags == dns.flags.RD
-    (first,) = asked.question
+def test_query_is_valid(name: str) -> None:
+    parsed = dns.message.from_wire(make_question(name, 7))
+    assert parsed.id == 7 and parsed.flags == dns.flags.RD
+    (first,) = parsed.question
     assert first.name.to_text() == (name if name.endswith(".") else f"{name}.")
     assert (first.rdtype, first.rdclass) == (1, 1)
 
 
 @pytest.mark.parametrize("name", ["a..b", ".a", "a" * 64, "ü", ".".join(["a" * 60] * 5), "a.."])
-def test_impossible_name_is_refused(name: str) -> None:
+def test_invalid_name_is_rejected(name: str) -> None:
     with pytest.raises(BadName):
         make_question(name, 7)
 
 
 @pytest.mark.parametrize("addresses", [[], ["10.32.0.1"], _ADDRESSES])
-def test_answer_is_understood(addresses: list[str]) -> None:
-    data = _answer(make_question("web", 7), *addresses).to_wire()
+def test_response_is_parsed(addresses: list[str]) -> None:
+    data = _response(make_question("web", 7), *addresses).to_wire()
     assert sorted(read_addresses(data, 7)) == sorted(addresses)  # dnspython shuffles them
 
 
-def test_records_of_other_kinds_are_passed_over() -> None:
-    found = _answer(make_question("web", 7), "10.32.0.1")
-    found.answer.insert(0, dns.rrset.from_text("web.", 1, "IN", "CNAME", "other."))
-    assert read_addresses(found.to_wire(), 7) == ["10.32.0.1"]
+def test_records_of_other_types_are_skipped() -> None:
+    response = _response(make_question("web", 7), "10.32.0.1")
+    response.answer.insert(0, dns.rrset.from_text("web.", 1, "IN", "CNAME", "other."))
+    assert read_addresses(response.to_wire(), 7) == ["10.32.0.1"]
 
 
-def test_garbage_is_told_and_nothing_else() -> None:
-    whole = _answer(make_question("web", 7), *_ADDRESSES[:3]).to_wire()
-    with pytest.raises(BadAnswer, match="another question"):
-        read_addresses(whole, 8)
-    with pytest.raises(BadAnswer, match="is a question"):
+def test_malformed_response_raises_only_the_documented_error() -> None:
+    valid = _response(make_question("web", 7), *_ADDRESSES[:3]).to_wire()
+    with pytest.raises(BadAnswer, match="another query"):
+        read_addresses(valid, 8)
+    with pytest.raises(BadAnswer, match="a query instead"):
         read_addresses(make_question("web", 7), 7)
-    for end in range(len(whole)):
+    for end in range(len(valid)):
         with pytest.raises(BadAnswer):
-            read_addresses(whole[:end], 7)
+            read_addresses(valid[:end], 7)
     rng = random.Random(4)
-    refused = 0
+    rejected = 0
     for _ in range(2000):
-        bent = bytearray(whole)
+        mutated = bytearray(valid)
         for _ in range(rng.randint(1, 6)):
-            bent[rng.randrange(2, len(bent))] = rng.randrange(256)
+            mutated[rng.randrange(2, len(mutated))] = rng.randrange(256)
         try:
-            read_addresses(bytes(bent), 7)
+            read_addresses(bytes(mutated), 7)
         except BadAnswer:
-            refused += 1
-    assert 0 < refused < 2000
+            rejected += 1
+    assert 0 < rejected < 2000
 
 
-def _one_port() -> tuple[socket.socket, socket.socket]:
-    """Both kinds at the same port, which for the one may be free and for the other not."""
+def _bind_udp_and_tcp() -> tuple[socket.socket, socket.socket]:
+    """Bind both protocols to one port. A port that is free for UDP may be taken for TCP."""
     while True:
-        datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        datagrams.bind(("127.0.0.1", 0))
+        udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        udp.bind(("127.0.0.1", 0))
         try:
-            return datagrams, socket.create_server(datagrams.getsockname())
+            return udp, socket.create_server(udp.getsockname())
         except OSError:
-            datagrams.close()
+            udp.close()
 
 
 @contextmanager
-def _serving(answer: Callable[[bytes, bool], bytes], monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A server for datagrams and streams; `answer` gets the question, and whether that is a stream."""
-    datagrams, streams = _one_port()
-    port = datagrams.getsockname()[1]
+def _serving(respond: Callable[[bytes, bool], bytes], monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Serve UDP and TCP; `respond` gets the query and whether it came over TCP."""
+    udp, tcp = _bind_udp_and_tcp()
+    port = udp.getsockname()[1]
     monkeypatch.setattr(dns_question, "_PORT", port)
 
     def serve() -> None:
-        question, sender = datagrams.recvfrom(512)
-        datagrams.sendto(b"\0\0 stray", sender)
-        datagrams.sendto(answer(question, False), sender)
-        opened, _ = streams.accept()
-        with opened:
-            if question := opened.recv(512):
-                data = answer(question[2:], True)
-                opened.sendall(len(data).to_bytes(2, "big") + data)
+        query, sender = udp.recvfrom(512)
+        udp.sendto(b"\0\0 stray", sender)
+        udp.sendto(respond(query, False), sender)
+        connection, _ = tcp.accept()
+        with connection:
+            if query := connection.recv(512):
+                data = respond(query[2:], True)
+                connection.sendall(len(data).to_bytes(2, "big") + data)
 
     thread = threading.Thread(target=serve)
     thread.start()
@@ -111,27 +111,27 @@ def _serving(answer: Callable[[bytes, bool], bytes], monkeypatch: pytest.MonkeyP
         yield
     finally:
         with socket.create_connection(("127.0.0.1", port)):
-            pass  # lets a server go that still waits for one
+            pass  # unblocks a server that still waits in accept()
         thread.join()
-        datagrams.close()
-        streams.close()
+        udp.close()
+        tcp.close()
 
 
 @pytest.mark.parametrize("is_long", [False, True])
-def test_long_answer_is_fetched_as_a_stream(monkeypatch: pytest.MonkeyPatch, is_long: bool) -> None:
-    def answer(question: bytes, is_stream: bool) -> bytes:
-        if is_long and not is_stream:
-            cut = _answer(question)
-            cut.flags |= dns.flags.TC
-            return cut.to_wire()
-        return _answer(question, *_ADDRESSES).to_wire()
+def test_truncated_response_is_fetched_over_tcp(monkeypatch: pytest.MonkeyPatch, is_long: bool) -> None:
+    def respond(query: bytes, is_tcp: bool) -> bytes:
+        if is_long and not is_tcp:
+            truncated = _response(query)
+            truncated.flags |= dns.flags.TC
+            return truncated.to_wire()
+        return _response(query, *_ADDRESSES).to_wire()
 
     monkeypatch.setattr("os.urandom", lambda count: bytes([7]) * count)
-    with _serving(answer, monkeypatch):
+    with _serving(respond, monkeypatch):
         assert sorted(ask_addresses("web", "127.0.0.1", timeout_s=5)) == sorted(_ADDRESSES)
 
 
-def test_silence_and_absence_are_told_apart(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_timeout_and_closed_port_raise_different_errors(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.1", 0))
         monkeypatch.setattr(dns_question, "_PORT", silent.getsockname()[1])

@@ -16,7 +16,7 @@ def test_connect_sends_each_peer_quoted_and_replace_first() -> None:
     assert api.asked == [("POST /connect", "replace=true&peer=host1%3A6783&peer=a%26b")]
 
 
-def test_router_is_ready_only_when_status_answers_200() -> None:
+def test_router_is_ready_only_when_status_returns_200() -> None:
     with serving({"GET /status": (503, "starting")}) as api:
         client = RouterClient(api.address)
         assert not client.is_ready()
@@ -25,13 +25,13 @@ def test_router_is_ready_only_when_status_answers_200() -> None:
     assert not client.is_ready()
 
 
-def test_leaving_without_allocator_is_no_error() -> None:
+def test_leaving_without_allocator_succeeds() -> None:
     with serving({}) as api:
         RouterClient(api.address).leave()
     assert api.asked == [("DELETE /peer", "")]
 
 
-def test_silence_names_the_address_and_what_to_do() -> None:
+def test_connection_error_names_the_address_and_the_fix() -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{unused.getsockname()[1]}"
@@ -68,13 +68,13 @@ def test_status_pages_are_paths() -> None:
         (endpoints.remove_names("a/b"), "DELETE", "/name/a%2Fb", None),
     ],
 )
-def test_calls_are_spelt_as_the_specification_says(
+def test_requests_match_weave_nets_api(
     call: endpoints.Call[object], method: str, target: str, body: str | None
 ) -> None:
     assert (call.method, call.target, call.body) == (method, target, body)
 
 
-def test_calls_that_may_wait_for_ever_say_so() -> None:
-    assert endpoints.allocate().is_waiting
-    assert endpoints.wait_for_ring().is_waiting
-    assert not endpoints.get_status().is_waiting
+def test_blocking_calls_are_marked() -> None:
+    assert endpoints.allocate().is_blocking
+    assert endpoints.wait_for_ring().is_blocking
+    assert not endpoints.get_status().is_blocking

@@ -1,9 +1,9 @@
-"""Keeps the addresses of stopped containers for them.
+"""Reserves the addresses of stopped containers.
 
-Docker releases a container's address when the container stops. When it starts, Docker asks for any address,
-or for the one that was set with `--ip`. So the router goes on holding addresses while their containers exist.
-Configured ones are held even before the first start. A container that is started with `--ip` gets a kept
-address, too, and when addresses run out, those are released that are not configured.
+Docker releases a container's address when the container stops. When it starts, Docker requests any address,
+or the one that was configured with `--ip`. So the router keeps holding addresses while their containers
+exist, configured ones even before the first start. Another container can still get a kept address with
+`--ip`. When addresses run out, kept ones are released unless they are configured.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
 
-#: Of each subnet, at most this part is kept without being configured, and no more than so many addresses.
-_KEPT_PART: Final = 16
+#: At most 1/16 of a subnet, and at most _MAX_KEPT addresses, are kept without being configured.
+_KEPT_DIVISOR: Final = 16
 _MAX_KEPT: Final = 256
 _CLAIM_LIMIT_S: Final = 5.0
-_SETTLE_LIMIT_S: Final = 1.0
+_RESERVATION_LIMIT_S: Final = 1.0
 _RETRY_S: Final = 5.0
-#: Docker 28 does not tell when a stopped container is disconnected from a network.
+#: Docker 28 sends no event when a stopped container is disconnected from a network.
 _INTERVAL_S: Final = 60.0
 
 
 class AddressKeeper:
-    """Follows Docker's events; `run` works on them."""
+    """Follows Docker's events; `run` processes them."""
 
     def __init__(
         self,
@@ -51,28 +51,28 @@ class AddressKeeper:
         drivers: Collection[str],
         interval_s: float = _INTERVAL_S,
     ) -> None:
-        """interval_s: how often all containers are looked at, whatever Docker tells."""
+        """interval_s: how often all containers are checked, regardless of events."""
         self._interval_s = interval_s
         self._docker = docker
         self._journal = journal
         self._releases = releases
         self._drivers = frozenset(drivers)
         self._changed: set[str] = set()
-        """Containers to look at."""
+        """Containers to check."""
         self._tasks = Tasks("cannot follow a container's new network")
-        self._is_all_changed = False
+        self._needs_resync = False
         self._wake = asyncio.Event()
         self._has_recorded = asyncio.Event()
         self._unclaimed: set[str] = set()
         """Containers that were recorded since the last claims."""
         self._claims_again = False
         self._created = 0
-        """Containers that were created, and how many of them were recorded, and claimed for."""
+        """Counts of containers that were created, of those recorded, and of those with claimed addresses."""
         self._recorded = 0
-        self._looked_at = 0
-        self._look_ended = asyncio.Event()
-        self._refused: set[int] = set()
-        """Configured addresses that somebody else has."""
+        self._claimed = 0
+        self._claim_round_ended = asyncio.Event()
+        self._conflicting: set[int] = set()
+        """Configured addresses that another owner has."""
 
     def on_event(self, event: Event) -> None:
         if event.action != "die" and event.container_id:
@@ -80,9 +80,9 @@ class AddressKeeper:
             self._created += event.action == "create"
             self._wake.set()
         if event.action == "connect" and event.container_id:
-            self._tasks.begin(self._look_when_connected(event.container_id))
+            self._tasks.begin(self._update_when_connected(event.container_id))
 
-    async def _look_when_connected(self, container_id: str) -> None:
+    async def _update_when_connected(self, container_id: str) -> None:
         """Docker reports a connection before its list of containers has it. `inspect` waits for that."""
         with suppress(DockerError):
             await self._docker.call(inspect_container, container_id)
@@ -90,81 +90,83 @@ class AddressKeeper:
         self._wake.set()
 
     def resync(self) -> None:
-        """Look at all containers: events or the router's data may have been lost."""
-        self._is_all_changed = True
+        """Check all containers: events or the router's data may have been lost."""
+        self._needs_resync = True
         self._wake.set()
 
     async def wait_for_reservations(self) -> None:
-        """Return when the addresses are held that containers have configured so far, or soon anyway."""
+        """Wait, briefly at most, until the configured addresses of new containers are reserved."""
         created = self._created
         try:
-            async with asyncio.timeout(_SETTLE_LIMIT_S):
-                while self._looked_at < created:
-                    await self._look_ended.wait()
+            async with asyncio.timeout(_RESERVATION_LIMIT_S):
+                while self._claimed < created:
+                    await self._claim_round_ended.wait()
         except TimeoutError:
             log.info("addresses of new containers may not be reserved yet")
 
     def keep(self, address: int) -> bool:
-        """Docker has released the address: keep it for its container, or answer False if that is gone."""
-        owners = [one for one in self._journal.list_container_addresses() if one.address == address]
+        """Keep an address that Docker released for its container; False if the container is gone."""
+        owners = [entry for entry in self._journal.list_container_addresses() if entry.address == address]
         if not owners:
             return False
         self._journal.keep_address(address, owners[0].prefix_len)
-        is_configured = any(one.is_configured for one in owners)
+        is_configured = any(entry.is_configured for entry in owners)
         self._releases.hold_in_background(Cidr(address, owners[0].prefix_len), is_configured=is_configured)
         if is_configured:
             return True
-        most = min(_MAX_KEPT, (1 << (32 - owners[0].prefix_len)) // _KEPT_PART)
-        spare = [one for one in self._list_spare() if one.prefix_len == owners[0].prefix_len]
-        for one in spare[: max(0, len(spare) - most)]:
-            self._releases.release_in_background(one.address)
+        limit = min(_MAX_KEPT, (1 << (32 - owners[0].prefix_len)) // _KEPT_DIVISOR)
+        spare = [entry for entry in self._list_spare() if entry.prefix_len == owners[0].prefix_len]
+        for entry in spare[: max(0, len(spare) - limit)]:
+            self._releases.release_in_background(entry.address)
         return True
 
-    def release_spare(self, part: Range) -> bool:
-        """Release kept addresses that are not configured: others need them now. False if there are none."""
-        spare = [one.address for one in self._list_spare() if one.address in part]
+    def release_spare(self, ip_range: Range) -> bool:
+        """Release the kept addresses in the range that are not configured; False if there are none."""
+        spare = [entry.address for entry in self._list_spare() if entry.address in ip_range]
         for address in spare:
             self._releases.release_in_background(address)
         if spare:
-            log.warning("released %d addresses of stopped containers, because no others are free", len(spare))
+            log.warning("no free addresses: released %d that were kept for stopped containers", len(spare))
         return bool(spare)
 
     async def run(self) -> None:
-        """A claim may wait for another host for seconds. Containers come and stop meanwhile, and Docker
-        forgets their addresses: so these are recorded apart from the claims.
+        """Record and claim addresses in separate tasks.
+
+        A claim may wait seconds for another host. Containers that stop meanwhile lose their addresses in
+        Docker, so recording must not wait for claims.
         """
-        claiming = asyncio.create_task(self._claim_for_ever())
+        claiming = asyncio.create_task(self._claim_forever())
         claiming.add_done_callback(lambda _: self._wake.set())
         try:
             while not claiming.done():
                 await wait_for_event(self._wake, self._interval_s)
                 self._wake.clear()
-                changed, is_all, created = self._changed, self._is_all_changed, self._created
-                self._changed, self._is_all_changed = set(), False
-                with self._trying_again():
-                    await self._record(() if is_all else changed)
+                changed, is_resync, created = self._changed, self._needs_resync, self._created
+                self._changed, self._needs_resync = set(), False
+                with self._retrying_on_error():
+                    await self._record(() if is_resync else changed)
                     self._unclaimed |= changed
-                    self._claims_again |= is_all
+                    self._claims_again |= is_resync
                 self._recorded = created
                 self._has_recorded.set()
             claiming.result()
         finally:
             claiming.cancel()
 
-    async def _claim_for_ever(self) -> None:
+    async def _claim_forever(self) -> None:
         while True:
             await self._has_recorded.wait()
             self._has_recorded.clear()
             containers, claims_again, created = self._unclaimed, self._claims_again, self._recorded
             self._unclaimed, self._claims_again = set(), False
-            with self._trying_again():
+            with self._retrying_on_error():
                 await self._claim(containers, claims_again=claims_again)
-            self._looked_at = created
-            self._look_ended.set()
-            self._look_ended = asyncio.Event()
+            self._claimed = created
+            self._claim_round_ended.set()
+            self._claim_round_ended = asyncio.Event()
 
     @contextmanager
-    def _trying_again(self) -> Iterator[None]:
+    def _retrying_on_error(self) -> Iterator[None]:
         try:
             yield
         except (DockerError, RouterError, StoreError) as error:
@@ -172,51 +174,51 @@ class AddressKeeper:
             asyncio.get_running_loop().call_later(_RETRY_S, self.resync)
 
     async def _record(self, containers: Collection[str]) -> None:
-        """Save the addresses and names of these containers; without any, of all."""
+        """Save the addresses and names of these containers, or of all if none are given."""
         before = self._journal.list_container_addresses()
-        found = await self._docker.call(list_assigned, self._drivers, containers)
+        assigned_by_container = await self._docker.call(list_assigned, self._drivers, containers)
         ids = self._journal.read_container_ids()
-        former = {(one.container, one.network): one for one in before}
+        previous = {(entry.container, entry.network): entry for entry in before}
         recorded: dict[str, set[ContainerAddress]] = {}
-        for one in before:
-            recorded.setdefault(one.container, set()).add(one)
-        for container in {*found, *(containers or recorded)}:
+        for entry in before:
+            recorded.setdefault(entry.container, set()).add(entry)
+        for container in {*assigned_by_container, *(containers or recorded)}:
             entries = [
                 entry
-                for assigned in found.get(container, ())
-                if (entry := _merge(assigned, former.get((container, assigned.network)))) is not None
+                for assigned in assigned_by_container.get(container, ())
+                if (entry := _merge(assigned, previous.get((container, assigned.network)))) is not None
             ]
-            name = found[container][0].container_name if entries else ""
+            name = assigned_by_container[container][0].container_name if entries else ""
             if set(entries) != recorded.get(container, set()) or (name and ids.get(name) != container):
                 self._journal.save_container(container, entries, name)
         if not containers:
-            for assigned in chain.from_iterable(found.values()):
+            for assigned in chain.from_iterable(assigned_by_container.values()):
                 self._record_used(assigned)
 
     async def _claim(self, containers: Collection[str], *, claims_again: bool) -> None:
-        """Let the router hold what is recorded, and nothing else. containers: the changed ones.
+        """Make the router hold exactly the recorded addresses. containers: the changed ones.
 
-        claims_again: also what the router had or refused before. Only when something may be lost: if
-        two hosts have stopped containers with one address, each claim takes it from the other.
+        claims_again: also repeat earlier claims. Set only when state may be lost: if two hosts have stopped
+        containers with the same address, each claim takes it from the other.
         """
         known = self._journal.list_container_addresses()
-        addresses = {one.address for one in known}
+        addresses = {entry.address for entry in known}
         self._release_forgotten(addresses)
         if claims_again:
             await self._hold_again(addresses)
-        self._refused &= addresses
+        self._conflicting &= addresses
         missing = [
             entry
             for entry in known
             if entry.is_configured
             and self._journal.find_serial(entry.address) is None
-            # Other hosts may be slow to answer, and new containers wait for us.
-            and (entry.address not in self._refused or claims_again or entry.container in containers)
+            # Other hosts may be slow to respond, and new containers wait for us.
+            and (entry.address not in self._conflicting or claims_again or entry.container in containers)
         ]
         await asyncio.gather(*map(self._reserve, missing))
 
     def _record_used(self, assigned: AssignedAddress) -> None:
-        """If the journal was lost, it has no record of what running containers have."""
+        """Record the address of a running container, in case the journal was lost."""
         if not (assigned.endpoint and assigned.subnet):
             return
         address, prefix_len = parse_address(assigned.address), parse_cidr(assigned.subnet).prefix_len
@@ -233,7 +235,7 @@ class AddressKeeper:
                 self._releases.release_in_background(kept.address)
 
     async def _hold_again(self, known: Collection[int]) -> None:
-        """Tell a router that may have lost its data, or not know yet that these containers have stopped."""
+        """Claim all kept addresses: the router may have lost its data, or missed that containers stopped."""
         configured = self._list_configured()
         for kept in self._journal.list_kept():
             if kept.address not in known:
@@ -248,19 +250,19 @@ class AddressKeeper:
 
     async def _reserve(self, entry: ContainerAddress) -> None:
         if await self._hold(Cidr(entry.address, entry.prefix_len), is_configured=True):
-            self._refused.discard(entry.address)
-            if self._journal.find_serial(entry.address) is None:  # else Docker was faster
+            self._conflicting.discard(entry.address)
+            if self._journal.find_serial(entry.address) is None:  # otherwise Docker requested it meanwhile
                 self._journal.keep_address(entry.address, entry.prefix_len)
-        elif entry.address not in self._refused:
-            self._refused.add(entry.address)
+        elif entry.address not in self._conflicting:
+            self._conflicting.add(entry.address)
             log.warning(
-                "container %s will not start: somebody else has its address %s",
+                "container %s will not start: its address %s is already in use",
                 entry.container[:12],
                 format_address(entry.address),
             )
 
     async def _hold(self, cidr: Cidr, *, is_configured: bool) -> bool:
-        """False if somebody else has the address. Raises RouterUnreachable without an answer soon."""
+        """False if another owner has the address. Raises RouterUnreachable after a timeout."""
         is_held = None
         with suppress(TimeoutError):
             async with asyncio.timeout(_CLAIM_LIMIT_S):
@@ -268,22 +270,22 @@ class AddressKeeper:
                     self._releases.hold_in_background(cidr, is_configured=is_configured)
                 )
         if is_held is None:
-            raise RouterUnreachable(f"the router does not answer about {cidr}")
+            raise RouterUnreachable(f"the router did not respond to the claim of {cidr}")
         return is_held
 
     def _list_configured(self) -> set[int]:
-        return {one.address for one in self._journal.list_container_addresses() if one.is_configured}
+        return {entry.address for entry in self._journal.list_container_addresses() if entry.is_configured}
 
     def _list_spare(self) -> list[HeldAddress]:
-        """Kept addresses that nobody has configured, the longest kept first."""
+        """Kept addresses that are not configured, oldest first."""
         configured = self._list_configured()
-        return [one for one in self._journal.list_kept() if one.address not in configured]
+        return [entry for entry in self._journal.list_kept() if entry.address not in configured]
 
 
-def _merge(assigned: AssignedAddress, former: ContainerAddress | None) -> ContainerAddress | None:
-    """What to remember of a container; a stopped one had its former address last."""
+def _merge(assigned: AssignedAddress, previous: ContainerAddress | None) -> ContainerAddress | None:
+    """Return the entry to record. A stopped container keeps its previous address."""
     if not assigned.address:
-        return None if former is None else former._replace(is_configured=False)
+        return None if previous is None else previous._replace(is_configured=False)
     if not assigned.subnet:
         return None
     return ContainerAddress(

@@ -1,9 +1,9 @@
 """Allocations and releases that outlive Docker's requests for them.
 
-The router answers when it can, Docker must be answered in time. Cancelling an allocation could lose an
-address that the router has just granted. So allocations run on: the next identical request takes over the
-result, and an address that nobody waits for any more is released. A release must never fail towards Docker,
-which does not repeat it: it is recorded and retried.
+The router may take arbitrarily long, but Docker needs a response in time. Cancelling an allocation could lose
+an address that the router has just granted. So allocations keep running: the next identical request takes
+over the result, and an address without a waiting request is released. Docker does not repeat a failed
+release, so releases are recorded and retried.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _RELEASE_LIMIT_S: Final = 3.0
 _CLOSE_LIMIT_S: Final = 1.0
 
 T = TypeVar("T")
-Begin = Callable[[], Coroutine[Any, Any, Cidr]]
+Allocate = Callable[[], Coroutine[Any, Any, Cidr]]
 
 
 class PendingAllocations:
@@ -40,10 +40,10 @@ class PendingAllocations:
         self._release = release
         self._pending: dict[Hashable, list[asyncio.Task[Cidr]]] = {}
 
-    async def allocate(self, request: Hashable, begin: Begin, limit_s: float) -> Cidr:
-        """Return the allocated address. Raises TimeoutError after limit_s, and whatever `begin` raises."""
+    async def allocate(self, request: Hashable, start: Allocate, limit_s: float) -> Cidr:
+        """Return the allocated address. Raises TimeoutError after limit_s, and whatever `start` raises."""
         pending = self._pending.get(request)
-        task = pending.pop() if pending else asyncio.create_task(begin())
+        task = pending.pop() if pending else asyncio.create_task(start())
         try:
             done, _ = await asyncio.wait((task,), timeout=limit_s)
         except asyncio.CancelledError:
@@ -75,17 +75,17 @@ class PendingAllocations:
             del self._pending[request]
         if task.cancelled():
             return
-        problem = task.exception()
-        if problem is None:
+        error = task.exception()
+        if error is None:
             cidr = task.result()
-            log.info("%s came too late: releasing it", cidr)
+            log.info("%s was allocated too late: releasing it", cidr)
             self._release(cidr.address)
-        elif not isinstance(problem, RouterError):
-            log.error("allocation failed: %r", problem)
+        elif not isinstance(error, RouterError):
+            log.error("allocation failed: %r", error)
 
 
 class ReleaseQueue:
-    """Releases addresses to the router, retrying while it is away.
+    """Releases addresses to the router, retrying while it is unavailable.
 
     A queued address may be allocated again by a router that lost its state. So retries stop while an
     allocation is in progress: see `paused`.
@@ -96,13 +96,13 @@ class ReleaseQueue:
         self._journal = journal
         self._in_progress: dict[int, asyncio.Task[Any]] = {}
         self._allocating = 0
-        self._notes: dict[object, set[int]] = {}
+        self._trackers: dict[object, set[int]] = {}
         self._retrying = asyncio.Lock()
         self._wake = asyncio.Event()
 
     @asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:
-        """Hold back retries; allocate and record addresses inside."""
+        """Suspend retries; allocate and record addresses inside."""
         self._allocating += 1
         try:
             async with self._retrying:
@@ -113,30 +113,30 @@ class ReleaseQueue:
             self._wake.set()  # a full pool may be waiting for an address of this queue
 
     def release_in_background(self, address: int) -> None:
-        self._begin(address, partial(self.release, address))
+        self._enqueue_task(address, partial(self.release, address))
 
     def hold_in_background(self, cidr: Cidr, *, is_configured: bool) -> asyncio.Task[bool | None]:
-        """Let the router hold the address for a stopped container, until somebody asks for this very address.
+        """Make the router hold the address for a stopped container, until a request names that address.
 
-        False if somebody else has it, None if the router does not answer. There is no time limit: what the
-        router does late could concern a container that has started again.
+        The result is False if another owner has it, None if the router is unreachable. There is no timeout:
+        a claim that took effect late could affect a container that has restarted.
 
-        is_configured: by `--ip`. Only then is it taken from a stopped container of another host.
+        is_configured: set with `--ip`. Only then is it taken from a stopped container of another host.
         """
-        return self._begin(cidr.address, partial(self._hold, cidr, is_configured))
+        return self._enqueue_task(cidr.address, partial(self._hold, cidr, is_configured))
 
     @contextmanager
-    def noting(self) -> Iterator[Set[int]]:
-        """The addresses of which something is done in the background in the meantime.
+    def tracking_changes(self) -> Iterator[Set[int]]:
+        """Collect the addresses that have background operations inside the context.
 
-        What the router was told of them may have come after its answer to an allocation.
+        Such an operation may have reached the router after it responded to an allocation.
         """
         key = object()
-        self._notes[key] = set(self._in_progress)
+        self._trackers[key] = set(self._in_progress)
         try:
-            yield self._notes[key]
+            yield self._trackers[key]
         finally:
-            del self._notes[key]
+            del self._trackers[key]
 
     async def wait_until_released(self, address: int) -> None:
         """Return once nothing is in progress for this address; allocating it earlier would fail."""
@@ -149,19 +149,19 @@ class ReleaseQueue:
             await asyncio.wait(tuple(self._in_progress.values()), timeout=_CLOSE_LIMIT_S)
 
     async def release(self, address: int) -> None:
-        """Release it now, or queue it if the router is away; never fails."""
+        """Release it now, or queue it if the router is unavailable; never fails."""
         before = self._find_serial(address)
-        problem: Exception | None = None
+        failure: Exception | None = None
         try:
             async with asyncio.timeout(_RELEASE_LIMIT_S):
                 await self._router.release(address)
-        except (RouterError, TimeoutError) as found:
-            problem = found
+        except (RouterError, TimeoutError) as error:
+            failure = error
         if self._find_serial(address) != before:
             return  # allocated again in the meantime
-        if problem is not None:
+        if failure is not None:
             log.warning(
-                "could not release %s, retrying later: %s", format_address(address), describe_error(problem)
+                "could not release %s, retrying later: %s", format_address(address), describe_error(failure)
             )
             self.enqueue(address)
             return
@@ -190,9 +190,9 @@ class ReleaseQueue:
             self._wake.clear()
             await wait_for_event(self._wake, None if address is None else _RETRY_S)
 
-    def _begin(self, address: int, work: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
-        """Do something about an address, after what is in progress."""
-        for touched in self._notes.values():
+    def _enqueue_task(self, address: int, work: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
+        """Start an operation on an address after those that are in progress for it."""
+        for touched in self._trackers.values():
             touched.add(address)
         task = asyncio.create_task(self._work_after(self._in_progress.get(address), work))
         self._in_progress[address] = task

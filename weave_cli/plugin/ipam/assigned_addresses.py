@@ -14,7 +14,7 @@ from weave_cli.engine.networks import inspect_network
 class AssignedAddress(NamedTuple):
     """The IPv4 address of a container on a network; empty if it does not run, unless `is_configured`.
 
-    is_configured: it was set with `docker run --ip`, or the like. endpoint: its id; empty if it does not run.
+    is_configured: it was set with `docker run --ip`, or the like. endpoint: its ID; empty if it does not run.
     """
 
     container: str
@@ -29,10 +29,10 @@ class AssignedAddress(NamedTuple):
 def list_assigned(
     client: Docker, address_drivers: Collection[str], containers: Collection[str] = ()
 ) -> Mapping[str, tuple[AssignedAddress, ...]]:
-    """By container, for networks with these IPAM drivers. containers: only these; without any, all.
+    """By container, for networks with these IPAM drivers. containers: only these; all if empty.
 
-    Docker answers also while it starts or stops the containers. One that is being started has addresses, but
-    may fail on its next network.
+    Docker responds even while it starts or stops the containers. A starting one has addresses, but may still
+    fail on its next network.
     """
     networks = {
         key: network
@@ -46,7 +46,7 @@ def list_assigned(
         row["Id"]: tuple(
             _read_entry(row, entry, network)
             for name, entry in read_networks(row).items()
-            # Before the first start there is no id, only what the user gave.
+            # Before the first start there is no ID, only the name that the user gave.
             if (network := networks.get(entry.get("NetworkID") or name)) is not None
         )
         for row in rows
@@ -60,11 +60,10 @@ def find_container_id(client: Docker, name: str) -> str | None:
 
 
 def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[str]) -> dict[str, str]:
-    """Containers that Docker may be connecting now to a network with this subnet, with any address there; by
-    id, with their states. One that has never run is `created`.
+    """Containers that Docker may be connecting to a network with this subnet with a dynamic address.
 
-    These are all but those that have an endpoint on each such network, and stopped ones that do not join any
-    or have their address configured.
+    Returns states by container ID; one that has never run is `created`. Excluded are containers with an
+    endpoint on each such network, and stopped ones that join none or have a configured address.
     """
     members = []
     networks = list_driver_networks(client)
@@ -72,9 +71,11 @@ def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[st
     for network in networks:
         if network.address_driver in address_drivers and network.subnet == subnet:
             others -= {network.id, network.name}
-            found = ((inspect_network(client, network.id) or {}).get("Containers") or {}).items()
-            # While a container starts, its endpoint has its name, but not its id.
-            members.append({key for key, _ in found} | {f"/{entry.get('Name')}" for _, entry in found})
+            endpoints = ((inspect_network(client, network.id) or {}).get("Containers") or {}).items()
+            # While a container starts, its endpoint has its name, but not its ID.
+            members.append(
+                {key for key, _ in endpoints} | {f"/{entry.get('Name')}" for _, entry in endpoints}
+            )
     return {
         row["Id"]: row["State"]
         for row in list_container_rows(client, all=True)
@@ -84,7 +85,7 @@ def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[st
 
 
 def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
-    """Does a stopped container join only these networks when it starts, or others with a configured address?
+    """Whether a stopped container joins only these networks at its start, or others with a fixed address.
 
     A running one may be joining any. Without networks, Docker chooses one at the start.
     """

@@ -1,35 +1,47 @@
-"""Finds out whether another container of this host has an address, or is about to have it.
+"""Detects whether another container, on this host or another, has an address or is about to get it.
 
-The router cannot tell: it does not know the container, so to the router a second request for an address
-looks like the first one repeated. Here an address is taken from the moment that it is granted:
+The router cannot detect local conflicts: it does not know the container, so a second request for an address
+looks like a repetition of the first. Here an address counts as taken from the moment that it is granted:
 
 - Until Docker creates the endpoint, the grant counts, but only for a few seconds. Docker may have been killed
   in between, and then the container must get its address again.
 - Afterwards the endpoint counts, for as long as it exists.
-- Then Docker releases the address. A request for it waits for that, again for a few seconds at most: a
-  release does not name the container.
+- Then Docker releases the address. A request for it waits for that, again for a few seconds at most, because
+  a release does not name the container.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from weave_cli.base.errors import DockerError, UsageError, describe_error
+from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.daemon.timeouts import wait_for_event
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import format_address
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
+from weave_cli.router_api import endpoints
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.report.duplicate_addresses import (
+    IN_USE,
+    UNIQUE_ADDRESSES_HINT,
+    make_key,
+    read_users,
+)
 
 log = logging.getLogger(__name__)
 
 #: Docker creates the endpoint at once, after it has written to its own database.
 _GRANT_S: Final = 3.0
-#: Docker does not answer while it starts.
+#: Docker does not respond while it starts.
 _DOCKER_LIMIT_S: Final = 2.0
+#: Longer than the router waits for other hosts, shorter than the deadline of Docker's call.
+_INQUIRY_LIMIT_S: Final = 5.0
+#: A router ignores inquiries while it is handling eight others.
+_MAX_INQUIRIES: Final = 4
 
 
 class ConflictDetector:
@@ -40,14 +52,13 @@ class ConflictDetector:
         journal: Journal,
         has_endpoint: Callable[[str, str], Awaitable[bool]],
         *,
+        is_unrecorded_in_use: Callable[[int], bool],
         is_link_present: Callable[[str], bool] = is_link_present,
-        is_unrecorded_in_use: Callable[[int], bool] = lambda address: False,
         grant_s: float = _GRANT_S,
     ) -> None:
         """has_endpoint: asks Docker whether a network has an endpoint; raises DockerError.
 
-        is_link_present: does this host have a network interface of that name?
-        is_unrecorded_in_use: does an endpoint that is missing from the journal have the address?
+        is_unrecorded_in_use: whether an endpoint that is missing from the journal has the address.
         """
         self._journal = journal
         self._has_endpoint = has_endpoint
@@ -55,39 +66,39 @@ class ConflictDetector:
         self._is_unrecorded_in_use = is_unrecorded_in_use
         self._grant_s = grant_s
         self._grants: dict[int, asyncio.Event] = {}
-        """Addresses without endpoint that a container has; the event is set when that ends."""
+        """Granted addresses that have no endpoint; the event is set when the grant ends."""
         self._grantees: dict[int, str] = {}
         """The container names of grants, if Docker has sent them."""
         self._endpoints = 0
         self._endpoint_added = asyncio.Event()
 
     def count_endpoint(self) -> None:
-        """Docker has told us of an endpoint of a container that starts."""
+        """Record that Docker has created an endpoint."""
         self._endpoints += 1
         self._endpoint_added.set()
         self._endpoint_added = asyncio.Event()
 
     async def wait_for_endpoints(self, count: int) -> None:
-        """Return after so many more endpoints."""
+        """Wait until Docker has created `count` more endpoints."""
         last = self._endpoints + count
         while self._endpoints < last:
             await self._endpoint_added.wait()
 
-    async def grant(self, address: int, *, besides: str = "") -> None:
-        """Reserve the address for the container that asks now. Raises UsageError if another one has it."""
+    async def grant(self, address: int, *, excluding: str = "") -> None:
+        """Reserve the address for the requesting container. Raises UsageError if another one has it."""
         while (earlier := self._grants.get(address)) is not None:
             await wait_for_event(earlier, self._grant_s)
             if self._grants.get(address) is earlier:
                 self.end_grant(address)
         ours = self._grants[address] = asyncio.Event()
         try:
-            await self.check(address, besides=besides)
+            await self.check(address, excluding=excluding)
         except BaseException:
             if self._grants.get(address) is ours:
                 self.end_grant(address)
             raise
 
-    def hold_back(self, address: int) -> None:
+    def reserve(self, address: int) -> None:
         """Docker is about to create an endpoint with the address, or to release it."""
         self._grants.setdefault(address, asyncio.Event())
 
@@ -102,7 +113,7 @@ class ConflictDetector:
         return next((address for address, name in self._grantees.items() if name == container_name), None)
 
     def end_grant(self, address: int) -> None:
-        """The address has an endpoint now, or nobody wants it any more."""
+        """The address has an endpoint now, or is no longer needed."""
         self._grantees.pop(address, None)
         if (ended := self._grants.pop(address, None)) is not None:
             ended.set()
@@ -116,26 +127,28 @@ class ConflictDetector:
             and not self._is_link_present(guest_link(endpoint_id))
         )
 
-    async def check(self, address: int, *, besides: str = "") -> None:
-        """Raises UsageError if an endpoint has the address, other than `besides`."""
-        if await self.has_user(address, besides=besides):
+    async def check(self, address: int, *, excluding: str = "") -> None:
+        """Raise UsageError if an endpoint other than `excluding` has the address."""
+        if await self.is_in_use(address, excluding=excluding):
             raise UsageError(f"address {format_address(address)} is in use by another container of this host")
 
-    async def has_user(self, address: int, *, besides: str = "") -> bool:
-        """Does an endpoint have the address? If none has, the caller may rely on that until it awaits."""
-        gone = {besides}
+    async def is_in_use(self, address: int, *, excluding: str = "") -> bool:
+        """Whether an endpoint has the address. False stays valid until the caller's next await."""
+        gone = {excluding}
         while True:
-            rest = [one for one in self._journal.list_endpoints_at(address) if one not in gone]
-            if not rest:
+            candidates = [
+                endpoint for endpoint in self._journal.list_endpoints_at(address) if endpoint not in gone
+            ]
+            if not candidates:
                 return self._is_unrecorded_in_use(address)
-            if await self._is_alive(rest[0]):
+            if await self._is_alive(candidates[0]):
                 return True
-            gone.add(rest[0])
+            gone.add(candidates[0])
 
     async def _is_alive(self, endpoint_id: str) -> bool:
-        """False for an endpoint that Docker deleted while the plugin was away.
+        """False for an endpoint that Docker deleted while the plugin was down.
 
-        Its container's end is then back on the host, where it also is for a moment when the container starts.
+        Its guest end is then back on the host, where it also is briefly while a container starts.
         """
         if not self._is_link_present(host_link(endpoint_id)):
             return False
@@ -148,3 +161,33 @@ class ConflictDetector:
         except (DockerError, TimeoutError) as error:
             log.info("cannot ask Docker about endpoint %s: %s", endpoint_id, describe_error(error))
             return not endpoint.sandbox
+
+
+class RemoteConflicts:
+    """Docker's own IPAM driver knows only this host, but the network may span all hosts."""
+
+    def __init__(self, router: AsyncRouterClient) -> None:
+        self._router = router
+        self._slots = asyncio.Semaphore(_MAX_INQUIRIES)
+
+    async def check(self, bridge: str, addresses: Sequence[int]) -> None:
+        """Raise UsageError if another host reports one of the addresses.
+
+        Containers must also start while the router or other hosts are down, so a failed inquiry passes.
+        """
+        by_key = {make_key(bridge, address): format_address(address) for address in addresses}
+        try:
+            async with asyncio.timeout(_INQUIRY_LIMIT_S), self._slots:
+                responses = await self._router.send(endpoints.inquire(IN_USE, by_key))
+        except (RouterError, TimeoutError) as error:
+            log.warning(
+                "cannot check whether other hosts use %s: %s",
+                " or ".join(by_key.values()),
+                describe_error(error),
+            )
+            return
+        for key, host in read_users(responses, by_key):
+            raise UsageError(
+                f"address {by_key[key]} is already in use on {host}, and Docker assigns the addresses of this"
+                f" network on each host separately: {UNIQUE_ADDRESSES_HINT}"
+            )

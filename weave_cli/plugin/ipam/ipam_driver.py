@@ -2,13 +2,15 @@
 
 Docker's releases do not name the container, nor do its requests before version 29. So the router records each
 address under an owner that is the address itself, in dotted form.
+
+IPv6 addresses are derived from the container's IPv4 address, or random, so they are not recorded or released.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import re
+import secrets
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
@@ -19,35 +21,29 @@ from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import RouterError, StoreError, UsageError, WeaveError, describe_error
 from weave_cli.base.names import ANONYMOUS_OWNER, EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr, Range, format_address, is_ipv6, parse_address
+from weave_cli.net.ipv6 import choose_address6, derive_address6, derive_subnet6, find_ipv4
 from weave_cli.plugin import protocol
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import PendingAllocations, ReleaseQueue
 from weave_cli.plugin.ipam.conflicts import ConflictDetector
-from weave_cli.plugin.ipam.ipv6_addresses import choose_ipv6, find_default_subnet6
 from weave_cli.plugin.ipam.start_detection import StartDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
 from weave_cli.plugin.server import CallHandler, always
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.responses import AllocatorState
 from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
 
 #: Shorter than the server's deadline, which leaves time to ask the allocator for the reason.
 _ALLOCATION_LIMIT_S: Final = 8.5
-#: Other hosts answer within that time if they have free addresses.
-_PATIENCE_S: Final = 1.0
-#: That many requests for a default pool within this time, and no new network: Docker rejects the pool each
-#: time.
+#: Other hosts respond within this time if they have free addresses.
+_PEER_RESPONSE_S: Final = 1.0
+#: This many requests for a default pool within this time, without a new network, mean that Docker rejects it.
 _POOL_REPEATS: Final = 50
 _POOL_REPEATS_S: Final = 60.0
-#: The allocator's status while somebody waits for a free address.
-_NONE_FREE: Final = "waiting for IP(s) to become available"
-#: Parts of the router's error messages for a subnet outside its range, and for an address of another host.
-_OUT_OF_RANGE: Final = " out of bounds: "
-_OF_ANOTHER_HOST: Final = " is owned by other peer "
-#: Followed by an owner other than Docker.
-_OF_ANOTHER_OWNER: Final = re.compile(r" (?:is already owned|already in use) by (\S+)")
 
 
 class IpamDriver:
@@ -99,10 +95,10 @@ class IpamDriver:
         subnet = request.subnet
         if subnet is None:
             subnet = await (
-                find_default_subnet6(self._router) if request.is_ipv6 else self._router.default_subnet()
+                _find_default_subnet6(self._router) if request.is_ipv6 else self._router.default_subnet()
             )
             self._check_pool_accepted(subnet)
-        return protocol.pool_reply(Pool(subnet=subnet, part=request.part or subnet))
+        return protocol.pool_reply(Pool(subnet=subnet, ip_range=request.ip_range or subnet))
 
     async def release_pool(self, _body: Mapping[str, Any]) -> Reply:
         self._default_pools.clear()
@@ -111,21 +107,21 @@ class IpamDriver:
     async def request_address(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_address_request(body)
         if request.pool is not None and request.pool.is_ipv6:
-            ipv4 = self._conflicts.find_grant(request.container_name)  # Docker asks for that one first
-            address = await choose_ipv6(self._router, request, request.pool, ipv4)
+            ipv4 = self._conflicts.find_grant(request.container_name)  # Docker requests IPv4 first
+            address = await _choose_ipv6(self._router, request, request.pool, ipv4)
             return protocol.address_reply(address, request.pool.subnet.prefix_len)
         if request.is_gateway and request.address is None and request.pool is not None:
             return protocol.address_reply(request.pool.subnet.address, request.pool.subnet.prefix_len)
         async with self._releases.paused():
             try:
-                async with asyncio.timeout(self._limit_s + _PATIENCE_S):
+                async with asyncio.timeout(self._limit_s + _PEER_RESPONSE_S):
                     cidr = await self._acquire(request)
             except TimeoutError:  # it waited for an earlier claim of the address first
-                raise RouterError(await self._explain_wait(request)) from None
-            except RouterError as error:
+                raise RouterError(await self._explain_timeout(request)) from None
+            except RequestRefused as error:
                 if not (request.is_gateway and request.pool and request.address):
                     raise
-                if _OF_ANOTHER_HOST not in error.message:
+                if error.reason is not Reason.OWNED_BY_PEER:
                     raise
                 # The same network exists there. No container uses the gateway, so hosts can share it.
                 return protocol.address_reply(request.address, request.pool.subnet.prefix_len)
@@ -134,7 +130,7 @@ class IpamDriver:
         return protocol.address_reply(cidr.address, cidr.prefix_len)
 
     async def release_address(self, body: Mapping[str, Any]) -> Reply:
-        """Succeeds immediately, because Docker ignores failures.
+        """Succeed immediately, because Docker ignores failures.
 
         If the plugin is killed before the router learns of the release, the reconciler finds the address.
         """
@@ -150,14 +146,14 @@ class IpamDriver:
         if pool is not None and address == pool.subnet.address:
             return {}  # the placeholder gateway was never allocated
         self._conflicts.end_grant(address)
-        if await self._conflicts.has_user(address):
+        if await self._conflicts.is_in_use(address):
             log.info("kept %s: a container uses it, and another one failed to start", format_address(address))
         elif not self._keeper.keep(address):
             self._releases.release_in_background(address)
         return {}
 
     def _check_pool_accepted(self, subnet: Cidr) -> None:
-        """Raises UsageError if Docker rejects the default pool again and again, which would never end.
+        """Raise UsageError if Docker keeps rejecting the default pool, which would loop forever.
 
         Docker rejects it if a route of the host overlaps, and expects a different pool next time (moby's
         requestPoolHelper).
@@ -200,15 +196,15 @@ class IpamDriver:
 
     async def _allocate(self, request: AddressRequest) -> Cidr:
         while True:
-            with self._releases.noting() as touched:
+            with self._releases.tracking_changes() as changed:
                 cidr = await self._wait_for_router(request)
-                is_used = await self._conflicts.has_user(cidr.address)
+                is_used = await self._conflicts.is_in_use(cidr.address)
             if is_used:
                 log.warning("a container uses %s, which the router had lost: allocating another one", cidr)
                 self._save(cidr)
                 continue
-            self._conflicts.hold_back(cidr.address)
-            if cidr.address not in touched or request.pool is None:
+            self._conflicts.reserve(cidr.address)
+            if cidr.address not in changed or request.pool is None:
                 self._save(cidr)
                 return cidr
             with suppress(RouterError):  # another host has it by now
@@ -234,64 +230,64 @@ class IpamDriver:
     async def _claim(self, request: AddressRequest, address: int) -> Cidr:
         while True:
             await self._releases.wait_until_released(address)
-            with self._releases.noting() as touched:
+            with self._releases.tracking_changes() as changed:
                 cidr = await self._wait_for_router(request)
-            if address not in touched:
+            if address not in changed:
                 self._save(cidr)
                 return cidr
 
     async def _wait_for_router(self, request: AddressRequest) -> Cidr:
         """Raises RouterError with the reason if it takes too long."""
-        making_room = None
+        freeing = None
         if request.address is None and request.pool is not None:
-            making_room = asyncio.create_task(self._make_room(request.pool.part.network))
+            freeing = asyncio.create_task(self._free_kept_addresses(request.pool.ip_range.network))
         key = request._replace(container_name="")  # any container may take over an abandoned allocation
         try:
             return await self._pending.allocate(key, partial(self._retry_at_boot, request), self._limit_s)
         except TimeoutError:
-            raise RouterError(await self._explain_wait(request)) from None
+            raise RouterError(await self._explain_timeout(request)) from None
         finally:
-            if making_room is not None:
-                making_room.cancel()
+            if freeing is not None:
+                freeing.cancel()
 
-    async def _make_room(self, part: Range) -> None:
-        """Release kept addresses once the router has no others: it may also be slow, paused or starting."""
+    async def _free_kept_addresses(self, ip_range: Range) -> None:
+        """Release kept addresses once the router has no others. A router that is merely slow keeps them."""
         while True:
-            await asyncio.sleep(_PATIENCE_S)
+            await asyncio.sleep(_PEER_RESPONSE_S)
             try:
-                if await self._router.allocator_status() == _NONE_FREE:
-                    self._keeper.release_spare(part)
+                if (await self._router.allocator_status()).state is AllocatorState.EXHAUSTED:
+                    self._keeper.release_spare(ip_range)
             except (RouterError, StoreError) as error:
                 log.debug("cannot find out whether addresses are free: %s", error)
 
     async def _retry_at_boot(self, request: AddressRequest) -> Cidr:
-        return await self._startup.retry(partial(self._ask_router, request), RouterUnreachable)
+        return await self._startup.retry(partial(self._request_from_router, request), RouterUnreachable)
 
-    async def _ask_router(self, request: AddressRequest) -> Cidr:
+    async def _request_from_router(self, request: AddressRequest) -> Cidr:
         if request.pool is None:
             return await self._router.allocate()
         if request.address is None:
             try:
-                got = await self._router.allocate(request.pool.part)
-            except RouterError as error:
-                if _OUT_OF_RANGE not in error.message:
+                allocated = await self._router.allocate(request.pool.ip_range)
+            except RequestRefused as error:
+                if error.reason is not Reason.SUBNET_OUT_OF_RANGE:
                     raise
                 raise UsageError(
                     f"{error.message}: set the container's address with --ip, or create the network with a"
                     " --subnet within that range"
                 ) from None
-            return Cidr(got.address, request.pool.subnet.prefix_len)
+            return Cidr(allocated.address, request.pool.subnet.prefix_len)
         wanted = Cidr(request.address, request.pool.subnet.prefix_len)
-        # Every owner shares its address with an anonymous one, and a host may be the gateway of a network.
+        # An anonymous claim succeeds for any owner's address, so an exposed host can be the gateway.
         owner = ANONYMOUS_OWNER if request.is_gateway else format_address(wanted.address)
         try:
             await self._router.claim(wanted, ident=owner, local_only=request.is_optional)
-        except RouterError as error:
+        except RequestRefused as error:
             raise _explain_owner(error, wanted) from None
         return wanted
 
     def _release_late(self, address: int) -> None:
-        """Release an address that came too late, unless it has been given to another container since."""
+        """Release an address allocated too late, unless it has been given to another container since."""
         try:
             is_held = self._journal.find_serial(address) is not None
         except StoreError as error:
@@ -300,24 +296,22 @@ class IpamDriver:
         if not is_held:
             self._releases.enqueue(address)
 
-    async def _explain_wait(self, request: AddressRequest) -> str:
-        where = f" in {request.pool.part}" if request.pool else ""
-        waited = f"no address{where} within {self._limit_s:.0f} s"
+    async def _explain_timeout(self, request: AddressRequest) -> str:
+        where = f" in {request.pool.ip_range}" if request.pool else ""
+        summary = f"no address{where} within {self._limit_s:.0f} s"
         try:
             status = await self._router.allocator_status()
         except RouterError as error:
-            return f"{waited}: {error}"
-        if status == "ready" and request.address is not None:
-            return (
-                f"cannot get address {format_address(request.address)}: the host that owns it"
-                " does not answer; see 'weave status'"
-            )
-        if status == "ready":
-            status = "all peers with free addresses are busy or unreachable"
+            return f"{summary}: {error}"
+        if status.state is AllocatorState.DISABLED:
+            return f"{summary}: the router runs without an allocator"
+        if status.state is not AllocatorState.READY:
+            return f"{summary}: allocator status: {status.description}"
+        if request.address is None:
+            return f"{summary}: allocator status: all peers with free addresses are busy or unreachable"
         return (
-            f"{waited}: allocator status: {status}"
-            if status
-            else f"{waited}: the router runs without an allocator"
+            f"cannot get address {format_address(request.address)}: the host that owns it"
+            " does not answer; see 'weave status'"
         )
 
     def _save(self, cidr: Cidr) -> None:
@@ -328,12 +322,46 @@ class IpamDriver:
             raise
 
 
-def _explain_owner(problem: RouterError, wanted: Cidr) -> WeaveError:
-    """Say which command gave the address to its owner, if it is one of this host."""
-    found = _OF_ANOTHER_OWNER.search(problem.message)
-    if found is None:
-        return problem
-    address, owner = format_address(wanted.address), found[1]
+def _explain_owner(error: RequestRefused, wanted: Cidr) -> WeaveError:
+    """If an owner on this host has the address, name the command that assigned it."""
+    address, owner = format_address(wanted.address), error.owner
+    if not owner:
+        return error
     if owner == EXPOSE_OWNER:
         return UsageError(f"this host has address {address} itself, from 'weave expose'")
     return UsageError(f"address {address} is in use by container {owner[:12]}, from 'weave attach'")
+
+
+async def _find_default_subnet6(router: AsyncRouterClient) -> Cidr:
+    """For a network with `--ipv6` but no IPv6 subnet, even if the router was launched without `--ipv6`."""
+    return await router.find_subnet6() or derive_subnet6(await router.default_subnet())
+
+
+async def _choose_ipv6(
+    router: AsyncRouterClient, request: AddressRequest, pool: Pool, ipv4: int | None
+) -> int:
+    """ipv4: the address of the same endpoint, if it is known.
+
+    Raises UsageError for an address from `--ip6` that is reserved or in use.
+    """
+    address = request.address
+    if request.is_gateway:  # no container uses it
+        return address or pool.subnet.address
+    if address is None and ipv4 is not None:
+        return derive_address6(pool.ip_range, ipv4).address
+    if address is None:
+        return choose_address6(pool.ip_range, secrets.randbits)
+    if address == pool.subnet.address or find_ipv4(address) is not None:
+        raise UsageError(f"address {format_address(address)} is reserved: choose another one")
+    try:
+        # The network driver checks the containers of this host.
+        names, own_name = await router.list_names(), await router.own_name()
+    except RouterError as error:
+        log.info("cannot check whether another host has %s: %s", format_address(address), error)
+        return address
+    for name in names:
+        if name.address == address and name.origin != own_name and not name.container.startswith("weave:"):
+            raise UsageError(
+                f"address {format_address(address)} is in use by {name.fqdn.rstrip('.')} on another host"
+            )
+    return address

@@ -1,8 +1,8 @@
 """Restarts containers that Docker could not start because the plugin or the router was not up yet.
 
-They get their last addresses, because only one at a time asks for an address (see start_detection.py).
-Containers that somebody stopped stay stopped. The check runs whenever Docker or the router returns, and
-several times after that, because Docker keeps failing to start containers for a while.
+They get their last addresses, because only one at a time requests an address (see ipam/start_detection.py).
+Containers that a user stopped stay stopped. The check runs whenever Docker or the router returns, and several
+times after that, because Docker keeps failing to start containers for a while.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from weave_cli.engine.recovery import FailedContainer, list_failed, list_sharing
 
 log = logging.getLogger(__name__)
 
-#: Seconds before each check. Docker waits 15 s for a driver that does not answer, for some containers twice.
+#: Seconds before each check. Docker waits 15 s for a driver that does not respond, for some containers twice.
 _PAUSES_S: Final = (0.0, 0.5, 1.0, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)
 #: Docker serializes most of a container's start, so more would not be faster.
 _MAX_PARALLEL: Final = 4
@@ -41,8 +41,8 @@ class ContainerRestarter:
         on_started: Callable[[str], Awaitable[None]],
         pauses_s: Sequence[float] = _PAUSES_S,
     ) -> None:
-        """wait_until_connected: returns when the container that is being started is on its networks; it
-        is also told how many wait behind it.
+        """wait_until_connected: takes a container ID and the number of containers queued after it, and
+        returns when that container is on its networks.
         """
         self._docker = docker
         self._monitor = monitor
@@ -68,14 +68,17 @@ class ContainerRestarter:
                 try:
                     await self._restart_failed()
                 except DockerError as error:
-                    log.info("could not look for containers that failed to start: %s", error)
+                    log.info("could not list containers that failed to start: %s", error)
 
     async def _restart_failed(self) -> None:
-        found = await self._docker.call(_list_failed, self._drivers)
-        sharing = await self._docker.call(list_sharing) if found else {}
+        containers = await self._docker.call(_list_failed, self._drivers)
+        sharing = await self._docker.call(list_sharing) if containers else {}
         limit = asyncio.Semaphore(_MAX_PARALLEL)
         await asyncio.gather(
-            *(self._start(one, len(found) - place, sharing, limit) for place, one in enumerate(found, 1))
+            *(
+                self._start(container, len(containers) - position, sharing, limit)
+                for position, container in enumerate(containers, 1)
+            )
         )
 
     async def _start(

@@ -1,6 +1,6 @@
 """Decides when a resource without an owner is an orphan that may be removed.
 
-It must have looked orphaned for longer than any operation takes. From RequestAddress until Docker shows the
+It must have appeared orphaned for longer than any operation takes. From RequestAddress until Docker shows the
 endpoint, there are calls of at most ten seconds each, and after a restart of the plugin Docker repeats them
 within eight seconds. A stopped container keeps addresses that Docker did not give it for half a minute.
 """
@@ -61,23 +61,28 @@ class OrphanTracker:
         }
         self._since: dict[tuple[str, Any], float] = {}
 
-    def update(self, found: Orphans, *, began: float, ended: float) -> Orphans:
+    def update(self, orphans: Orphans, *, began: float, ended: float) -> Orphans:
         """Record a check that ran from `began` to `ended`; return and forget what may be removed."""
         since = {
-            (kind, one): self._since.get((kind, one), ended)
+            (kind, item): self._since.get((kind, item), ended)
             for kind in self._delay_s
-            for one in getattr(found, kind)
+            for item in getattr(orphans, kind)
         }
-        dead = {key for key, first in since.items() if began - first >= self._delay_s[key[0]]}
-        self._since = {key: first for key, first in since.items() if key not in dead}
-        return Orphans(**{kind: frozenset(one for its, one in dead if its == kind) for kind in self._delay_s})
+        expired = {key for key, first in since.items() if began - first >= self._delay_s[key[0]]}
+        self._since = {key: first for key, first in since.items() if key not in expired}
+        return Orphans(
+            **{
+                kind: frozenset(item for item_kind, item in expired if item_kind == kind)
+                for kind in self._delay_s
+            }
+        )
 
     def next_due(self) -> float | None:
         """When the first tracked resource may be removed; None if there is none."""
         return min((first + self._delay_s[kind] for (kind, _), first in self._since.items()), default=None)
 
     def reset(self) -> None:
-        """Start over: earlier checks prove nothing any more."""
+        """Forget earlier checks, which are no longer valid."""
         self._since.clear()
 
 
@@ -88,18 +93,18 @@ class LeakCounter:
         self._suspected: Counter[str] = Counter()
         self._removed: Counter[str] = Counter()
 
-    def set_suspected(self, found: Mapping[str, Collection[object]]) -> None:
-        """Replace the suspected ones; found: by kind."""
-        self._suspected = Counter({kind: len(things) for kind, things in found.items()})
+    def set_suspected(self, orphans: Mapping[str, Collection[object]]) -> None:
+        """Replace the suspected orphans, given by kind."""
+        self._suspected = Counter({kind: len(items) for kind, items in orphans.items()})
 
-    def add_removed(self, found: Mapping[str, Collection[object]]) -> None:
+    def add_removed(self, orphans: Mapping[str, Collection[object]]) -> None:
         """Move these from suspected to removed."""
-        counted = Counter({kind: len(things) for kind, things in found.items()})
+        counted = Counter({kind: len(items) for kind, items in orphans.items()})
         self._suspected -= counted
         self._removed += counted
 
     async def handle_call(self, _body: Mapping[str, object]) -> Reply:
-        """Answers the call that `weave status` makes; not part of Docker's protocol."""
+        """Handle the call that `weave status` makes; not part of Docker's protocol."""
         return self.to_json()
 
     def to_json(self) -> Reply:

@@ -1,8 +1,8 @@
 """Compares journal, Docker, router and kernel, and removes what was left behind.
 
-Docker loses track of endpoints and addresses if it is killed, or if the plugin does not answer while a
-container stops. A plugin that is killed between the router's answer and its own journal leaves an unrecorded
-address. So all four are compared at startup and every minute; what stays without owner for long enough is
+Docker loses track of endpoints and addresses if it is killed, or if the plugin does not respond while a
+container stops. A plugin killed between the router's response and its journal write leaves an unrecorded
+address. So all four are compared at startup and every minute; what stays without an owner for long enough is
 removed (see orphans.py).
 """
 
@@ -26,13 +26,14 @@ from weave_cli.engine.attachments import (
     read_resources_in_use,
 )
 from weave_cli.engine.client import read_engine_facts
-from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
+from weave_cli.net.addresses import Cidr, format_address, is_address6
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.journal import HeldAddress, Journal
 from weave_cli.plugin.network_config import default_config, parse_config
+from weave_cli.plugin.protocol import host_link
 from weave_cli.plugin.recovery.orphans import LeakCounter, Orphans, OrphanTracker
-from weave_cli.plugin.recovery.unrecorded_endpoints import UnrecordedEndpoints
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
@@ -58,8 +59,8 @@ class Reconciler:
         leaks: LeakCounter,
         *,
         drivers: Collection[str],
-        unrecorded: UnrecordedEndpoints | None = None,
-        interval_s: float = RECONCILE_INTERVAL_S,
+        unrecorded: UnrecordedEndpoints,
+        interval_s: float,
     ) -> None:
         self._unrecorded = unrecorded
         self._docker = docker
@@ -78,7 +79,7 @@ class Reconciler:
         self._wake.set()
 
     async def refresh_options(self) -> None:
-        """Record the options of all networks if Docker answers quickly: it may itself be waiting for us."""
+        """Record the options of all networks if Docker responds quickly: it may itself be waiting for us."""
         try:
             async with asyncio.timeout(_REFRESH_LIMIT_S):
                 self._record_options(await self._docker.call(list_driver_networks))
@@ -94,20 +95,24 @@ class Reconciler:
         while True:
             began = clock()
             try:
-                found = await self._find_orphans()
-                self._leaks.set_suspected(found.by_kind())
-                await self._remove(self._tracker.update(found, began=began, ended=clock()))
+                orphans = await self._find_orphans()
+                self._leaks.set_suspected(orphans.by_kind())
+                await self._remove(self._tracker.update(orphans, began=began, ended=clock()))
             except (DockerError, RouterError, StoreError, HostError) as error:
                 log.info("skipped the comparison with Docker: %s", error)
                 self._tracker.reset()
-            next_look = min(began + self._interval_s, self._tracker.next_due() or math.inf)
-            if await wait_for_event(self._wake, max(next_look - clock(), 0.0)):
+            next_check = min(began + self._interval_s, self._tracker.next_due() or math.inf)
+            if await wait_for_event(self._wake, max(next_check - clock(), 0.0)):
                 self._wake.clear()
                 # A returning router may have lost addresses. They are claimed again first, so removals wait.
                 self._tracker.reset()
 
     async def _find_orphans(self) -> Orphans:
-        networks = [one for one in await self._docker.call(list_driver_networks) if one.uses(self._drivers)]
+        networks = [
+            network
+            for network in await self._docker.call(list_driver_networks)
+            if network.uses(self._drivers)
+        ]
         self._record_options(networks)
         self._restore_addresses(networks)
         owned = await self._router.list_owned()
@@ -120,22 +125,24 @@ class Reconciler:
         endpoints = self._journal.list_endpoints(is_gone=False)
         devices = await self._links.list_unknown({*endpoints, *self._journal.list_endpoints(is_gone=True)})
         known = await self._docker.call(read_resources_in_use, networks)
-        for one in held:
-            if format_address(one.address) in known.addresses and one.address not in addresses:
-                await self._claim_again(one)
+        for entry in held:
+            if format_address(entry.address) in known.addresses and entry.address not in addresses:
+                await self._claim_again(entry)
         return Orphans(
-            addresses=frozenset(one for one in held if format_address(one.address) not in known.addresses),
+            addresses=frozenset(
+                entry for entry in held if format_address(entry.address) not in known.addresses
+            ),
             unrecorded=await self._find_unrecorded(owned, known),
-            endpoints=frozenset(one for one in endpoints if one not in known.endpoints),
+            endpoints=frozenset(endpoint for endpoint in endpoints if endpoint not in known.endpoints),
             devices=self._links.without(devices, known.endpoints),
-            owners=frozenset(one for one in owned if CONTAINER_ID.fullmatch(one)) - known.running,
+            owners=frozenset(owner for owner in owned if CONTAINER_ID.fullmatch(owner)) - known.running,
             named=named - known.running,
         )
 
     def _restore_addresses(self, networks: Collection[DockerNetwork]) -> None:
         """Record the allocated addresses of endpoints that the journal has lost."""
         subnets = {network.subnet for network in networks if network.address_driver in self._drivers}
-        for cidr in self._unrecorded.list_cidrs() if self._unrecorded else ():
+        for cidr in self._unrecorded.list_cidrs():
             if str(cidr.subnet) in subnets and self._journal.find_serial(cidr.address) is None:
                 log.warning("a container has %s, which the journal had lost", cidr)
                 self._journal.save_address(cidr.address, cidr.prefix_len)
@@ -174,13 +181,13 @@ class Reconciler:
             if network.driver not in self._drivers or (known is not None and not known.is_guess):
                 continue
             try:
-                facts = parse_config(network.driver, network.id, network.options)
+                config = parse_config(network.driver, network.id, network.options)
             except UsageError as error:
                 log.warning("network %s: %s", network.name, error)
-                facts = default_config(network.driver, network.id)._replace(is_guess=False)
+                config = default_config(network.driver, network.id)._replace(is_guess=False)
             if (
                 known is not None
-                and known.isolated_network != facts.isolated_network
+                and known.isolated_network != config.isolated_network
                 and self._journal.has_endpoints(network.id)
             ):
                 log.warning(
@@ -188,7 +195,7 @@ class Reconciler:
                     " restart its containers on this host",
                     network.name,
                 )
-            self._journal.save_network(network.id, facts)
+            self._journal.save_network(network.id, config)
 
     async def _claim_again(self, held: HeldAddress) -> None:
         """The router has lost an address that a container uses."""
@@ -207,20 +214,20 @@ class Reconciler:
     async def _remove(self, orphans: Orphans) -> None:
         # An address allocated again since the check has a new serial and stays.
         still_held = orphans.addresses.intersection(self._journal.list_held())
-        for held in sorted(still_held, key=lambda one: one.serial):
+        for held in sorted(still_held, key=lambda entry: entry.serial):
             if not self._keeper.keep(held.address):
                 log.warning("releasing %s, which Docker no longer uses", format_address(held.address))
                 self._releases.enqueue(held.address)
-        unrecorded = {one for one in orphans.unrecorded if self._journal.find_serial(one) is None}
+        unrecorded = {address for address in orphans.unrecorded if self._journal.find_serial(address) is None}
         for address in sorted(unrecorded):
-            log.warning("releasing %s, which nobody uses", format_address(address))
+            log.warning("releasing unused address %s", format_address(address))
             self._releases.enqueue(address)
         for endpoint_id in sorted(orphans.endpoints):
             log.warning("removing endpoint %s, which Docker no longer knows", endpoint_id)
             self._journal.mark_endpoint_gone(endpoint_id)
             self._links.delete_later(endpoint_id)
         for device in sorted(orphans.devices):
-            log.warning("removing interface %s, which nobody uses", device)
+            log.warning("removing unused interface %s", device)
             await self._links.delete(device)
         for container_id in sorted(orphans.owners):
             if await self._router.release_all(container_id):
@@ -230,3 +237,34 @@ class Reconciler:
             await self._router.remove_names(container_id)
         removed = replace(orphans, addresses=frozenset(still_held), unrecorded=frozenset(unrecorded))
         self._leaks.add_removed(removed.by_kind())
+
+
+class UnrecordedEndpoints:
+    """Endpoints of running containers that are missing from a lost or outdated journal.
+
+    They are read from the kernel once, before the plugin serves Docker or releases any address.
+    """
+
+    def __init__(self, journal: Journal) -> None:
+        """Raises StoreError."""
+        recorded = {host_link(endpoint_id) for endpoint_id in journal.list_endpoints(is_gone=False)}
+        self._entries = {
+            entry.cidr.address: entry
+            for entry in list_addresses_or_warn()
+            if entry.port.startswith(host_link("")) and entry.port not in recorded
+        }
+        for address, entry in self._entries.items():
+            # An older journal may list it as released, or as kept for a stopped container.
+            if not is_address6(address) and journal.find_serial(address) is not None:
+                journal.save_address(address, entry.cidr.prefix_len)
+
+    def list_cidrs(self) -> list[Cidr]:
+        """The addresses that the endpoints have now."""
+        return [entry.cidr for address, entry in list(self._entries.items()) if self.has_address(address)]
+
+    def has_address(self, address: int) -> bool:
+        """Whether one of the endpoints has the address now."""
+        entry = self._entries.get(address)
+        if entry is not None and not entry.is_on_container():
+            del self._entries[address]
+        return address in self._entries

@@ -1,7 +1,7 @@
-"""Who may ask the router for what: everybody who reaches it may read, changes are root's.
+"""Access control of the HTTP API: any client may read, only root may make changes.
 
-Changes come through a unix socket that only root can open. A web page in a browser on this host reaches the
-TCP port, too: what a browser sends on behalf of a page tells so, or has the name of a foreign host.
+Changes arrive on a Unix socket that only root can open. Web pages in a local browser can also reach the TCP
+port; their requests are recognized by the browser's headers or by a foreign host name.
 """
 
 from __future__ import annotations
@@ -17,26 +17,25 @@ from weave_cli.base.errors import HostError
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 
-#: Asking peers for facts changes nothing; other inquiries make each of them open a port for a while.
-_READS: Final = re.compile(r"/inquiry/facts|(?!/inquiry/).*", re.DOTALL)
+#: The `facts` inquiry changes nothing; other inquiries make each peer open a port temporarily.
+_READ_ONLY_PATHS: Final = re.compile(r"/inquiry/facts|(?!/inquiry/).*", re.DOTALL)
 _LOCAL_HOST: Final = re.compile(r"(?:localhost\.?|127(?:\.\d{1,3}){3}|\[::1\])(?::\d{1,5})?", re.ASCII | re.I)
-_OF_PAGES: Final = ("cross-site", "same-site")
+_FOREIGN_FETCH_SITES: Final = ("cross-site", "same-site")
 
 
 def is_change(method: str, path: str) -> bool:
-    """Does a request change something, here or at a peer?"""
-    return method not in ("GET", "HEAD") or not _READS.fullmatch(path)
+    """Whether the request changes something on this host or on a peer."""
+    return method not in ("GET", "HEAD") or not _READ_ONLY_PATHS.fullmatch(path)
 
 
-def find_page(headers: Mapping[str, str], *, is_local: bool) -> str | None:
-    """Why the request looks as if a web page made it; None when it does not.
+def detect_browser_request(headers: Mapping[str, str], *, is_local: bool) -> str | None:
+    """Return why the request seems to come from a web page, or None.
 
-    is_local: the server listens on loopback. A name of another host then leads here because somebody's DNS
-    server says so (DNS rebinding).
+    is_local: the server listens on loopback, so a foreign host name indicates DNS rebinding.
     """
     if "Origin" in headers:
         return f"it comes from a web page: {headers['Origin']!r:.80}"
-    if headers.get("Sec-Fetch-Site", "").lower() in _OF_PAGES:
+    if headers.get("Sec-Fetch-Site", "").lower() in _FOREIGN_FETCH_SITES:
         return "it comes from a web page"
     host = headers.get("Host", "")
     if is_local and host and not _LOCAL_HOST.fullmatch(host):
@@ -45,25 +44,25 @@ def find_page(headers: Mapping[str, str], *, is_local: bool) -> str | None:
 
 
 def explain_refusal(socket: str | None) -> str:
-    """What to do instead of a change over TCP that was refused; socket: the one on the host, if any."""
+    """The error text for a refused change over TCP. socket: the root socket's path on the host, if any."""
     if socket is None:
-        return "changes of the router are for root of this host only"
+        return "only root on this host may change the router"
     return (
-        "changes of the router are for root, through its socket, as in "
+        "only root may change the router, through its socket: "
         f"'curl --unix-socket {socket} http://localhost/...'; launch the router with "
-        f"WEAVE_HTTP_CHANGES={TcpChanges.ROOT} to let root change it over TCP, too"
+        f"WEAVE_HTTP_CHANGES={TcpChanges.ROOT} to also accept changes from root over TCP"
     )
 
 
-class Callers:
-    """Who is at the other end of connections to one listener, and may they change the router?"""
+class AccessPolicy:
+    """Decides which clients of one listener may change the router."""
 
-    def __init__(self, changes: TcpChanges | None, *, are_local: bool, root_socket: str | None) -> None:
-        """changes: who may change the router over TCP; None: this is a socket that only root can open."""
+    def __init__(self, changes: TcpChanges | None, *, is_loopback: bool, root_socket: str | None) -> None:
+        """changes: who may make changes over TCP; None for a socket that only root can open."""
         self._changes = changes
-        self.are_local = are_local
+        self.is_loopback = is_loopback
         self.root_socket = root_socket
-        """Named to those who are refused."""
+        """Suggested to refused clients."""
 
     def may_change(self, transport: asyncio.BaseTransport | None) -> bool:
         match self._changes:
@@ -77,18 +76,18 @@ class Callers:
 def find_user(transport: asyncio.BaseTransport) -> int | None:
     """User ID of a TCP client; None if it is not on this host."""
     client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
-    opened = transport.get_extra_info("socket")
-    if client is None or server is None or opened.family != socket.AF_INET:
+    sock = transport.get_extra_info("socket")
+    if client is None or server is None or sock.family != socket.AF_INET:
         return None
     return find_tcp_owner(client[:2], server[:2])
 
 
 def open_root_socket(path: str) -> socket.socket:
-    """A bound socket that nobody but root can connect to. Raises HostError."""
+    """Bind a socket that only root can connect to. Raises HostError."""
     try:
         return bind_unix_socket(path, mode=0o600)
     except OSError as error:
         raise HostError(
             f"cannot listen on {path} for the HTTP API: {error.strerror or error}",
-            hint="Is its directory on a file system that can be written?",
+            hint="Check that its directory is writable.",
         ) from error

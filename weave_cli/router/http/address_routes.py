@@ -1,4 +1,4 @@
-"""Calls of the HTTP API about addresses: the allocator."""
+"""HTTP routes of the address allocator."""
 
 from __future__ import annotations
 
@@ -8,16 +8,15 @@ from typing import Final
 from aiohttp import web
 
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr, parse_subnet
-from weave_cli.router.http.parameters import CANCELLED, cidr_text, read_flag, read_form, text_answer, to_json
+from weave_cli.router.http.parameters import cidr_text, read_flag, read_form, text_response, to_json
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router_api.allocation_pause import is_allocation_paused
+from weave_cli.router_api.responses import CANCELLED
 
 _PAUSE_POLL_S: Final = 0.05
 
 
-class AddressCalls:
-    """The allocator's part."""
-
+class AddressRoutes:
     def __init__(self, addresses: AllocatorService) -> None:
         self._addresses = addresses
 
@@ -38,36 +37,36 @@ class AddressCalls:
         ]
 
     async def default_subnet(self, _request: web.Request) -> web.Response:
-        return text_answer(str(self._addresses.default_subnet))
+        return text_response(str(self._addresses.default_subnet))
 
     async def tracker(self, _request: web.Request) -> web.Response:
-        return text_answer("\n")
+        return text_response("\n")
 
     async def ring(self, _request: web.Request) -> web.Response:
-        return web.Response() if await self._addresses.wait_for_ring() else text_answer(CANCELLED)
+        return web.Response() if await self._addresses.wait_for_ring() else text_response(CANCELLED)
 
     async def owned(self, _request: web.Request) -> web.Response:
-        books = [
+        rows = [
             {"containerid": ident, "addrs": [str(cidr) for cidr in cidrs]}
             for ident, cidrs in self._addresses.owned().items()
         ]
-        return web.Response(text=to_json({"owned": books or None}) + "\n", content_type="application/json")
+        return web.Response(text=to_json({"owned": rows or None}) + "\n", content_type="application/json")
 
     async def allocate(self, request: web.Request) -> web.Response:
         subnet = self._subnet(request)
         check_alive = read_flag(await read_form(request), "check-alive")
         await _wait_while_paused()
         cidr = await self._addresses.allocate(request.match_info["id"], subnet, is_container=check_alive)
-        return text_answer(CANCELLED if cidr is None else str(cidr))
+        return text_response(CANCELLED if cidr is None else str(cidr))
 
     async def lookup(self, request: web.Request) -> web.Response:
         cidrs = self._addresses.lookup(request.match_info["id"], self._subnet(request))
-        return text_answer(" ".join(str(cidr) for cidr in cidrs))
+        return text_response(" ".join(str(cidr) for cidr in cidrs))
 
     async def claim(self, request: web.Request) -> web.Response:
         cidr = parse_cidr(cidr_text(request))
         form = await read_form(request)
-        if not read_flag(form, "noErrorOnUnknown"):  # which is for addresses that are in use already
+        if not read_flag(form, "noErrorOnUnknown"):  # set for addresses that are already in use
             await _wait_while_paused()
         claimed = await self._addresses.claim(
             request.match_info["id"],
@@ -76,7 +75,7 @@ class AddressCalls:
             is_container=read_flag(form, "check-alive"),
             is_local_only=read_flag(form, "local-only"),
         )
-        return web.Response(status=204) if claimed else text_answer(CANCELLED)
+        return web.Response(status=204) if claimed else text_response(CANCELLED)
 
     async def free(self, request: web.Request) -> web.Response:
         self._addresses.free(request.match_info["id"], parse_address(request.match_info["ip"]))
@@ -88,7 +87,7 @@ class AddressCalls:
 
     async def take_over(self, request: web.Request) -> web.Response:
         peer = request.match_info["id"]
-        return text_answer(f"{self._addresses.take_over(peer)} IPs taken over from {peer}\n")
+        return text_response(f"{self._addresses.take_over(peer)} IPs taken over from {peer}\n")
 
     def _subnet(self, request: web.Request) -> Cidr:
         return (
@@ -97,6 +96,6 @@ class AddressCalls:
 
 
 async def _wait_while_paused() -> None:
-    """Until `weave launch` has claimed the addresses that running containers have."""
+    """Wait until `weave launch` has claimed the addresses of running containers."""
     while is_allocation_paused():  # noqa: ASYNC110 - another process ends the pause
         await asyncio.sleep(_PAUSE_POLL_S)

@@ -1,33 +1,148 @@
-"""What the router knows of the clients of its API. The listeners of a router share it."""
+"""Tracks the API's clients for the report: running daemons, and programs whose changes were refused."""
 
 from __future__ import annotations
 
-from aiohttp import web
+import asyncio
+import logging
+import time
+from typing import Any, Final
 
-from weave_cli.router.http.daemon_routes import RunningDaemons
-from weave_cli.router.http.refusals import Refusals
-from weave_cli.router_api.report.reports import Report
+from aiohttp import web
+from multidict import MultiMapping
+
+from weave_cli.base.escaping import escape_line
+from weave_cli.host.system.tcp_owner import find_tcp_owner
+from weave_cli.router.http.parameters import list_values, read_form, text_response
+from weave_cli.router_api.report.refusals import RefusedProgram, explain_ways_out
+from weave_cli.router_api.report.reports import Plugin, Proxy, Report
+
+log = logging.getLogger(__name__)
+
+_DAEMONS: Final = ("plugin", "proxy")
+#: Any local user can invent program names, so their number and length are limited.
+_MAX_PROGRAMS: Final = 16
+_MAX_LENGTH: Final = 120
+#: A program stays in the report for this long after its last refusal.
+_RETENTION_S: Final = 24 * 3600.0
 
 
 class ApiClients:
-    """Plugin and proxy, and programs that were refused."""
+    """Shared by all listeners of a router.
+
+    Plugin and proxy register with a request that stays open while they run. So `/report` describes them as it
+    does in Weave Net 2.0 and later, where they are part of the router.
+    """
 
     def __init__(self) -> None:
-        self.refusals = Refusals()
-        self._daemons = RunningDaemons()
+        self.refusals = RefusalLog()
+        self._daemons: dict[str, MultiMapping[Any]] = {}
+        self._open_requests: set[asyncio.Event] = set()
 
     def routes(self) -> list[web.RouteDef]:
         return [
-            web.put("/daemon/{name}", self._daemons.stay),
-            web.get("/proxyaddrs", self._daemons.proxy_addresses, allow_head=False),
+            web.put("/daemon/{name}", self._register),
+            web.get("/proxyaddrs", self._proxy_addresses, allow_head=False),
         ]
 
     def add_to(self, report: Report) -> None:
-        """Add what Go routers have in their report about them, and who was refused."""
-        self._daemons.add_to(report)
+        if (proxy := self._daemons.get("proxy")) is not None:
+            report["Proxy"] = Proxy(Addresses=list_values(proxy, "address"))
+        if (plugin := self._daemons.get("plugin")) is not None:
+            report["Plugin"] = _describe_plugin(plugin, report)
         if refused := self.refusals.list_programs():
             report["RefusedPrograms"] = refused
 
-    async def end_calls(self, _application: web.Application) -> None:
-        """The router ends: calls that last must not hold it up."""
-        self._daemons.end_calls()
+    async def on_shutdown(self, _application: web.Application) -> None:
+        """Finish open registrations, which would delay the shutdown."""
+        for finished in self._open_requests:
+            finished.set()
+
+    async def _register(self, request: web.Request) -> web.Response:
+        """`PUT /daemon/NAME` stays open until the daemon or the router stops."""
+        name = request.match_info["name"]
+        if name not in _DAEMONS:
+            raise web.HTTPNotFound
+        details, finished = await read_form(request), asyncio.Event()
+        self._daemons[name] = details
+        self._open_requests.add(finished)
+        try:
+            await finished.wait()
+        finally:
+            self._open_requests.discard(finished)
+            if self._daemons.get(name) is details:  # otherwise a restarted daemon has registered
+                del self._daemons[name]
+        return web.Response(status=204)
+
+    async def _proxy_addresses(self, _request: web.Request) -> web.Response:
+        if (proxy := self._daemons.get("proxy")) is None:
+            raise web.HTTPNotFound
+        return text_response("".join(f"{address}\n" for address in list_values(proxy, "address")))
+
+
+def _describe_plugin(details: MultiMapping[Any], report: Report) -> Plugin:
+    plugin: Plugin = {
+        "Config": {
+            "Socket": details.get("socket", ""),
+            "MeshSocket": details.get("mesh-socket", ""),
+            "Enable": True,
+            "EnableV2": False,
+            "EnableV2Multicast": False,
+            "DNS": "DNS" in report,
+            "DefaultSubnet": report["IPAM"]["DefaultSubnet"] if "IPAM" in report else "",
+            "ProcPath": details.get("proc", ""),
+        },
+        "DriverName": details.get("driver", ""),
+    }
+    if mesh_driver := details.get("mesh-driver"):
+        plugin["MeshDriverName"] = mesh_driver
+    return plugin
+
+
+class RefusalLog:
+    """Refused changes by program and user, for the log and `weave doctor`.
+
+    Many programs written for Weave Net ignore the response, so their changes would be lost silently.
+    """
+
+    def __init__(self) -> None:
+        self._programs: dict[tuple[str, int | None], RefusedProgram] = {}
+        self._last_refused_at: dict[tuple[str, int | None], float] = {}
+
+    def add(self, request: web.Request, *, root_socket: str | None) -> None:
+        """Log the first refusal of each program, and count all."""
+        program = escape_line(request.headers.get("User-Agent", "")[:_MAX_LENGTH])
+        address, user = _find_client(request.transport)
+        request_line = escape_line(f"{request.method} {request.path}"[:_MAX_LENGTH])
+        known = self._programs.get((program, user))
+        if known is not None or len(self._programs) < _MAX_PROGRAMS:
+            self._last_refused_at[program, user] = time.monotonic()
+        if known is not None:
+            known.update({"Request": request_line, "Address": address, "Count": known["Count"] + 1})
+        elif len(self._programs) < _MAX_PROGRAMS:
+            first: RefusedProgram = {
+                "Program": program,
+                "User": user,
+                "Address": address,
+                "Request": request_line,
+                "Count": 1,
+            }
+            self._programs[program, user] = first
+            log.warning(
+                "refused %s from %s at %s; further refusals are only counted, see 'weave doctor'. %s",
+                request_line,
+                program or "an unnamed program",
+                address,
+                explain_ways_out(user, root_socket),
+            )
+
+    def list_programs(self) -> list[RefusedProgram]:
+        since = time.monotonic() - _RETENTION_S
+        return [program for key, program in self._programs.items() if self._last_refused_at[key] > since]
+
+
+def _find_client(transport: asyncio.BaseTransport | None) -> tuple[str, int | None]:
+    """Return the client's address, and its user ID if it is local."""
+    client = None if transport is None else transport.get_extra_info("peername")
+    if transport is None or not isinstance(client, tuple) or ":" in client[0]:
+        return "", None
+    return f"{client[0]}:{client[1]}", find_tcp_owner(client[:2], transport.get_extra_info("sockname")[:2])

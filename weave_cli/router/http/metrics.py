@@ -1,7 +1,7 @@
-"""`GET /metrics`: the report for Prometheus.
+"""`GET /metrics`: the report in Prometheus format.
 
-Names, labels and types are those of Go routers (2.8), which lack the states of hosts. The client library
-takes a while to import, so import this module only when the page is requested.
+Names, labels and types match those of Weave Net 2.8, plus the host states. The client library is slow to
+import, so import this module only when the page is requested.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _WHOLE_NUMBER = re.compile(rb"(?m)(?<= )(\d+)\.0$")
 
 
 def metrics(report: Report) -> bytes:
-    """The page in text format; parts that are switched off have no lines.
+    """Render the text format; disabled components have no metrics.
 
-    Whole numbers have no `.0`, as the Go client writes them: scripts compare them with `1`.
+    Whole numbers have no `.0`, as in the Go client's output: scripts compare them with `1`.
     """
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
@@ -36,7 +36,7 @@ def metrics(report: Report) -> bytes:
 
 
 class _ReportCollector(Collector):
-    """Collected once, when the page is made."""
+    """Collected once, when the page is rendered."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -47,24 +47,24 @@ class _ReportCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         router = self._report["Router"]
-        yield from _tell_connections(router)
-        yield from _tell_hosts(self._report)
+        yield from _connection_metrics(router)
+        yield from _host_metrics(self._report)
         if "IPAM" in self._report:
-            yield from _tell_addresses(self._report["IPAM"], router["Name"])
+            yield from _address_metrics(self._report["IPAM"], router["Name"])
         if "DNS" in self._report:
-            yield _tell_names(self._report["DNS"], router["Name"])
+            yield _dns_metric(self._report["DNS"], router["Name"])
 
 
-def _tell_connections(router: Router) -> Iterator[Metric]:
+def _connection_metrics(router: Router) -> Iterator[Metric]:
     counts: Counter[tuple[str, str, bool]] = Counter()
-    for one in router["Connections"]:
-        attributes = one["Attrs"] or {}
+    for connection in router["Connections"]:
+        attributes = connection["Attrs"] or {}
         overlay = str(attributes.get("name", "unknown"))
-        counts[one["State"], overlay, bool(attributes.get("encrypted"))] += 1
+        counts[connection["State"], overlay, bool(attributes.get("encrypted"))] += 1
     connections = GaugeMetricFamily(
         "weave_connections", "Number of connections to peers.", labels=("state", "type", "encryption")
     )
-    # Each pair with both values of `encryption`, as an alert may ask for the one that is 0.
+    # Emit both values of `encryption`, because an alert may refer to the one that is 0.
     for state, overlay in sorted({(state, overlay) for state, overlay, _ in counts}):
         connections.add_metric((state, overlay, "yes"), counts[state, overlay, True])
         connections.add_metric((state, overlay, ""), counts[state, overlay, False])
@@ -76,7 +76,7 @@ def _tell_connections(router: Router) -> Iterator[Metric]:
     )
 
 
-def _tell_hosts(report: Report) -> Iterator[Metric]:
+def _host_metrics(report: Report) -> Iterator[Metric]:
     hosts = list_hosts(report)
     counts = GaugeMetricFamily("weave_hosts", "Number of other hosts.", labels=("state",))
     for state in HostState:
@@ -92,30 +92,30 @@ def _tell_hosts(report: Report) -> Iterator[Metric]:
     yield problems
 
 
-def _tell_addresses(ipam: Ipam, own_name: str) -> Iterator[Metric]:
+def _address_metrics(ipam: Ipam, own_name: str) -> Iterator[Metric]:
     used = GaugeMetricFamily("weave_ips", "Number of addresses in use.", labels=("state",))
     used.add_metric(("local-used",), ipam["ActiveIPs"])
     yield used
     lost = [owner.size for owner in list_owners(ipam, own_name) if not owner.is_reachable]
     share = sum(lost) * 100 / ipam["RangeNumIPs"]
-    for name, meaning, value in (
+    for name, description, value in (
         ("weave_max_ips", "Number of addresses in the range.", ipam["RangeNumIPs"]),
-        ("weave_ipam_unreachable_count", "Number of owners of addresses that nobody reaches.", len(lost)),
-        ("weave_ipam_unreachable_percentage", "Part of the range that they own, in percent.", share),
+        ("weave_ipam_unreachable_count", "Number of owners of addresses that are unreachable.", len(lost)),
+        ("weave_ipam_unreachable_percentage", "Percentage of the range that unreachable peers own.", share),
         (
             "weave_ipam_pending_allocates",
-            "Number of requests that wait for an address.",
+            "Number of pending address requests.",
             len(ipam["PendingAllocates"] or ()),
         ),
         (
             "weave_ipam_pending_claims",
-            "Number of claims that wait for an answer.",
+            "Number of pending address claims.",
             len(ipam["PendingClaims"] or ()),
         ),
     ):
-        yield GaugeMetricFamily(name, meaning, value=value)
+        yield GaugeMetricFamily(name, description, value=value)
 
 
-def _tell_names(dns: Dns, own_name: str) -> Metric:
-    ours = sum(1 for entry in living_names(dns) if entry["Origin"] == own_name)
-    return GaugeMetricFamily("weave_dns_entries", "Number of names that this host has given.", value=ours)
+def _dns_metric(dns: Dns, own_name: str) -> Metric:
+    count = sum(1 for entry in living_names(dns) if entry["Origin"] == own_name)
+    return GaugeMetricFamily("weave_dns_entries", "Number of DNS names registered by this host.", value=count)

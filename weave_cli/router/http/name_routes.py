@@ -1,4 +1,4 @@
-"""Calls of the HTTP API about names: weaveDNS."""
+"""HTTP routes of weaveDNS."""
 
 from __future__ import annotations
 
@@ -8,12 +8,10 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import Address, format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.router.dns.service import NameRecordService
-from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_answer, to_json
+from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response, to_json
 
 
-class NameCalls:
-    """weaveDNS's part."""
-
+class NameRoutes:
     def __init__(self, names: NameRecordService) -> None:
         self._names = names
 
@@ -30,18 +28,18 @@ class NameCalls:
         ]
 
     async def domain(self, _request: web.Request) -> web.Response:
-        return text_answer(self._names.domain)
+        return text_response(self._names.domain)
 
     async def address(self, _request: web.Request) -> web.Response:
-        return text_answer(self._names.server.listen_address)
+        return text_response(self._names.server.listen_address)
 
     async def address_port(self, _request: web.Request) -> web.Response:
-        return text_answer(f"{self._names.server.listen_address}:{self._names.server.port}")
+        return text_response(f"{self._names.server.listen_address}:{self._names.server.port}")
 
     async def records(self, request: web.Request) -> web.Response:
         if not accepts_json(request):
             return web.Response(status=405)
-        with_ipv6 = read_flag(await read_form(request), "ipv6")  # earlier clients would fail on them
+        with_ipv6 = read_flag(await read_form(request), "ipv6")  # clients up to 0.2.0 fail on IPv6
         records = [
             {
                 "ContainerID": record.container_id,
@@ -55,7 +53,7 @@ class NameCalls:
             for record in self._names.records()
             if with_ipv6 or not is_address6(record.address)
         ]
-        return text_answer(to_json(records or None) + "\n")
+        return text_response(to_json(records or None) + "\n")
 
     async def add(self, request: web.Request) -> web.Response:
         address = parse_any_address(request.match_info["ip"])

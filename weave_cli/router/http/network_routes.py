@@ -1,4 +1,4 @@
-"""Calls of the HTTP API about exposed addresses and networks."""
+"""HTTP routes for exposed addresses and networks. Weave Net has only `POST /expose`."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.http.parameters import (
-    FALSE_WORDS,
-    TRUE_WORDS,
+    FALSE_VALUES,
+    TRUE_VALUES,
     cidr_text,
     list_values,
     read_flag,
     read_form,
-    text_answer,
+    text_response,
     to_json,
 )
 from weave_cli.router.networks.directory import NetworkDirectory
 
 
-class ExposureCalls:
-    """The host's own addresses. Hiding is a call of ours: Go's script takes the address away itself."""
+class ExposureRoutes:
+    """The host's own addresses on the network."""
 
     def __init__(self, exposures: ExposureManager) -> None:
         self._exposures = exposures
@@ -35,27 +35,27 @@ class ExposureCalls:
         ]
 
     async def expose(self, request: web.Request) -> web.Response:
-        cidr = _exposed(request)
+        cidr = _parse_exposed_cidr(request)
         text = (await read_form(request)).get("skipNAT", "false")
-        if text not in TRUE_WORDS | FALSE_WORDS:
+        if text not in TRUE_VALUES | FALSE_VALUES:
             raise UsageError(f"unable to parse skipNAT option: {text}")
         try:
-            await self._exposures.expose(cidr, masquerades=text not in TRUE_WORDS)
+            await self._exposures.expose(cidr, masquerades=text not in TRUE_VALUES)
         except WeaveError as error:
-            return text_answer(f"unable to expose: {error.message}\n", status=500)
+            return text_response(f"unable to expose: {error.message}\n", status=500)
         return web.Response(status=204)
 
     async def hide(self, request: web.Request) -> web.Response:
-        cidr = _exposed(request)
+        cidr = _parse_exposed_cidr(request)
         try:
             await self._exposures.hide(cidr)
         except WeaveError as error:
-            return text_answer(f"unable to hide: {error.message}\n", status=500)
+            return text_response(f"unable to hide: {error.message}\n", status=500)
         return web.Response(status=204)
 
 
-class Ipv6Calls:
-    """The IPv6 subnet beside an IPv4 subnet: calls of ours. 404 on a host that was launched without IPv6."""
+class Ipv6Routes:
+    """The IPv6 subnet paired with an IPv4 subnet; 404 if the router was launched without IPv6."""
 
     def __init__(self, subnets: Ipv6Subnets) -> None:
         self._subnets = subnets
@@ -65,12 +65,12 @@ class Ipv6Calls:
         return [web.get(path, self.find, allow_head=False) for path in paths]
 
     async def find(self, request: web.Request) -> web.Response:
-        found = self._subnets.find(parse_cidr(cidr_text(request)) if "ip" in request.match_info else None)
-        return web.Response(status=404) if found is None else text_answer(str(found))
+        subnet = self._subnets.find(parse_cidr(cidr_text(request)) if "ip" in request.match_info else None)
+        return web.Response(status=404) if subnet is None else text_response(str(subnet))
 
 
-class IsolatedNetworkCalls:
-    """Isolated networks: calls of ours, which the plugin makes."""
+class IsolatedNetworkRoutes:
+    """The devices of isolated networks, for the plugin."""
 
     def __init__(self, isolated_networks: IsolatedNetworkManager) -> None:
         self._isolated_networks = isolated_networks
@@ -79,7 +79,7 @@ class IsolatedNetworkCalls:
         return [web.put("/realm/{key}", self.ensure), web.delete("/realm/{key}", self.drop)]
 
     async def ensure(self, request: web.Request) -> web.Response:
-        return text_answer((await self._isolated_networks.ensure(request.match_info["key"])).bridge)
+        return text_response((await self._isolated_networks.ensure(request.match_info["key"])).bridge)
 
     async def drop(self, request: web.Request) -> web.Response:
         return web.Response(
@@ -87,25 +87,25 @@ class IsolatedNetworkCalls:
         )
 
 
-class NetworkCalls:
-    """Networks that are the same on all hosts: calls of ours, for the command line and the plugin."""
+class NetworkRoutes:
+    """Mesh-wide networks, for the command line and the plugin."""
 
     def __init__(self, networks: NetworkDirectory) -> None:
         self._networks = networks
 
     def routes(self) -> list[web.RouteDef]:
         return [
-            web.get("/network", self.listed, allow_head=False),
+            web.get("/network", self.list_networks, allow_head=False),
             web.put("/network/{name}", self.create),
             web.delete("/network/{name}", self.remove),
         ]
 
-    async def listed(self, _request: web.Request) -> web.Response:
+    async def list_networks(self, _request: web.Request) -> web.Response:
         return web.Response(text=to_json(self._networks.networks()) + "\n", content_type="application/json")
 
     async def create(self, request: web.Request) -> web.Response:
         form = await read_form(request)
-        options = dict(word.partition("=")[::2] for word in list_values(form, "option"))
+        options = dict(option.partition("=")[::2] for option in list_values(form, "option"))
         subnet = form.get("subnet")
         note = await self._networks.create(
             request.match_info["name"],
@@ -113,14 +113,14 @@ class NetworkCalls:
             options,
             is_internal=read_flag(form, "internal"),
         )
-        return text_answer(note) if note else web.Response(status=204)
+        return text_response(note) if note else web.Response(status=204)
 
     async def remove(self, request: web.Request) -> web.Response:
         self._networks.remove(request.match_info["name"])
         return web.Response(status=204)
 
 
-def _exposed(request: web.Request) -> Cidr:
+def _parse_exposed_cidr(request: web.Request) -> Cidr:
     try:
         return parse_cidr(cidr_text(request))
     except UsageError as error:

@@ -1,4 +1,4 @@
-"""What the handlers of the HTTP API share: reading parameters, writing answers."""
+"""Request parameters and responses, shared by all routes."""
 
 from __future__ import annotations
 
@@ -10,37 +10,42 @@ from aiohttp import web
 from multidict import MultiDict, MultiMapping
 
 from weave_cli.base.errors import RouterError
+from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
 
-#: What a waiting call answers when we ended it ourselves: the container died, or we are leaving.
-CANCELLED: Final = "cancelled"
-#: Seconds for the parameters in a body to come.
-_FORM_S: Final = 10.0
-TRUE_WORDS: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-FALSE_WORDS: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+_FORM_TIMEOUT_S: Final = 10.0
+TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
-def text_answer(text: str, status: int = 200) -> web.Response:
-    """Plain text, as everything but the JSON answers is; a peer's nickname may hold what is no text."""
+def text_response(text: str, status: int = 200) -> web.Response:
+    """A plain-text response. Replaces characters that cannot be encoded, as in some peers' nicknames."""
     if not text:
         return web.Response(status=status)
     body = text.encode("utf-8", "replace")
     return web.Response(body=body, status=status, content_type="text/plain", charset="utf-8")
 
 
+def error_response(text: str, status: int, reason: Reason, owner: str = "") -> web.Response:
+    """The text is for users and scripts, the header for our own clients."""
+    response = text_response(text, status)
+    response.headers[ERROR_HEADER] = format_error_header(reason, owner)
+    return response
+
+
 async def read_form(request: web.Request) -> MultiMapping[Any]:
-    """The parameters of a call, from its query string and its form body alike (multi-valued)."""
+    """Return the parameters from both the query string and the form body."""
     if not request.body_exists:
         return request.query
     try:
-        async with asyncio.timeout(_FORM_S):
+        async with asyncio.timeout(_FORM_TIMEOUT_S):
             form = await request.post()
     except ValueError as error:
         raise RouterError(f"unable to parse form: {error}") from error
     except TimeoutError:
-        raise RouterError(f"unable to parse form: it did not come within {_FORM_S:.0f} s") from None
-    joined = MultiDict(form)
-    joined.extend(request.query)
-    return joined
+        raise RouterError(f"unable to parse form: timed out after {_FORM_TIMEOUT_S:.0f} s") from None
+    parameters = MultiDict(form)
+    parameters.extend(request.query)
+    return parameters
 
 
 def list_values(form: MultiMapping[Any], key: str) -> list[str]:
@@ -48,7 +53,7 @@ def list_values(form: MultiMapping[Any], key: str) -> list[str]:
 
 
 def read_flag(form: MultiMapping[Any], key: str) -> bool:
-    return form.get(key, "") in TRUE_WORDS
+    return form.get(key, "") in TRUE_VALUES
 
 
 def cidr_text(request: web.Request) -> str:

@@ -1,4 +1,4 @@
-"""The router as the HTTP API sees it. Its services refuse with WeaveErrors."""
+"""The interface of the router that the HTTP API uses. Its services raise WeaveError to refuse a request."""
 
 from __future__ import annotations
 
@@ -11,13 +11,11 @@ from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.directory import NetworkDirectory
-from weave_cli.router_api.rejoin_contract import Rejoined
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.responses import Rejoined
 
 
 class RouterService(Protocol):
-    """The whole router, as the API sees it."""
-
     @property
     def instance(self) -> str:
         """Changes with every start of the process, so that clients know when to register names again."""
@@ -42,13 +40,13 @@ class RouterService(Protocol):
 
     def forget(self, peers: Sequence[str]) -> None: ...
     async def inquire(self, want: str, about: Sequence[str] = ()) -> Sequence[Mapping[str, Any]]:
-        """Ask every peer; raises UsageError for an unknown request.
+        """Query every peer. Raises UsageError for an unknown inquiry.
 
-        Returns `name`, `nickname` and `content` of each; no content from Go routers, which do not answer.
+        Returns `name`, `nickname` and `content` of each; no content from Go routers, which do not respond.
         """
 
     async def rejoin(self) -> Rejoined:
-        """Resolve what keeps this host out of the mesh."""
+        """Resolve the conflict that keeps this host out of the mesh."""
 
     async def leave(self) -> None:
-        """Give all our space to another peer before this router goes for good."""
+        """Transfer all address ranges to another peer before this router leaves permanently."""

@@ -1,4 +1,4 @@
-"""Calls of the HTTP API about the router itself: targets, status, report."""
+"""HTTP routes of the router itself: targets, status and report."""
 
 from __future__ import annotations
 
@@ -12,14 +12,29 @@ from aiohttp import web
 
 from weave_cli.router.http import status_text
 from weave_cli.router.http.clients import ApiClients
-from weave_cli.router.http.parameters import accepts_json, list_values, read_flag, read_form, text_answer
+from weave_cli.router.http.parameters import (
+    accepts_json,
+    error_response,
+    list_values,
+    read_flag,
+    read_form,
+    text_response,
+)
 from weave_cli.router.http.roles import RouterService
+from weave_cli.router_api.error_reasons import Reason
+from weave_cli.router_api.report.report_states import RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.responses import AllocatorState
 
 Pages = dict[str, Callable[[Report], str]]
 
-#: The report of more peers is encoded in a thread: with 200 it takes long enough to delay heartbeats.
+#: Reports with more peers are encoded in a thread: with 200 peers, encoding would delay heartbeats.
 _LARGE_MESH: Final = 30
+_ALLOCATOR_STATES: Final = {
+    RingState.READY: AllocatorState.READY,
+    RingState.WAITING: AllocatorState.EXHAUSTED,
+}
+_TEMPLATE_ERROR: Final = "error during template execution\n"
 
 STATUS_PAGES: Final[Pages] = {
     "/status": status_text.overview,
@@ -31,9 +46,7 @@ STATUS_PAGES: Final[Pages] = {
 }
 
 
-class RouterCalls:
-    """Targets, status and report."""
-
+class RouterRoutes:
     def __init__(self, router: RouterService, clients: ApiClients) -> None:
         self._router = router
         self._clients = clients
@@ -48,10 +61,11 @@ class RouterCalls:
             web.delete("/peer", self.leave),
             web.post("/rejoin", self.rejoin),
             web.get("/inquiry/{want}", self.inquire, allow_head=False),
-            *self.telling_routes(),
+            web.get("/ipinfo/status", self.allocator_status, allow_head=False),
+            *self.read_only_routes(),
         ]
 
-    def telling_routes(self) -> list[web.RouteDef]:
+    def read_only_routes(self) -> list[web.RouteDef]:
         return [
             web.get("/", self.page, allow_head=False),
             web.get("/overview", self.overview, allow_head=False),
@@ -62,9 +76,9 @@ class RouterCalls:
 
     async def connect(self, request: web.Request) -> web.Response:
         form = await read_form(request)
-        problems = await self._router.connect(list_values(form, "peer"), replace=read_flag(form, "replace"))
-        if problems:
-            return text_answer("".join(f"{line}\n" for line in problems), status=400)
+        errors = await self._router.connect(list_values(form, "peer"), replace=read_flag(form, "replace"))
+        if errors:
+            return text_response("".join(f"{line}\n" for line in errors), status=400)
         return web.Response()
 
     async def forget(self, request: web.Request) -> web.Response:
@@ -76,11 +90,10 @@ class RouterCalls:
         return web.Response(status=204)
 
     async def rejoin(self, _request: web.Request) -> web.Response:
-        """A call of ours."""
-        return text_answer(await self._router.rejoin())
+        return text_response(await self._router.rejoin())
 
     async def inquire(self, request: web.Request) -> web.Response:
-        """A call of ours: what the peers tell of themselves, as JSON."""
+        """Return the peers' responses to an inquiry. Not in Weave Net."""
         about = request.query.getall("about", [])
         return web.json_response(await self._router.inquire(request.match_info["want"], about))
 
@@ -88,16 +101,26 @@ class RouterCalls:
         """Without an allocator no peer has anything to take over."""
         return web.Response()
 
+    async def allocator_status(self, _request: web.Request) -> web.Response:
+        """The allocator's line of `/status`, with a machine-readable state. Not in Weave Net."""
+        ipam = self._router.report().get("IPAM")
+        if ipam is None:
+            return web.json_response({"state": AllocatorState.DISABLED, "description": ""})
+        state = AllocatorState.UNAVAILABLE
+        if "Refusal" not in ipam:
+            state = _ALLOCATOR_STATES.get(find_ring_state(ipam), state)
+        return web.json_response({"state": state, "description": status_text.describe_allocator(ipam)})
+
     async def status(self, request: web.Request) -> web.Response:
         try:
             text = STATUS_PAGES[request.path](self._router.report())
         except status_text.NoSuchPage:
-            return text_answer("error during template execution\n", status=500)
+            return error_response(_TEMPLATE_ERROR, 500, Reason.TEMPLATE_FAILED)
         ready = request.path != "/status" or self._router.is_ready
-        return text_answer(text, status=200 if ready else 503)
+        return text_response(text, status=200 if ready else 503)
 
     async def page(self, _request: web.Request) -> web.Response:
-        from weave_cli.router.http.status_page import load_page  # most routers are never asked for it
+        from weave_cli.router.http.status_page import load_page  # rarely needed
 
         body, headers = load_page()
         return web.Response(body=body, headers=headers)
@@ -110,7 +133,7 @@ class RouterCalls:
         return web.json_response(overview, headers={"Cache-Control": "no-store"})
 
     async def metrics(self, _request: web.Request) -> web.Response:
-        # Most routers are never asked for it, and the library costs memory and a tenth of a second.
+        # Rarely needed, and the library costs memory and 0.1 s to import.
         from weave_cli.router.http.metrics import CONTENT_TYPE, metrics
 
         return web.Response(body=metrics(self._router.report()), headers={"Content-Type": CONTENT_TYPE})
@@ -125,23 +148,23 @@ class RouterCalls:
             return web.Response(body=text.encode("utf-8", "replace"), content_type="application/json")
         formats = request.query.getall("format", [])
         if len(formats) != 1:
-            return text_answer("error: must supply one format parameter\n", status=400)
+            return text_response("error: must supply one format parameter\n", status=400)
         if formats[0] == "{{.Router.Name}}":
-            # The plugin asks before it registers names: it must not wait behind the templates of users.
-            return text_answer(report["Router"]["Name"])
-        # As for metrics: only `weave report -f` needs it.
+            # The plugin needs this to register DNS names, and must not queue behind users' templates.
+            return text_response(report["Router"]["Name"])
+        # Only `weave report -f` needs these.
         from weave_cli.router.http.template.evaluator import TemplateRunError
-        from weave_cli.router.http.template.process import render_apart
+        from weave_cli.router.http.template.process import render_in_subprocess
         from weave_cli.router.http.template.syntax import TemplateSyntaxError
 
         try:
             async with self._rendering:
-                return text_answer(
-                    await render_apart(
+                return text_response(
+                    await render_in_subprocess(
                         formats[0], {"IPAM": None, "DNS": None, "Proxy": None, "Plugin": None, **report}
                     )
                 )
         except TemplateSyntaxError as error:
-            return text_answer(f"template: format:1: {error}\n", status=400)
+            return text_response(f"template: format:1: {error}\n", status=400)
         except TemplateRunError:
-            return text_answer("error during template execution\n", status=500)
+            return error_response(_TEMPLATE_ERROR, 500, Reason.TEMPLATE_FAILED)

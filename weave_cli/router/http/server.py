@@ -1,7 +1,7 @@
-"""The aiohttp application around the calls: routes, who may use them, the one error mapper, and the listener.
+"""The aiohttp application and its listener.
 
-It listens on a TCP port, for everybody on this host, or on a unix socket, for root. The firewall refuses
-spoofed sources.
+The API listens on a TCP port for all local users, or on a Unix socket for root. The firewall drops packets
+with spoofed source addresses.
 """
 
 from __future__ import annotations
@@ -18,108 +18,113 @@ from aiohttp.typedefs import Middleware
 
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, WeaveError
+from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.daemon.socket_keeper import keep_socket
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.system.listeners import find_listener
 from weave_cli.net.addresses import is_loopback
-from weave_cli.router.http.access import Callers, explain_refusal, find_page, is_change, open_root_socket
-from weave_cli.router.http.address_routes import AddressCalls
-from weave_cli.router.http.clients import ApiClients
+from weave_cli.router.http.access import (
+    AccessPolicy,
+    detect_browser_request,
+    explain_refusal,
+    is_change,
+    open_root_socket,
+)
+from weave_cli.router.http.address_routes import AddressRoutes
+from weave_cli.router.http.clients import ApiClients, RefusalLog
 from weave_cli.router.http.connections import ConnectionLimit, PendingConnection
-from weave_cli.router.http.name_routes import NameCalls
-from weave_cli.router.http.network_routes import ExposureCalls, Ipv6Calls, IsolatedNetworkCalls, NetworkCalls
-from weave_cli.router.http.parameters import text_answer
-from weave_cli.router.http.refusals import Refusals
+from weave_cli.router.http.name_routes import NameRoutes
+from weave_cli.router.http.network_routes import (
+    ExposureRoutes,
+    Ipv6Routes,
+    IsolatedNetworkRoutes,
+    NetworkRoutes,
+)
+from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.roles import RouterService
-from weave_cli.router.http.router_routes import RouterCalls
+from weave_cli.router.http.router_routes import RouterRoutes
+from weave_cli.router_api.endpoints import INSTANCE_HEADER
+from weave_cli.router_api.error_reasons import RequestRefused
 
 log = logging.getLogger(__name__)
 
-#: On every answer: clients that registered names notice a restarted router by it.
-INSTANCE_HEADER: Final = "X-Weave-Instance"
-
 _BACKLOG: Final = 128
-_LAST_ANSWERS_S: Final = 0.5
-_IDLE_S: Final = 75.0
-_ROOT_IDLE_S: Final = 3600.0
+_SHUTDOWN_TIMEOUT_S: Final = 0.5
+_KEEPALIVE_S: Final = 75.0
+_ROOT_KEEPALIVE_S: Final = 3600.0
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 def make_application(
     router: RouterService,
+    policy: AccessPolicy,
+    clients: ApiClients,
     *,
     is_read_only: bool = False,
     has_only_metrics: bool = False,
-    callers: Callers | None = None,
-    clients: ApiClients | None = None,
 ) -> web.Application:
-    """The API of a router; parts that are switched off have no paths.
-
-    is_read_only: it changes nothing. callers: who may change what; None: everybody. clients: what is known of
-    those of all listeners.
-    """
-    clients = clients or ApiClients()
-    application = web.Application(middlewares=[_answer_errors])
-    if callers is not None:
-        application.middlewares.append(_guard(callers, clients.refusals))
+    """Build the API of a router; disabled components have no routes."""
+    application = web.Application(middlewares=[_map_errors, _guard(policy, clients.refusals)])
     if has_only_metrics:
-        application.add_routes([web.get("/metrics", RouterCalls(router, clients).metrics, allow_head=False)])
+        application.add_routes([web.get("/metrics", RouterRoutes(router, clients).metrics, allow_head=False)])
         return application
     if is_read_only:
-        application.add_routes(RouterCalls(router, clients).telling_routes())
+        application.add_routes(RouterRoutes(router, clients).read_only_routes())
         return application
-    application.add_routes(RouterCalls(router, clients).routes())
+    application.add_routes(RouterRoutes(router, clients).routes())
     application.add_routes(clients.routes())
-    application.on_shutdown.append(clients.end_calls)
-    application.add_routes(ExposureCalls(router.exposures).routes())
-    application.add_routes(IsolatedNetworkCalls(router.isolated_networks).routes())
-    application.add_routes(NetworkCalls(router.networks).routes())
-    application.add_routes(Ipv6Calls(router.ipv6_subnets).routes())
+    application.on_shutdown.append(clients.on_shutdown)
+    application.add_routes(ExposureRoutes(router.exposures).routes())
+    application.add_routes(IsolatedNetworkRoutes(router.isolated_networks).routes())
+    application.add_routes(NetworkRoutes(router.networks).routes())
+    application.add_routes(Ipv6Routes(router.ipv6_subnets).routes())
     if router.addresses is not None:
-        application.add_routes(AddressCalls(router.addresses).routes())
+        application.add_routes(AddressRoutes(router.addresses).routes())
     if router.names is not None:
-        application.add_routes(NameCalls(router.names).routes())
+        application.add_routes(NameRoutes(router.names).routes())
     instance = router.instance
 
-    async def stamp(_request: web.Request, response: web.StreamResponse) -> None:
+    async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:
         response.headers[INSTANCE_HEADER] = instance
 
-    application.on_response_prepare.append(stamp)
+    application.on_response_prepare.append(add_instance_header)
     return application
 
 
 @web.middleware
-async def _answer_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Every error as the status and the one line of text that the Go routers answer with."""
+async def _map_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Convert exceptions to the status and the one-line text that Go routers respond with."""
     try:
         return await handler(request)
     except web.HTTPNotFound:
-        return text_answer("404 page not found\n", status=404)
+        return text_response("404 page not found\n", status=404)
     except web.HTTPMethodNotAllowed:
         return web.Response(status=405)
+    except RequestRefused as error:
+        return error_response(f"{error.message}\n", 400, error.reason, error.owner)
     except WeaveError as error:
-        return text_answer(f"{error.message}\n", status=400)
+        return text_response(f"{error.message}\n", status=400)
 
 
-def _guard(callers: Callers, refusals: Refusals) -> Middleware:
-    """Refuses web pages, and changes by those who may only read."""
+def _guard(policy: AccessPolicy, refusals: RefusalLog) -> Middleware:
+    """Refuse requests from web pages, and changes by clients that may only read."""
 
     @web.middleware
     async def refuse(request: web.Request, handler: Handler) -> web.StreamResponse:
-        page = find_page(request.headers, is_local=callers.are_local)
-        if page is not None:
-            return text_answer(f"the router refuses this request: {page}\n", status=403)
-        if is_change(request.method, request.path) and not callers.may_change(request.transport):
-            refusals.add(request, root_socket=callers.root_socket)
-            return text_answer(f"{explain_refusal(callers.root_socket)}\n", status=403)
+        reason = detect_browser_request(request.headers, is_local=policy.is_loopback)
+        if reason is not None:
+            return text_response(f"the router refuses this request: {reason}\n", status=403)
+        if is_change(request.method, request.path) and not policy.may_change(request.transport):
+            refusals.add(request, root_socket=policy.root_socket)
+            return text_response(f"{explain_refusal(policy.root_socket)}\n", status=403)
         return await handler(request)
 
     return refuse
 
 
 class ApiServer:
-    """Listens for the command line, the plugin and the proxy."""
+    """One listener of the API."""
 
     def __init__(
         self,
@@ -132,31 +137,31 @@ class ApiServer:
         root_socket: str | None = None,
         clients: ApiClients | None = None,
     ) -> None:
-        """address: `ip:port`, or the path of a unix socket for root. is_read_only: it changes nothing.
+        """address: `ip:port`, or the path of a Unix socket for root.
 
-        changes: who may change it over TCP; root_socket: what to name to those who may not. clients: what is
-        known of those of all listeners.
+        changes: who may make changes over TCP. root_socket: the path to suggest to other clients.
+        clients: shared by all listeners whose clients appear in the report.
         """
         self._router = router
         self._is_read_only = is_read_only
         self._address = address
         self._path = address if address.startswith("/") else None
-        self._callers = Callers(
+        policy = AccessPolicy(
             None if self._path else changes,
-            are_local=is_loopback(address.rpartition(":")[0]),
+            is_loopback=is_loopback(host_of(address)),
             root_socket=root_socket,
         )
         self._application = make_application(
             router,
+            policy,
+            clients or ApiClients(),
             is_read_only=is_read_only,
             has_only_metrics=has_only_metrics,
-            callers=self._callers,
-            clients=clients,
         )
         self._runner: web.AppRunner | None = None
         self._listener: asyncio.Server | None = None
         self._keeper: asyncio.Task[None] | None = None
-        """Makes the socket's file again."""
+        """Recreates the socket file if it is deleted."""
         self._connections = ConnectionLimit()
 
     @property
@@ -165,35 +170,35 @@ class ApiServer:
 
     @property
     def port(self) -> int:
-        """Where it listens; that which it was told, unless that was 0."""
+        """The actual port, also if port 0 was requested."""
         assert self._listener is not None
         return int(self._listener.sockets[0].getsockname()[1])
 
     async def start(self) -> None:
-        """Listen; raises HostError naming whoever has the port."""
-        # A caller that goes away cancels its handler, and so its place in the allocator's queue.
+        """Start listening. Raises HostError, which names the process that uses the port."""
+        # A client that disconnects cancels its handler, and thereby its pending allocation.
         self._runner = web.AppRunner(
             self._application,
             access_log=None,
             handler_cancellation=True,
-            keepalive_timeout=_IDLE_S if self._path is None else _ROOT_IDLE_S,
-            shutdown_timeout=_LAST_ANSWERS_S,
+            keepalive_timeout=_KEEPALIVE_S if self._path is None else _ROOT_KEEPALIVE_S,
+            shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
         )
         await self._runner.setup()
         self._listener = await (self._listen_on_port() if self._path is None else self._listen_on_path())
         if self._path is not None:
             self._keeper = asyncio.create_task(keep_socket(self._path, self._listen_again))
-        what = "status requests" if self._is_read_only else "control messages"
-        log.info("Listening for HTTP %s on %s", what, self._address)
+        purpose = "status requests" if self._is_read_only else "control messages"
+        log.info("Listening for HTTP %s on %s", purpose, self._address)
 
     async def _listen_on_port(self) -> asyncio.Server:
-        host, _, port = self._address.rpartition(":")
+        host, port = parse_host_port(self._address)
         try:
             return await asyncio.get_running_loop().create_server(
-                self._make_protocol, host, int(port), backlog=_BACKLOG, reuse_address=True
+                self._make_protocol, host, port, backlog=_BACKLOG, reuse_address=True
             )
         except OSError as error:
-            owner = find_listener("tcp", int(port))
+            owner = find_listener("tcp", port)
             raise HostError(
                 f"cannot listen on {self._address} for the HTTP API: "
                 + (f"in use by {owner}" if owner else str(error.strerror or error)),
@@ -202,14 +207,14 @@ class ApiServer:
 
     async def _listen_on_path(self) -> asyncio.Server:
         assert self._path is not None
-        opened = open_root_socket(self._path)
+        sock = open_root_socket(self._path)
         return await asyncio.get_running_loop().create_unix_server(
-            self._make_protocol, sock=opened, backlog=_BACKLOG
+            self._make_protocol, sock=sock, backlog=_BACKLOG
         )
 
     async def _listen_again(self) -> None:
         if self._listener:
-            self._listener.close()  # its connections go on
+            self._listener.close()  # established connections stay open
         self._listener = await self._listen_on_path()
 
     async def stop(self) -> None:

@@ -1,4 +1,4 @@
-"""The web page of `weave status --web`, and the JSON document that it shows. Only the page reads that."""
+"""The web page of `weave status --web`, and the JSON document that only this page reads."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from weave_cli.router_api.report.reports import Report
 
 @cache
 def load_page() -> tuple[bytes, Mapping[str, str]]:
-    """The page, and headers that let it run its own script and style, ask the router, and nothing else."""
+    """Return the page and its headers, which allow only its own script, style and requests to the router."""
     page = Path(__file__).with_suffix(".html").read_text("utf-8")
     policy = [
         *(f"{kind} 'none'" for kind in ("default-src", "base-uri", "form-action", "frame-ancestors")),
@@ -64,16 +64,16 @@ def make_overview(
     lines = choose_lines(router, others)
     labels = {host.key: host.label for host in hosts if host.is_in_mesh}
     unlinked = defaultdict(list)
-    for one, other in lines.pairs["missing"]:
-        if one in labels and other in labels:
-            unlinked[one].append(labels[other])
-            unlinked[other].append(labels[one])
+    for first, second in lines.pairs["missing"]:
+        if first in labels and second in labels:
+            unlinked[first].append(labels[second])
+            unlinked[second].append(labels[first])
     containers, ranges = (
         _list_containers(report, _list_subnets(report, networks, subnet6)),
         _list_ranges(report),
     )
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
-    about = [f"As {own.label} sees it", f"weave {report['Version']}"]
+    about = [f"As seen from {own.label}", f"weave {report['Version']}"]
     about.append("with a password" if router["Encryption"] else "not encrypted")
     if "DNS" not in report:
         about.append("containers are not listed without weaveDNS")
@@ -90,7 +90,7 @@ def make_overview(
                 **_describe(host),
                 "state": "needs attention" if host is own and problems else host.state,
                 "containers": containers[host.key],
-                "networks": sorted({one["network"] for one in containers[host.key]} - {""}),
+                "networks": sorted({container["network"] for container in containers[host.key]} - {""}),
                 "ranges": ranges[host.key],
                 "share": f"{sum(size for _, size in ranges[host.key]) / total:.1%}" if total else "",
                 "unlinked": unlinked[host.key],
@@ -143,20 +143,22 @@ def _find_network(address: int, subnets: Sequence[tuple[str, Cidr]]) -> str:
 def _list_containers(
     report: Report, subnets: Sequence[tuple[str, Cidr]]
 ) -> defaultdict[str, list[dict[str, Any]]]:
-    """By host, one entry for each address. Their names are all that routers know of containers elsewhere."""
+    """By host, one entry per address. Routers know remote containers only through their DNS names."""
     names = defaultdict(list)
     for entry in living_names(report["DNS"]) if "DNS" in report else ():
         names[entry["Origin"], entry["ContainerID"], entry["Address"]].append(entry["Hostname"].rstrip("."))
-    found = defaultdict(list)
-    for (host, container, address), its in names.items():
+    containers = defaultdict(list)
+    for (host, container, address), hostnames in names.items():
         network = _find_network(parse_any_address(address), subnets)
-        found[host].append({"id": container[:12], "names": its, "address": address, "network": network})
-    return found
+        containers[host].append(
+            {"id": container[:12], "names": hostnames, "address": address, "network": network}
+        )
+    return containers
 
 
 def _list_ranges(report: Report) -> defaultdict[str, list[tuple[Address, int]]]:
     """By host: first address and size of its parts of the address range."""
-    found = defaultdict(list)
+    ranges = defaultdict(list)
     for entry in (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ():
-        found[entry["Peer"]].append((parse_address(entry["Token"]), entry["Size"]))
-    return found
+        ranges[entry["Peer"]].append((parse_address(entry["Token"]), entry["Size"]))
+    return ranges

@@ -1,6 +1,6 @@
 """The pages of `weave status` as text.
 
-Scripts parse these lines, so widths, order and words are those of Go routers.
+Scripts parse these lines, so widths, order and wording match those of Go routers.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from weave_cli.router_api.report.storage import describe_storage
 
 
 class NoSuchPage(Exception):
-    """This part of the router is switched off."""
+    """The page's component is disabled."""
 
 
 def overview(report: Report) -> str:
@@ -32,7 +32,7 @@ def overview(report: Report) -> str:
         blocks.append(
             _lines(
                 ("Service", "ipam"),
-                ("Status", _ipam_state(ipam)),
+                ("Status", describe_allocator(ipam)),
                 ("Range", ipam["Range"]),
                 ("DefaultSubnet", ipam["DefaultSubnet"]),
             )
@@ -58,7 +58,7 @@ def targets(report: Report) -> str:
 
 def connections(report: Report) -> str:
     """`/status/connections`: our connections, then targets without one."""
-    return "".join(_connection_line(one) for one in report["Router"]["Connections"])
+    return "".join(_connection_line(connection) for connection in report["Router"]["Connections"])
 
 
 def peers(report: Report) -> str:
@@ -66,21 +66,23 @@ def peers(report: Report) -> str:
     lines = []
     for peer in report["Router"]["Peers"]:
         lines.append(f"{peer['Name']}({peer['NickName']})")
-        for one in peer["Connections"] or ():
-            who = f"{one['Name']}({one['NickName']})"
-            state = "established" if one["Established"] else "pending"
-            lines.append(f"   {_arrow(one['Outbound'])} {one['Address']:<21} {who:<37} {state}")
+        for connection in peer["Connections"] or ():
+            label = f"{connection['Name']}({connection['NickName']})"
+            state = "established" if connection["Established"] else "pending"
+            lines.append(
+                f"   {_arrow(connection['Outbound'])} {connection['Address']:<21} {label:<37} {state}"
+            )
     return "".join(f"{line}\n" for line in lines)
 
 
 def dns(report: Report) -> str:
     """`/status/dns`: names without the domain, except for removed ones."""
-    part = _dns(report)
-    suffix = f".{part['Domain']}"
+    section = _dns(report)
+    suffix = f".{section['Domain']}"
     return "".join(
         f"{entry['Hostname'].removesuffix(suffix):<12} {entry['Address']:<15} "
         f"{entry['ContainerID'][:12]:>12} {entry['Origin']}\n"
-        for entry in living_names(part)
+        for entry in living_names(section)
     )
 
 
@@ -88,28 +90,32 @@ def ipam(report: Report) -> str:
     """`/status/ipam`: how much of the range each peer owns, ourselves first; empty without a ring."""
     if "IPAM" not in report:
         raise NoSuchPage("ipam")
-    part = report["IPAM"]
+    section = report["IPAM"]
     own_name = report["Router"]["Name"]
     lines = []
-    for one in list_owners(part, own_name):
-        share = f"{one.size / part['RangeNumIPs'] * 100:04.1f}"
+    for owner in list_owners(section, own_name):
+        share = f"{owner.size / section['RangeNumIPs'] * 100:04.1f}"
         note = (
-            f"({part['ActiveIPs']} active)"
-            if one.name == own_name
+            f"({section['ActiveIPs']} active)"
+            if owner.name == own_name
             else ""
-            if one.is_reachable
+            if owner.is_reachable
             else "- unreachable!"
         )
-        lines.append(f"{f'{one.name}({one.nickname})':<37} {one.size:>8} IPs ({share}% of total) {note}\n")
+        lines.append(
+            f"{f'{owner.name}({owner.nickname})':<37} {owner.size:>8} IPs ({share}% of total) {note}\n"
+        )
     return "".join(lines)
 
 
 def _router_block(report: Report) -> str:
     router = report["Router"]
     low, high = router["ProtocolMinVersion"], router["ProtocolMaxVersion"]
-    established = Counter(one["Established"] for peer in router["Peers"] for one in peer["Connections"] or ())
+    established = Counter(
+        connection["Established"] for peer in router["Peers"] for connection in peer["Connections"] or ()
+    )
     links = _counts([("established", established[True]), ("pending", established[False])])
-    states = Counter(one["State"] for one in router["Connections"])
+    states = Counter(connection["State"] for connection in router["Connections"])
     by_state = _counts((state, states[state]) for state in CONNECTION_STATES)
     return _lines(
         ("Service", "router"),
@@ -121,21 +127,21 @@ def _router_block(report: Report) -> str:
         ("Connections", f"{len(router['Connections'])}" + (f" ({by_state})" if by_state else "")),
         ("Peers", f"{len(router['Peers'])}" + (f" (with {links} connections)" if links else "")),
         ("TrustedSubnets", ", ".join(router["TrustedSubnets"]) or "none"),
-        *(("NameConflict", describe_conflict(one)) for one in router.get("NameConflicts", ())),
+        *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *_describe_old_password(router),
         *([("Storage", describe_storage(report["Storage"]))] if "Storage" in report else []),
     )
 
 
 def _describe_old_password(router: Router) -> Iterable[tuple[str, str]]:
-    """Tells when the router can be launched without it."""
+    """Shows whether the old password is still needed."""
     if (users := router.get("OldPasswordUsers")) is not None:
-        names = ", ".join(one["NickName"] for one in users)
+        names = ", ".join(user["NickName"] for user in users)
         yield "OldPassword", f"used by {names}" if users else "accepted, but no connected host uses it"
 
 
-def _ipam_state(ipam: Ipam) -> str:
-    """The state in the words that scripts know."""
+def describe_allocator(ipam: Ipam) -> str:
+    """The allocator's state, in the wording that scripts expect."""
     if "Refusal" in ipam:
         return f"no addresses: {ipam['Refusal']}"
     match find_ring_state(ipam):
@@ -149,15 +155,16 @@ def _ipam_state(ipam: Ipam) -> str:
             return str(state)
 
 
-def _connection_line(one: LocalConnection) -> str:
-    # The round trip differs each time, which would disturb anybody who compares two pages.
-    untold = ("name", ROUND_TRIP)
-    attributes = {key: value for key, value in (one["Attrs"] or {}).items() if key not in untold}
-    text = " ".join(f"{key}={_word(value)}" for key, value in sorted(attributes.items()))
-    return f"{_arrow(one['Outbound'])} {one['Address']:<21} {one['State']:<11} {one['Info']} {text}\n"
+def _connection_line(connection: LocalConnection) -> str:
+    # The round-trip time is omitted so that consecutive pages can be compared.
+    omitted = ("name", ROUND_TRIP)
+    attributes = {key: value for key, value in (connection["Attrs"] or {}).items() if key not in omitted}
+    text = " ".join(f"{key}={_format_attribute(value)}" for key, value in sorted(attributes.items()))
+    arrow, address, state = _arrow(connection["Outbound"]), connection["Address"], connection["State"]
+    return f"{arrow} {address:<21} {state:<11} {connection['Info']} {text}\n"
 
 
-def _word(value: str | int | bool) -> str:
+def _format_attribute(value: str | int | bool) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
@@ -166,7 +173,7 @@ def _arrow(outbound: bool) -> str:
 
 
 def _counts(pairs: Iterable[tuple[str, int]]) -> str:
-    return ", ".join(f"{count} {word}" for word, count in pairs if count)
+    return ", ".join(f"{count} {label}" for label, count in pairs if count)
 
 
 def _lines(*pairs: tuple[str, object]) -> str:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from weave_cli.engine.events import ContainerEvent, NetworkEvent
@@ -24,7 +24,7 @@ WEB = parse_address("10.32.0.1")
 
 
 class Host:
-    """A keeper that runs, over a fake engine and a fake router."""
+    """A running keeper with a fake engine and a fake router."""
 
     def __init__(
         self, router: FakeRouterApi, client: AsyncRouterClient, journal: Journal, interval_s: float
@@ -32,32 +32,34 @@ class Host:
         self.router = router
         self.journal = journal
         self.engine = FakeEngine()
-        self.engine.add_network("net", "weavemesh", config=[{"Subnet": "10.32.0.0/24"}])
-        self.engine.add_network("docker", "bridge", config=[{"Subnet": "10.32.0.0/24"}])
+        self.engine.add_network_row("net", "weavemesh", config=[{"Subnet": "10.32.0.0/24"}])
+        self.engine.add_network_row("docker", "bridge", config=[{"Subnet": "10.32.0.0/24"}])
         self.releases = ReleaseQueue(client, journal)
         self.keeper = AddressKeeper(
             FakeDocker(self.engine), journal, self.releases, drivers=("weavemesh",), interval_s=interval_s
         )
 
-    def run(self, name: str, address: str) -> FakeAttached:
-        """Let Docker have started a container."""
+    def run(self, name: str, address: str) -> FakeContainer:
+        """Simulate a container that Docker has started."""
         self.journal.save_address(parse_address(address), 24)
         self.router.owned[address] = [parse_cidr(f"{address}/24")]
-        made = self.engine.add(name, addresses={"net": address})
-        self.tell("start", made)
-        return made
+        container = self.engine.add(name, addresses={"net": address})
+        self.send_event("start", container)
+        return container
 
-    def tell(self, action: str, container: FakeAttached) -> None:
+    def send_event(self, action: str, container: FakeContainer) -> None:
         self.keeper.on_event(ContainerEvent(action=action, container_id=container.id))
 
-    async def knows(self, container: FakeAttached) -> None:
+    async def wait_until_recorded(self, container: FakeContainer) -> None:
         await until(lambda: container.id in {e.container for e in self.journal.list_container_addresses()})
 
     def kept(self) -> list[int]:
-        return [one.address for one in self.journal.list_kept()]
+        return [entry.address for entry in self.journal.list_kept()]
 
 
-def keeping(tmp_path: Path, scenario: Callable[[Host], Awaitable[None]], *, interval_s: float = 0.2) -> None:
+def with_host(
+    tmp_path: Path, scenario: Callable[[Host], Awaitable[None]], *, interval_s: float = 0.2
+) -> None:
     async def run() -> None:
         journal = Journal(str(tmp_path / "plugin.db"))
         try:
@@ -77,20 +79,20 @@ def keeping(tmp_path: Path, scenario: Callable[[Host], Awaitable[None]], *, inte
 def test_address_is_kept_until_its_container_is_removed(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")
-        await host.knows(web)
+        await host.wait_until_recorded(web)
         web.is_running = False
         assert host.keeper.keep(WEB)
         host.keeper.resync()
-        host.tell("disconnect", web)
+        host.send_event("disconnect", web)
         await asyncio.sleep(0.05)
         assert host.kept() == [WEB] and host.journal.list_held() == []
         assert list(host.router.owned) == ["10.32.0.1"]
-        del host.engine.containers[web.id]
-        host.tell("destroy", web)
+        del host.engine.containers[web.name]
+        host.send_event("destroy", web)
         await until(lambda: not host.router.owned and not host.kept())
         assert not host.keeper.keep(WEB)
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_address_from_a_connect_is_known_although_docker_lists_it_late(
@@ -104,48 +106,48 @@ def test_address_from_a_connect_is_known_although_docker_lists_it_late(
 
         monkeypatch.setattr(address_keeper, "inspect_container", finish_connecting)
         host.keeper.on_event(NetworkEvent("connect", "net", "weavemesh", web.id))
-        await host.knows(web)
+        await host.wait_until_recorded(web)
 
-    keeping(tmp_path, scenario, interval_s=60)
+    with_host(tmp_path, scenario, interval_s=60)
 
 
 def test_addresses_are_recorded_while_a_claim_waits_for_another_host(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(host: Host) -> None:
-        is_asked, is_answered = asyncio.Event(), asyncio.Event()
+        is_requested, is_granted = asyncio.Event(), asyncio.Event()
 
         async def hold_slowly(_cidr: object, *, is_configured: bool) -> bool:
-            is_asked.set()
-            return await is_answered.wait()
+            is_requested.set()
+            return await is_granted.wait()
 
         monkeypatch.setattr(host.keeper, "_hold", hold_slowly)
         db = host.engine.add("db", is_running=False, addresses={"net": ""}, configured={"net": "10.32.0.9"})
-        host.tell("create", db)
-        await is_asked.wait()
-        await host.knows(host.run("web", "10.32.0.1"))
-        is_answered.set()
+        host.send_event("create", db)
+        await is_requested.wait()
+        await host.wait_until_recorded(host.run("web", "10.32.0.1"))
+        is_granted.set()
         await until(lambda: host.kept() == [parse_address("10.32.0.9")])
 
-    keeping(tmp_path, scenario, interval_s=60)
+    with_host(tmp_path, scenario, interval_s=60)
 
 
 def test_removed_container_is_noticed_without_an_event(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")
-        await host.knows(web)
+        await host.wait_until_recorded(web)
         web.is_running = False
         assert host.keeper.keep(WEB)
-        del host.engine.containers[web.id]
+        del host.engine.containers[web.name]
         await until(lambda: not host.router.owned and not host.kept())
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_address_that_another_host_has_taken_is_not_taken_back(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")
-        await host.knows(web)
+        await host.wait_until_recorded(web)
         web.is_running = False
         assert host.keeper.keep(WEB)
         await host.releases.wait_until_released(WEB)
@@ -155,82 +157,81 @@ def test_address_that_another_host_has_taken_is_not_taken_back(tmp_path: Path) -
         host.keeper.resync()
         await until(lambda: list(host.router.owned) == ["10.32.0.1"])
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_a_start_that_fails_does_not_change_the_last_address(tmp_path: Path) -> None:
-    """It got another one on this network, and none on the next."""
+    """The start got a different address on this network, and failed on the next network."""
 
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")
-        await host.knows(web)
+        await host.wait_until_recorded(web)
         web.is_running = False
         assert host.keeper.keep(WEB)
         web.is_being_started, web.addresses = True, {"net": "10.32.0.7"}
-        host.tell("connect", web)
+        host.send_event("connect", web)
         host.keeper.resync()
         await asyncio.sleep(0.5)
-        assert not host.keeper.keep(parse_address("10.32.0.7")), "nobody's"
+        assert not host.keeper.keep(parse_address("10.32.0.7")), "it has no owner"
         assert host.kept() == [WEB]
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_configured_address_is_held_before_the_first_start(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
-        words: dict[str, Any] = {"is_running": False, "addresses": {"net": "", "docker": ""}}
-        db = host.engine.add("db", **words, configured={"net": "10.32.0.9", "docker": "10.32.0.10"})
-        host.tell("create", db)
+        options: dict[str, Any] = {"is_running": False, "addresses": {"net": "", "docker": ""}}
+        db = host.engine.add("db", **options, configured={"net": "10.32.0.9", "docker": "10.32.0.10"})
+        host.send_event("create", db)
         await host.keeper.wait_for_reservations()
         assert list(host.router.owned) == ["10.32.0.9"]
         assert host.kept() == [parse_address("10.32.0.9")]
         assert not host.keeper.release_spare(Range(WEB, WEB + 250))
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_configured_address_of_another_host_is_not_held(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
         db = host.engine.add("db", is_running=False, addresses={"net": ""}, configured={"net": "10.32.0.9"})
-        host.tell("create", db)
+        host.send_event("create", db)
         await host.keeper.wait_for_reservations()
         assert host.kept() == [] and host.router.owned == {}
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_only_some_addresses_are_kept_and_none_when_others_need_them(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         for number in range(1, 20):
             web = host.run(f"web{number}", f"10.32.0.{number}")
-            await host.knows(web)
+            await host.wait_until_recorded(web)
             web.is_running = False
             assert host.keeper.keep(WEB + number - 1)
-        await until(
-            lambda: len(host.router.owned) == len(host.kept()) == 16
-        )  # of a subnet with 256 addresses
+        # 1/16 of a subnet with 256 addresses.
+        await until(lambda: len(host.router.owned) == len(host.kept()) == 16)
         assert host.kept() == [WEB + number for number in range(3, 19)]
         assert host.keeper.release_spare(Range(WEB, WEB + 250))
         await until(lambda: not host.router.owned and not host.kept())
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
-def test_router_that_lost_its_data_is_told_of_kept_addresses(tmp_path: Path) -> None:
+def test_kept_addresses_are_claimed_again_after_the_router_lost_its_data(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")
-        await host.knows(web)
+        await host.wait_until_recorded(web)
         web.is_running = False
         host.keeper.keep(WEB)
         host.router.owned.clear()
         host.keeper.resync()
         await until(lambda: list(host.router.owned) == ["10.32.0.1"])
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
-def test_addresses_stay_kept_while_the_router_is_away(
+def test_addresses_stay_kept_while_the_router_is_down(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a restart of the engine, the plugin may be up before the router."""
@@ -238,7 +239,7 @@ def test_addresses_stay_kept_while_the_router_is_away(
 
     async def scenario(host: Host) -> None:
         web = host.run("web", "10.32.0.1")
-        await host.knows(web)
+        await host.wait_until_recorded(web)
         web.is_running = False
         assert host.keeper.keep(WEB)
         await host.releases.wait_until_released(WEB)
@@ -250,22 +251,22 @@ def test_addresses_stay_kept_while_the_router_is_away(
         await host.router.start()
         await until(lambda: list(host.router.owned) == ["10.32.0.1"])
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)
 
 
 def test_address_of_an_unreachable_host_does_not_delay_others(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
         db = host.engine.add("db", is_running=False, addresses={"net": ""}, configured={"net": "10.32.0.9"})
-        host.tell("create", db)
+        host.send_event("create", db)
         await host.keeper.wait_for_reservations()
-        asked = len(host.router.requests)
+        request_count = len(host.router.requests)
         for _ in range(3):
-            host.tell("create", host.engine.add("web", is_running=False, addresses={"net": ""}))
+            host.send_event("create", host.engine.add("web", is_running=False, addresses={"net": ""}))
             await host.keeper.wait_for_reservations()
-        assert host.router.requests[asked:] == []
+        assert host.router.requests[request_count:] == []
 
-    keeping(tmp_path, scenario, interval_s=60)
+    with_host(tmp_path, scenario, interval_s=60)
 
 
 def test_addresses_of_running_containers_are_recorded_again_in_a_lost_journal(tmp_path: Path) -> None:
@@ -273,9 +274,9 @@ def test_addresses_of_running_containers_are_recorded_again_in_a_lost_journal(tm
         host.router.owned["10.32.0.1"] = [parse_cidr("10.32.0.1/24")]
         db = host.engine.add("db", addresses={"net": "10.32.0.1"}, configured={"net": "10.32.0.1"})
         host.keeper.resync()
-        await host.knows(db)
+        await host.wait_until_recorded(db)
         await until(lambda: host.journal.find_serial(WEB) is not None)
         assert host.kept() == [], "other hosts may take kept ones"
         assert host.journal.list_endpoints_at(WEB) == ["net-db"]
 
-    keeping(tmp_path, scenario)
+    with_host(tmp_path, scenario)

@@ -1,4 +1,4 @@
-"""A container that starts gets its last address, if it is certain which one starts."""
+"""A starting container gets its last address if it can be identified with certainty."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.attached_engine import FakeAttached, FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.recovery import failed_without_plugin
@@ -18,12 +18,12 @@ from weave_cli.plugin.ipam.start_detection import StartDetector
 from weave_cli.plugin.journal import ContainerAddress, Journal
 from weave_cli.plugin.protocol import Pool
 
-POOL = Pool(subnet=parse_cidr("10.32.0.0/12"), part=parse_cidr("10.32.0.0/12"))
+POOL = Pool(subnet=parse_cidr("10.32.0.0/12"), ip_range=parse_cidr("10.32.0.0/12"))
 WEB = parse_cidr("10.32.0.1/12")
 
 
 class Detector(StartDetector):
-    """`locked`: names of containers that Docker is working on; `slow`: it answers late once for these."""
+    """`locked`: names of locked containers. `slow`: Docker responds late for these once."""
 
     locked: frozenset[str] = frozenset()
     slow: frozenset[str] = frozenset()
@@ -32,15 +32,15 @@ class Detector(StartDetector):
     async def _find_locked(self, containers: Collection[str], limit_s: float) -> frozenset[str]:
         if self.is_busy:
             raise DockerError("Docker did not respond")
-        late = self.locked | (self.slow - self.asked)
-        self.asked.update(self.names[one] for one in containers)
+        late = self.locked | (self.slow - self.probed)
+        self.probed.update(self.names[container] for container in containers)
         if self.stopping.id in containers:
             self.stopping.is_running = False
         return frozenset(container for container in containers if self.names[container] in late)
 
     names: dict[str, str]
-    asked: set[str]
-    stopping: FakeAttached
+    probed: set[str]
+    stopping: FakeContainer
 
 
 class Docker(FakeDocker):
@@ -57,28 +57,28 @@ def find(
     expected: str = "",
     is_docker_starting: bool = False,
     stopped_before: int = 0,
-    asked: set[str] | None = None,
+    probed: set[str] | None = None,
     waiting: int = 0,
-    db_got: str = "",
+    db_address: str = "",
     slow: Collection[str] = (),
     is_busy: bool = False,
     name: str = "",
     renamed: Mapping[str, str] | None = None,
 ) -> Cidr | None:
-    """The result on a host with stopped containers web and db, and others that never had an address.
+    """Find the last address on a host with stopped containers web and db, and others without an address.
 
-    db_got: we have started db before, and it runs with this address. name: in Docker's request. renamed:
-    new names that the journal does not have yet.
+    db_address: the plugin started db before, which runs with this address. name: in Docker's request.
+    renamed: new names that the journal does not have yet.
     """
 
     async def run() -> Cidr | None:
         engine = FakeEngine()
-        engine.add_network("net", "weavemesh", config=[{"Subnet": "10.32.0.0/12"}])
+        engine.add_network_row("net", "weavemesh", config=[{"Subnet": "10.32.0.0/12"}])
         containers = {
             key: engine.add(key, is_running=False, is_new=key == "new", addresses={"net": ""})
             for key in ("web", "db", "new")
         }
-        engine.add_network("bridge", "bridge", config=[{"Subnet": "172.17.0.0/16"}])
+        engine.add_network_row("bridge", "bridge", config=[{"Subnet": "172.17.0.0/16"}])
         containers["elsewhere"] = engine.add("elsewhere", is_running=False, addresses={"bridge": ""})
         containers["joining"] = engine.add("joining", addresses={"bridge": "172.17.0.9"})
         containers["restarting"] = engine.add("restarting", addresses={"bridge": "172.17.0.8"})
@@ -86,7 +86,7 @@ def find(
             "fixed", is_running=False, addresses={"net": "", "bridge": ""}, configured={"net": "10.32.0.9"}
         )
         if connected:
-            engine.left_over["net"] = {"ep-1": {"EndpointID": "1", "Name": connected}}
+            engine.stale_endpoints["net"] = {"ep-1": {"EndpointID": "1", "Name": connected}}
         journal = Journal(str(tmp_path / "plugin.db"))
         old = [f"old{number}" for number in range(stopped_before)]
         containers |= {key: engine.add(key, is_running=False, addresses={"net": ""}) for key in old}
@@ -111,7 +111,12 @@ def find(
         async def has_endpoint(_network: str, _endpoint: str) -> bool:
             return False
 
-        conflicts = ConflictDetector(journal, has_endpoint, is_link_present=lambda name: False)
+        conflicts = ConflictDetector(
+            journal,
+            has_endpoint,
+            is_unrecorded_in_use=lambda address: False,
+            is_link_present=lambda name: False,
+        )
         docker = Docker(engine)
         docker.is_starting = is_docker_starting
         detector = Detector(
@@ -120,17 +125,17 @@ def find(
             journal,
             conflicts,
             drivers=("weavemesh",),
-            defers=True,
+            defers_starts=True,
         )
-        detector.names = {one.id: key for key, one in containers.items()}
+        detector.names = {container.id: key for key, container in containers.items()}
         detector.stopping = containers["restarting"]
         detector.locked, detector.slow, detector.is_busy = frozenset(locked), frozenset(slow), is_busy
-        detector.asked = set() if asked is None else asked
+        detector.probed = set() if probed is None else probed
         try:
-            if db_got:
+            if db_address:
                 with detector.expect(containers["db"].id, waiting):
                     await detector.find_last_address(POOL)
-                containers["db"].is_running, containers["db"].addresses = True, {"net": db_got}
+                containers["db"].is_running, containers["db"].addresses = True, {"net": db_address}
                 await detector.verify(containers["db"].id)
             with detector.expect(containers[expected].id if expected else "", waiting):
                 return await detector.find_last_address(POOL, name)
@@ -145,40 +150,40 @@ def test_the_only_container_that_can_be_starting_gets_its_last_address(tmp_path:
 
 
 @pytest.mark.parametrize("locked", [(), ("new",), ("web", "db"), ("web", "new"), ("web", "joining")])
-def test_nothing_is_known_when_another_container_may_be_starting(
+def test_no_address_is_chosen_when_another_container_may_be_starting(
     tmp_path: Path, locked: tuple[str, ...]
 ) -> None:
     assert find(tmp_path, *locked) is None
 
 
-def test_container_that_is_connected_already_does_not_ask(tmp_path: Path) -> None:
+def test_connected_container_is_not_a_candidate(tmp_path: Path) -> None:
     assert find(tmp_path, "web", "new", connected="new") == WEB
 
 
-def test_containers_that_ask_for_no_such_address_may_start_at_the_same_time(tmp_path: Path) -> None:
+def test_containers_that_need_no_dynamic_address_may_start_at_the_same_time(tmp_path: Path) -> None:
     assert find(tmp_path, "web", "elsewhere", "fixed") == WEB
 
 
-def test_containers_that_stopped_last_are_looked_at(tmp_path: Path) -> None:
+def test_recently_stopped_containers_are_candidates(tmp_path: Path) -> None:
     assert find(tmp_path, "web", stopped_before=100) == WEB
 
 
-def test_a_new_container_does_not_wait_for_questions_about_stopped_ones(tmp_path: Path) -> None:
-    asked: set[str] = set()
-    assert find(tmp_path, "new", stopped_before=100, asked=asked) is None
-    assert asked == {"new"}
+def test_a_new_container_does_not_wait_for_probes_of_stopped_ones(tmp_path: Path) -> None:
+    probed: set[str] = set()
+    assert find(tmp_path, "new", stopped_before=100, probed=probed) is None
+    assert probed == {"new"}
 
 
-def test_docker_is_not_asked_while_it_starts(tmp_path: Path) -> None:
+def test_docker_is_not_probed_while_it_starts(tmp_path: Path) -> None:
     assert find(tmp_path, "web", is_docker_starting=True) is None
 
 
-def test_container_that_we_start_is_known(tmp_path: Path) -> None:
+def test_expected_container_is_identified(tmp_path: Path) -> None:
     assert find(tmp_path, expected="web") == WEB
     assert find(tmp_path, "new", expected="web") is None
 
 
-def test_container_that_we_start_is_known_however_many_stopped_after_it(tmp_path: Path) -> None:
+def test_expected_container_is_identified_however_many_stopped_after_it(tmp_path: Path) -> None:
     assert find(tmp_path, expected="old99", stopped_before=100) == parse_cidr("10.32.0.102/12")
 
 
@@ -186,13 +191,13 @@ def test_a_container_that_is_just_stopping_is_waited_for(tmp_path: Path) -> None
     assert find(tmp_path, "web", "restarting") == WEB
 
 
-@pytest.mark.parametrize(("db_got", "is_asked"), [("10.32.0.2", False), ("10.32.0.77", True)])
-def test_docker_is_not_asked_while_many_wait_unless_others_start_containers(
-    tmp_path: Path, db_got: str, is_asked: bool
+@pytest.mark.parametrize(("db_address", "is_probed"), [("10.32.0.2", False), ("10.32.0.77", True)])
+def test_docker_is_not_probed_while_many_wait_unless_others_start_containers(
+    tmp_path: Path, db_address: str, is_probed: bool
 ) -> None:
-    asked: set[str] = set()
-    assert find(tmp_path, expected="web", waiting=100, db_got=db_got, asked=asked) == WEB
-    assert bool(asked) == is_asked
+    probed: set[str] = set()
+    assert find(tmp_path, expected="web", waiting=100, db_address=db_address, probed=probed) == WEB
+    assert bool(probed) == is_probed
 
 
 def test_slow_response_is_not_taken_for_a_starting_container(tmp_path: Path) -> None:
@@ -200,18 +205,18 @@ def test_slow_response_is_not_taken_for_a_starting_container(tmp_path: Path) -> 
     assert find(tmp_path, "web", slow=["db"]) == WEB
 
 
-def test_only_the_container_that_we_start_is_known_when_docker_is_busy(tmp_path: Path) -> None:
+def test_only_the_expected_container_is_identified_when_docker_is_busy(tmp_path: Path) -> None:
     assert find(tmp_path, expected="web", is_busy=True) == WEB
     assert find(tmp_path, "web", is_busy=True) is None
 
 
-def test_container_that_we_start_is_known_before_events_are_subscribed_again(tmp_path: Path) -> None:
+def test_expected_container_is_identified_before_events_are_subscribed_again(tmp_path: Path) -> None:
     assert find(tmp_path, expected="web", is_docker_starting=True) == WEB
 
 
 @pytest.mark.parametrize("is_docker_starting", [False, True])
-def test_named_container_is_known_however_many_start(tmp_path: Path, is_docker_starting: bool) -> None:
-    asked: set[str] = set()
+def test_named_container_is_identified_however_many_start(tmp_path: Path, is_docker_starting: bool) -> None:
+    probed: set[str] = set()
     last = find(
         tmp_path,
         "web",
@@ -220,10 +225,10 @@ def test_named_container_is_known_however_many_start(tmp_path: Path, is_docker_s
         expected="db",
         stopped_before=100,
         is_docker_starting=is_docker_starting,
-        asked=asked,
+        probed=probed,
     )
     assert last == parse_cidr("10.32.0.102/12")
-    assert not asked
+    assert not probed
 
 
 def test_address_follows_a_renamed_container_and_not_its_name(tmp_path: Path) -> None:
@@ -232,7 +237,7 @@ def test_address_follows_a_renamed_container_and_not_its_name(tmp_path: Path) ->
     assert find(tmp_path, name="web", renamed=renamed) is None
 
 
-def test_one_of_many_that_docker_starts_at_boot_is_left_for_us_to_start(tmp_path: Path) -> None:
+def test_start_is_deferred_when_docker_starts_many_at_boot(tmp_path: Path) -> None:
     with pytest.raises(UsageError) as refusal:
         find(tmp_path, is_docker_starting=True, stopped_before=100)
     state = {"Status": "exited", "Error": f"IpamDriver.RequestAddress: {refusal.value.message}"}

@@ -1,4 +1,4 @@
-"""Containers that Docker started before us are started again, once there is a router, and no others."""
+"""Containers that failed because Docker started them before the plugin are restarted once the router runs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDocker, FakeEngine
+from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.until import until
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
@@ -16,24 +16,26 @@ from weave_cli.router_api.responses import Contact
 
 pytestmark = pytest.mark.unit
 
-_ABSENT = 'could not read CA certificate "/the-weave-plugin-is-not-running"'
+_PLUGIN_MISSING = 'could not read CA certificate "/the-weave-plugin-is-not-running"'
 
 
-def add_down(engine: FakeEngine, name: str, error: str, *, network: str = "mine", mode: str = "") -> None:
+def add_stopped(engine: FakeEngine, name: str, error: str, *, network: str = "mine", mode: str = "") -> None:
     config = {"RestartPolicy": {"Name": "always"}, "NetworkMode": mode}
     engine.add(name, is_running=False, error=error, addresses={network: ""}, host_config=config)
 
 
 def running(engine: FakeEngine) -> set[str]:
-    return {one.name for one in engine.containers.values() if one.is_running}
+    return {container.name for container in engine.containers.values() if container.is_running}
 
 
-def restarting(scenario: Callable[[FakeEngine, RouterMonitor, ContainerRestarter], Awaitable[None]]) -> None:
+def with_restarter(
+    scenario: Callable[[FakeEngine, RouterMonitor, ContainerRestarter], Awaitable[None]],
+) -> None:
     async def run() -> None:
         engine = FakeEngine()
-        engine.add_network("mine", "weavemesh")
-        engine.add_network("addresses", "bridge", address_driver="weave")
-        engine.add_network("other", "bridge")
+        engine.add_network_row("mine", "weavemesh")
+        engine.add_network_row("addresses", "bridge", address_driver="weave")
+        engine.add_network_row("other", "bridge")
         monitor = RouterMonitor(cast(Any, None))
         restarter = ContainerRestarter(
             FakeDocker(engine),
@@ -53,24 +55,24 @@ def restarting(scenario: Callable[[FakeEngine, RouterMonitor, ContainerRestarter
     asyncio.run(run())
 
 
-def test_restarts_only_containers_that_failed_for_want_of_the_plugin() -> None:
+def test_restarts_only_containers_that_failed_without_the_plugin() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
         monitor.contact = cast(Contact, object())
-        add_down(engine, "stranded", _ABSENT)
-        add_down(engine, "stopped", "")
-        add_down(engine, "elsewhere", _ABSENT, network="other")
+        add_stopped(engine, "stranded", _PLUGIN_MISSING)
+        add_stopped(engine, "stopped", "")
+        add_stopped(engine, "elsewhere", _PLUGIN_MISSING, network="other")
         restarter.wake()
         await until(lambda: running(engine) == {"stranded"})
 
-    restarting(scenario)
+    with_restarter(scenario)
 
 
 def test_restarts_containers_that_use_the_network_of_a_failed_one() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
         monitor.contact = cast(Contact, object())
-        add_down(engine, "stranded", _ABSENT)
+        add_stopped(engine, "stranded", _PLUGIN_MISSING)
         for name, owner in (("sidecar", "stranded"), ("elsewhere", "other")):
-            add_down(
+            add_stopped(
                 engine,
                 name,
                 f"cannot join network of a non running container: {owner}",
@@ -80,12 +82,12 @@ def test_restarts_containers_that_use_the_network_of_a_failed_one() -> None:
         restarter.wake()
         await until(lambda: running(engine) == {"stranded", "sidecar"})
 
-    restarting(scenario)
+    with_restarter(scenario)
 
 
 def test_waits_for_the_router() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
-        add_down(engine, "stranded", _ABSENT)
+        add_stopped(engine, "stranded", _PLUGIN_MISSING)
         restarter.wake()
         await asyncio.sleep(0.05)
         assert running(engine) == set()
@@ -93,15 +95,15 @@ def test_waits_for_the_router() -> None:
         restarter.wake()
         await until(lambda: running(engine) == {"stranded"})
 
-    restarting(scenario)
+    with_restarter(scenario)
 
 
 def test_retries_failed_starts() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
         monitor.contact = cast(Contact, object())
-        engine.refusals = ["no space left on device"]
-        add_down(engine, "stranded", _ABSENT)
+        engine.start_errors = ["no space left on device"]
+        add_stopped(engine, "stranded", _PLUGIN_MISSING)
         restarter.wake()
         await until(lambda: running(engine) == {"stranded"})
 
-    restarting(scenario)
+    with_restarter(scenario)

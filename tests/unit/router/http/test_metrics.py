@@ -1,4 +1,4 @@
-"""The page for Prometheus: names of the specification (http-api, section 7), numbers of the report."""
+"""The Prometheus page: Weave Net's metric names, with values from the report."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from weave_cli.router.http.server import ApiServer
 from weave_cli.router_api.report.reports import LocalConnection, Report
 
 RECORDED: Report = next(
-    json.loads(one["body"])
-    for one in load("http-samples")["vectors"]
-    if one["path"] == "/report" and one.get("headers", {}).get("Accept") == "application/json"
+    json.loads(sample["body"])
+    for sample in load("http-samples")["vectors"]
+    if sample["path"] == "/report" and sample.get("headers", {}).get("Accept") == "application/json"
 )
 
-OF_THE_PROCESS = {
+PROCESS_METRICS = {
     *("process_cpu_seconds_total", "process_open_fds", "process_max_fds"),
     *("process_resident_memory_bytes", "process_virtual_memory_bytes", "process_start_time_seconds"),
 }
-OF_WEAVE = {
+WEAVE_METRICS = {
     "weave_connections": "gauge",
     "weave_connection_terminations_total": "counter",
     "weave_hosts": "gauge",
@@ -51,22 +51,22 @@ def connection(state: str, attributes: dict[str, str | int | bool] | None) -> Lo
 
 
 def lines(page: bytes) -> list[str]:
-    """Those of weave with a value, in order."""
+    """The sample lines of weave's metrics, sorted."""
     return sorted(line for line in page.decode().splitlines() if line.startswith("weave_"))
 
 
 def types(page: bytes) -> dict[str, str]:
-    told = (line.split() for line in page.decode().splitlines() if line.startswith("# TYPE"))
-    return {words[2]: words[3] for words in told}
+    type_lines = (line.split() for line in page.decode().splitlines() if line.startswith("# TYPE"))
+    return {fields[2]: fields[3] for fields in type_lines}
 
 
-def test_names_and_types_are_those_of_the_specification() -> None:
+def test_names_and_types_match_weave_net() -> None:
     page = metrics(RECORDED)
-    found = types(page)
-    assert {name for name in found if name.startswith("process_")} == OF_THE_PROCESS
-    assert {name: kind for name, kind in found.items() if name not in OF_THE_PROCESS} == OF_WEAVE
+    actual = types(page)
+    assert {name for name in actual if name.startswith("process_")} == PROCESS_METRICS
+    assert {name: kind for name, kind in actual.items() if name not in PROCESS_METRICS} == WEAVE_METRICS
     families = list(text_string_to_metric_families(page.decode()))
-    assert len(families) == len(found)
+    assert len(families) == len(actual)
     assert all(family.documentation for family in families)
 
 
@@ -79,9 +79,9 @@ def test_connections_are_counted_by_state_overlay_and_encryption() -> None:
         connection("failed", None),
     ]
     report["Router"]["TerminationCount"] = 7
-    found = [line for line in lines(metrics(report)) if line.startswith("weave_connection")]
-    # As the Go client writes them, to the last character: upstream's own tests take them apart with awk.
-    assert found == [
+    actual = [line for line in lines(metrics(report)) if line.startswith("weave_connection")]
+    # Exactly as the Go client writes them: Weave Net's own tests parse them with awk.
+    assert actual == [
         "weave_connection_terminations_total 7",
         'weave_connections{encryption="",state="established",type="sleeve"} 0',
         'weave_connections{encryption="",state="established",type="vxlan"} 1',
@@ -92,7 +92,7 @@ def test_connections_are_counted_by_state_overlay_and_encryption() -> None:
     ]
 
 
-def test_addresses_and_names_are_those_of_this_host_and_of_the_lost() -> None:
+def test_ipam_and_dns_metrics_cover_this_host_and_unreachable_peers() -> None:
     report = copy.deepcopy(RECORDED)
     us = report["Router"]["Name"]
     ipam = report["IPAM"]
@@ -102,16 +102,16 @@ def test_addresses_and_names_are_those_of_this_host_and_of_the_lost() -> None:
         {"Token": "b", "Size": 100, "Peer": "gone", "Nickname": "", "IsKnownPeer": False, "Version": 1},
         {"Token": "c", "Size": 25, "Peer": "gone", "Nickname": "", "IsKnownPeer": False, "Version": 1},
     ]
-    (living, *_) = [entry for entry in report["DNS"]["Entries"] or () if not entry["Tombstone"]]
+    (active, *_) = [entry for entry in report["DNS"]["Entries"] or () if not entry["Tombstone"]]
     report["DNS"]["Entries"] = [
-        {**living, "Origin": us},
-        {**living, "Origin": us, "Tombstone": 1},
-        {**living, "Origin": "another"},
+        {**active, "Origin": us},
+        {**active, "Origin": us, "Tombstone": 1},
+        {**active, "Origin": "another"},
     ]
-    found = [
+    actual = [
         line for line in lines(metrics(report)) if not line.startswith(("weave_connection", "weave_host"))
     ]
-    assert found == [
+    assert actual == [
         "weave_dns_entries 1",
         "weave_ipam_pending_allocates 1",
         "weave_ipam_pending_claims 0",
@@ -122,10 +122,10 @@ def test_addresses_and_names_are_those_of_this_host_and_of_the_lost() -> None:
     ]
 
 
-def test_parts_that_are_switched_off_have_no_numbers() -> None:
+def test_disabled_components_have_no_metrics() -> None:
     report = copy.deepcopy(RECORDED)
     del report["IPAM"], report["DNS"]
-    assert set(types(metrics(report))) - OF_THE_PROCESS == {
+    assert set(types(metrics(report))) - PROCESS_METRICS == {
         "weave_connections",
         "weave_hosts",
         "weave_host_problem",
@@ -133,28 +133,28 @@ def test_parts_that_are_switched_off_have_no_numbers() -> None:
     }
 
 
-async def test_server_for_metrics_tells_nothing_else(tmp_path: Path) -> None:
+async def test_metrics_server_has_no_other_routes(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
     server = ApiServer(router, "127.0.0.1:0", is_read_only=True, has_only_metrics=True)
     async with running(router), aiohttp.ClientSession() as session:
         await server.start()
         statuses = {}
         for path in ("/metrics", "/report", "/status"):
-            async with session.get(f"http://127.0.0.1:{server.port}{path}") as answer:
-                statuses[path] = answer.status
+            async with session.get(f"http://127.0.0.1:{server.port}{path}") as response:
+                statuses[path] = response.status
         await server.stop()
     assert statuses == {"/metrics": 200, "/report": 404, "/status": 404}
 
 
-async def test_page_is_served_to_clients_that_may_change_things_and_to_others(tmp_path: Path) -> None:
+async def test_full_and_read_only_servers_serve_metrics(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
-    teller = ApiServer(router, "127.0.0.1:0", is_read_only=True)
-    async with running(router) as ask, aiohttp.ClientSession() as session:
-        await teller.start()
-        async with session.get(f"http://127.0.0.1:{teller.port}/metrics") as told:
-            await told.read()
-        for answer in (await ask("GET", "/metrics"), told):
-            assert answer.status == 200
-            assert answer.headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8"
-            assert set(types((await answer.text()).encode())) >= set(OF_WEAVE)
-        await teller.stop()
+    read_only = ApiServer(router, "127.0.0.1:0", is_read_only=True)
+    async with running(router) as request, aiohttp.ClientSession() as session:
+        await read_only.start()
+        async with session.get(f"http://127.0.0.1:{read_only.port}/metrics") as read_only_response:
+            await read_only_response.read()
+        for response in (await request("GET", "/metrics"), read_only_response):
+            assert response.status == 200
+            assert response.headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8"
+            assert set(types((await response.text()).encode())) >= set(WEAVE_METRICS)
+        await read_only.stop()

@@ -1,4 +1,4 @@
-"""The API over loopback, with real parts behind it, against the answers of a Go router."""
+"""The API over loopback with real services, compared with the recorded responses of a Go router."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ import pytest
 from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.vectors.load import load
 from weave_cli import __version__
-from weave_cli.router.http.server import INSTANCE_HEADER
 from weave_cli.router.mesh.peers import Link, Peer
 from weave_cli.router.mesh.topology_codec import encode_peers
+from weave_cli.router_api.endpoints import INSTANCE_HEADER
 
 SAMPLES = load("http-samples")["vectors"]
 
-#: What the other peer says of itself; the recorded router had it from the network.
+#: The other peer's topology gossip, which the recorded router received over the network.
 TOPOLOGY = encode_peers(
     [
         Peer(
@@ -34,26 +34,30 @@ TOPOLOGY = encode_peers(
     ]
 )
 
-#: Answers that are not the Go router's on purpose: pattern, what we say, reason.
+#: Intended differences from the Go router: pattern, our text, reason.
 DIFFERENCES = [
-    (r"2\.8\.1( \(version check update disabled\))?", __version__, "we are another program, and ask nobody"),
+    (
+        r"2\.8\.1( \(version check update disabled\))?",
+        __version__,
+        "our own version, without an update check",
+    ),
     (r"sleeve (7a:\S+) mtu=1438", r"vxlan  \1 mtu=1450", "we have another overlay"),
     (r"<text of the resolver error>", "Name or service not known", "the resolver is the test's"),
 ]
 
-#: Paths that we do not have.
-ABSENT = {
-    "/metrics": "not asked for yet",
+#: Paths that are not compared.
+SKIPPED = {
+    "/metrics": "covered by test_metrics.py",
 }
 
 
-def is_ours(sample: dict[str, Any]) -> bool:
-    return "port" not in sample and not sample["path"].startswith(tuple(ABSENT))
+def is_compared(sample: dict[str, Any]) -> bool:
+    return "port" not in sample and not sample["path"].startswith(tuple(SKIPPED))
 
 
-def ours_instead(text: str) -> str:
-    for pattern, instead, _reason in DIFFERENCES:
-        text = re.sub(pattern, instead, text)
+def apply_differences(text: str) -> str:
+    for pattern, replacement, _reason in DIFFERENCES:
+        text = re.sub(pattern, replacement, text)
     return text
 
 
@@ -72,7 +76,7 @@ def no_resolver(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def form_of(sample: dict[str, Any]) -> list[tuple[str, str]] | None:
-    """The parameters, repeated ones as often as they stand there."""
+    """The form fields, including repeated ones."""
     if "form" not in sample:
         return None
     return [
@@ -82,41 +86,40 @@ def form_of(sample: dict[str, Any]) -> list[tuple[str, str]] | None:
     ]
 
 
-async def test_recorded_conversation_is_answered_alike(tmp_path: Path, no_resolver: None) -> None:
+async def test_responses_match_the_recording(tmp_path: Path, no_resolver: None) -> None:
     router = ApiRouter(tmp_path / "weave.db")
     router.meet(TOPOLOGY)
-    async with running(router) as ask:
+    async with running(router) as request:
         for number, sample in enumerate(SAMPLES):
-            if not is_ours(sample):
+            if not is_compared(sample):
                 continue
             headers = sample.get("headers", {})
-            answer = await ask(sample["method"], sample["path"], headers=headers, data=form_of(sample))
+            response = await request(sample["method"], sample["path"], headers=headers, data=form_of(sample))
             where = f"{number}: {sample['method']} {sample['path']}"
-            assert answer.status == sample["status"], where
-            assert answer.headers[INSTANCE_HEADER] == "4711", where
-            content_type = answer.headers.get("Content-Type")
+            assert response.status == sample["status"], where
+            assert response.headers[INSTANCE_HEADER] == "4711", where
+            content_type = response.headers.get("Content-Type")
             if sample["content_type"] == "application/json":
                 assert content_type is not None and content_type.startswith("application/json"), where
             else:
                 assert content_type == sample["content_type"], where
             if sample["path"] == "/report" and headers:
-                check_report(await answer.json(), sample["body"])
+                check_report(await response.json(), sample["body"])
             else:
-                assert await answer.text() == ours_instead(sample["body"]), where
+                assert await response.text() == apply_differences(sample["body"]), where
 
 
-def test_difference_is_still_one() -> None:
-    """A pattern that matches nothing that was recorded says nothing of us."""
-    bodies = "".join(sample["body"] for sample in SAMPLES if is_ours(sample))
-    for pattern, instead, reason in DIFFERENCES:
+def test_listed_differences_are_not_stale() -> None:
+    bodies = "".join(sample["body"] for sample in SAMPLES if is_compared(sample))
+    for pattern, replacement, reason in DIFFERENCES:
         assert re.search(pattern, bodies), pattern
         assert reason
-        assert re.sub(pattern, instead, bodies) != bodies, pattern
-    for prefix in ABSENT:
+        assert re.sub(pattern, replacement, bodies) != bodies, pattern
+    for prefix in SKIPPED:
         assert any(sample["path"].startswith(prefix) for sample in SAMPLES)
 
 
-#: Parts of the report that are not the recorded ones: our words, and lists that Go leaves null.
+#: Parts of the report whose values differ from the recording: our own texts, and lists that Go leaves null.
 REPORT_DIFFERENCES = {
     "Version",
     "OverlayDiagnostics",
@@ -127,7 +130,10 @@ REPORT_DIFFERENCES = {
     "Attrs",
 }
 #: What the Go router's report does not have.
-REPORT_ADDITIONS = {"UnreachablePeers", "SilentPeers", "RefusedHosts", "Seconds", "RetrySeconds"}
+REPORT_ADDITIONS = {
+    *("UnreachablePeers", "SilentPeers", "RefusedHosts", "Seconds", "RetrySeconds"),
+    *("Peer", "Encrypted", "Fallback", "Error", "ErrorCode", "ClockSkew"),
+}
 
 
 def check_report(ours: Any, recorded: str) -> None:
@@ -135,15 +141,15 @@ def check_report(ours: Any, recorded: str) -> None:
 
 
 def compare(ours: Any, theirs: Any, where: str) -> None:
-    """Same keys in the same order, same values, but for the differences above."""
+    """Same keys in the same order, same values, except for the differences above."""
     if isinstance(theirs, dict):
-        assert [key for key in ours if key not in REPORT_ADDITIONS] == list(theirs), where
+        assert [key for key in ours if key in theirs or key not in REPORT_ADDITIONS] == list(theirs), where
         for key, value in theirs.items():
             if key not in REPORT_DIFFERENCES:
                 compare(ours[key], value, f"{where}.{key}")
     elif isinstance(theirs, list):
         assert len(ours) == len(theirs), where
-        for number, (one, other) in enumerate(zip(ours, theirs, strict=True)):
-            compare(one, other, f"{where}[{number}]")
+        for number, (our_item, their_item) in enumerate(zip(ours, theirs, strict=True)):
+            compare(our_item, their_item, f"{where}[{number}]")
     else:
         assert ours == theirs or (theirs is None and ours == []), where

@@ -1,4 +1,4 @@
-"""What users see of the allocator while two hosts elect, share, lose each other and leave: as Go shows it."""
+"""The allocator's status matches Go's while two hosts elect, share space, lose each other and leave."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def report_of(peer: FakePeer) -> Report:
 
 
 def allocator_block(page: str) -> str:
-    """The part of the page `/status` that tells of the allocator."""
+    """The part of the page `/status` that describes the allocator."""
     _, _, rest = page.partition("        Service: ipam\n")
     return rest.partition("\n\n")[0].rstrip("\n")
 
 
-def ask(peer: FakePeer, sample: dict[str, Any]) -> str | None:
-    """The body of an answer; None when there is none, and for pages that are not about addresses."""
+def request(peer: FakePeer, sample: dict[str, Any]) -> str | None:
+    """The body of the response; None without a response, and for pages that are not about addresses."""
     mesh, path = peer.mesh, sample["path"]
     match sample["method"], path.strip("/").split("/"):
         case "GET", ["status"]:
@@ -50,8 +50,8 @@ def ask(peer: FakePeer, sample: dict[str, Any]) -> str | None:
         case "PUT", ["ip", ident, address, prefix_len]:
             number = peer.claim(ident, f"{address}/{prefix_len}")
             mesh.wait(1)
-            answer = peer.answers[number]
-            return f"{answer}\n" if isinstance(answer, str) else ""
+            response = peer.answers[number]
+            return f"{response}\n" if isinstance(response, str) else ""
         case "DELETE", ["peer", other]:
             return f"{peer.take_over(other)} IPs taken over from {other}\n"
         case "DELETE", ["peer"]:
@@ -69,12 +69,12 @@ def expected(sample: dict[str, Any]) -> str | None:
 
 
 def play(peer: FakePeer, situation: dict[str, Any]) -> int:
-    """Ask all that the recorded router was asked; how many answers were compared."""
+    """Replay the recorded requests; return how many responses were compared."""
     compared = 0
     for sample in situation["requests"]:
         if sample["path"] in ("/status/connections", "/status/targets"):
             continue
-        assert ask(peer, sample) == expected(sample), sample["path"]
+        assert request(peer, sample) == expected(sample), sample["path"]
         compared += 1
     return compared
 
@@ -82,54 +82,54 @@ def play(peer: FakePeer, situation: dict[str, Any]) -> int:
 def test_two_hosts_are_shown_as_the_go_routers_show_them() -> None:
     alone, joined, at_second, after_kill = SITUATIONS
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
-    one = mesh.add(1, InitialRing(peer_count=3))
-    compared = play(one, alone)
-    (given_up,) = one.allocator.view().pending_allocations
-    one.do(lambda allocator: allocator.cancel(given_up.request, mesh.now))
-    two = mesh.add(2, InitialRing(peer_count=3))
+    first = mesh.add(1, InitialRing(peer_count=3))
+    compared = play(first, alone)
+    (abandoned,) = first.allocator.view().pending_allocations
+    first.do(lambda allocator: allocator.cancel(abandoned.request, mesh.now))
+    second = mesh.add(2, InitialRing(peer_count=3))
     mesh.wait(6)
-    compared += play(one, joined)
-    compared += play(two, at_second)
+    compared += play(first, joined)
+    compared += play(second, at_second)
     mesh.gossip()
-    del mesh.peers[one.name]
-    compared += play(two, after_kill)
+    del mesh.peers[first.name]
+    compared += play(second, after_kill)
     assert compared == 23
 
 
-@pytest.mark.parametrize("is_asked", [False, True])
-def test_observer_that_nobody_answers_is_priming_once_it_is_asked(is_asked: bool) -> None:
+@pytest.mark.parametrize("has_request", [False, True])
+def test_isolated_observer_is_priming_after_a_request(has_request: bool) -> None:
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
     observer = mesh.add(1, InitialRing(is_observer=True))
-    if is_asked:
+    if has_request:
         observer.allocate("c1")
     page = allocator_block(status_text.overview(report_of(observer)))
-    assert page.startswith("         Status: priming\n" if is_asked else "         Status: idle\n")
-    part = report_addresses(observer.allocator)
-    assert part["Paxos"] == ({"Elector": False, "KnownNodes": 0, "Quorum": 0} if is_asked else None)
-    assert part["PendingAllocates"] == (["c1 10.32.0.0/12"] if is_asked else None)
+    assert page.startswith("         Status: priming\n" if has_request else "         Status: idle\n")
+    ipam = report_addresses(observer.allocator)
+    assert ipam["Paxos"] == ({"Elector": False, "KnownNodes": 0, "Quorum": 0} if has_request else None)
+    assert ipam["PendingAllocates"] == (["c1 10.32.0.0/12"] if has_request else None)
 
 
-def test_range_that_is_used_up_says_who_waits() -> None:
+def test_exhausted_range_lists_pending_allocations() -> None:
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/30")
     peer = mesh.add(1)
     for ident in ("c1", "c2", "c3"):
         peer.allocate(ident)
-    part = report_addresses(peer.allocator)
-    assert part["PendingAllocates"] == ["c3 10.32.0.0/30"]
+    ipam = report_addresses(peer.allocator)
+    assert ipam["PendingAllocates"] == ["c3 10.32.0.0/30"]
     page = allocator_block(status_text.overview(report_of(peer)))
     assert page.startswith("         Status: waiting for IP(s) to become available\n")
 
 
 def test_entry_that_wraps_is_shown_as_two_in_the_order_of_addresses() -> None:
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/30")
-    one, two = mesh.add(1), mesh.add(2)
-    one.wait_for_ring()
+    first, second = mesh.add(1), mesh.add(2)
+    first.wait_for_ring()
     mesh.gossip()
-    two.claim("c", "10.32.0.0/30")
+    second.claim("c", "10.32.0.0/30")
     mesh.gossip()
-    del mesh.peers[two.name]
-    entries = report_addresses(one.allocator)["Entries"] or []
-    assert [(one["Token"], one["Size"], one["IsKnownPeer"]) for one in entries] == [
+    del mesh.peers[second.name]
+    entries = report_addresses(first.allocator)["Entries"] or []
+    assert [(entry["Token"], entry["Size"], entry["IsKnownPeer"]) for entry in entries] == [
         ("10.32.0.0", 1, False),
         ("10.32.0.1", 3, True),
     ]

@@ -1,7 +1,7 @@
 """Runs a Go text/template over a report, for `weave report -f`.
 
 Functions: and, or, not, eq, ne, lt, le, gt, ge, len, index, print, println, printf, and weave's own `json`.
-Values print as with Go's %v. See template_syntax for the supported syntax, and template_process for limits.
+Values print as with Go's %v. See syntax.py for the supported syntax, and process.py for resource limits.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from weave_cli.router.http.template.syntax import (
     parse_template,
 )
 
-_WIDEST: Final = 1000
+_MAX_WIDTH: Final = 1000
 
 
 class TemplateRunError(Exception):
@@ -58,25 +58,25 @@ def format_value(value: Any) -> str:
             return str(value)
 
 
-def _printf(form: str, *values: Any) -> str:
-    """Go's verbs v, s, d, q, t, x with flags and widths, through Python's own."""
-    rest = list(values)
+def _printf(template: str, *values: Any) -> str:
+    """Implement Go's verbs v, s, d, q, t and x, with flags and widths, using Python's % formatting."""
+    remaining = list(values)
 
-    def one(match: re.Match[str]) -> str:
+    def substitute(match: re.Match[str]) -> str:
         flags, verb = match.groups()
-        if any(int(number) > _WIDEST for number in re.findall(r"\d+", flags)):
-            raise ValueError(f"a width beyond {_WIDEST}")
+        if any(int(number) > _MAX_WIDTH for number in re.findall(r"\d+", flags)):
+            raise ValueError(f"width exceeds {_MAX_WIDTH}")
         if verb == "%":
             return "%"
-        if not rest:
+        if not remaining:
             return f"%!{verb}(MISSING)"
-        value = rest.pop(0)
+        value = remaining.pop(0)
         if verb in "dxX" and isinstance(value, int):
             return str(f"%{flags}{verb}" % value)
         text = json.dumps(value) if verb == "q" else format_value(value)
         return str(f"%{flags.replace('0', '', 1) if flags.startswith('0') else flags}s" % text)
 
-    return re.sub(r"%([-+# 0]*(?:[1-9]\d*)?(?:\.\d+)?)([vsdqtxX%])", one, form)
+    return re.sub(r"%([-+# 0]*(?:[1-9]\d*)?(?:\.\d+)?)([vsdqtxX%])", substitute, template)
 
 
 def _compact_json(value: Any) -> str:
@@ -113,7 +113,7 @@ _FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
 
 
 def _check_functions(nodes: Iterable[Node]) -> None:
-    """Go refuses unknown functions when it parses, not when it runs."""
+    """Go rejects unknown functions when it parses, not when it runs."""
     for node in nodes:
         if isinstance(node, Text):
             continue
@@ -224,9 +224,9 @@ class _Run:
         return value
 
     def _scope_of(self, name: str) -> dict[str, Any]:
-        found: dict[str, Any] | None = next(
+        innermost: dict[str, Any] | None = next(
             (scope for scope in reversed(self._scopes) if name in scope), None
         )
-        if found is None:
+        if innermost is None:
             raise TemplateRunError(f'undefined variable "{name}"')
-        return found
+        return innermost

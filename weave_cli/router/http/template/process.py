@@ -1,8 +1,8 @@
-"""Runs a template in a process of its own, as every user of the host may ask for a report.
+"""Runs a template in a subprocess, because any local user may request a report.
 
-The kernel limits the time and memory that it takes, and the router goes on meanwhile. The process reads a
-JSON document from stdin, and writes the text to stdout. Its exit status is 2 if the template cannot be
-parsed, with the reason on stdout.
+The kernel limits its CPU time and memory, and the router keeps running meanwhile. The process reads a JSON
+document from stdin and writes the text to stdout. If the template cannot be parsed, it exits with status 2
+and writes the reason to stdout.
 """
 
 from __future__ import annotations
@@ -18,16 +18,15 @@ from typing import Any, Final
 from weave_cli.router.http.template.evaluator import TemplateRunError, render_template
 from weave_cli.router.http.template.syntax import TemplateSyntaxError
 
-#: Far above what the report of a large mesh takes.
+#: Far above what the report of a large mesh needs.
 _MAX_CPU_S: Final = 5
 _MAX_MEMORY: Final = 768 << 20
 _MAX_TEXT: Final = 16 << 20
-#: How much less important it is than the router.
 _NICENESS: Final = 10
 _MALFORMED: Final = 2
 
 
-async def render_apart(source: str, data: Mapping[str, Any]) -> str:
+async def render_in_subprocess(source: str, data: Mapping[str, Any]) -> str:
     """Render a template. Raises TemplateSyntaxError or TemplateRunError."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", __name__),
@@ -38,14 +37,14 @@ async def render_apart(source: str, data: Mapping[str, Any]) -> str:
     try:
         output, _ = await process.communicate(json.dumps([source, data]).encode())
     finally:
-        if process.returncode is None:  # the client has gone
+        if process.returncode is None:  # the client disconnected
             process.kill()
             await process.wait()
     text = output.decode()
     if process.returncode == _MALFORMED:
         raise TemplateSyntaxError(text)
     if process.returncode:
-        raise TemplateRunError("it fails, takes too long, or makes too much text")
+        raise TemplateRunError("the template failed, took too long, or produced too much output")
     return text
 
 

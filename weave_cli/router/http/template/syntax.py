@@ -15,7 +15,7 @@ from typing import Final
 
 
 class TemplateSyntaxError(Exception):
-    """The template cannot be parsed; the text says why, as Go does."""
+    """The template cannot be parsed; the message follows Go's wording."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Print:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """if, with or range, with the part for an empty value."""
+    """An `if`, `with` or `range` action; `otherwise` is its `else` branch."""
 
     kind: str
     pipeline: Pipeline
@@ -96,43 +96,43 @@ def parse_template(source: str) -> tuple[Node, ...]:
 
 def _split(source: str) -> Iterator[str | list[_Token]]:
     """Texts and the tokens of actions, with trim markers applied."""
-    at, trim = 0, False
+    position, trim = 0, False
     if source.rfind("{{") > source.rfind("}}"):
-        # Said here, as the search below would look for its end from each `{{` again.
+        # Checked first, because the search below would rescan to the end from each `{{`.
         raise TemplateSyntaxError("unclosed action")
     for match in _ACTION.finditer(source):
-        text = source[at : match.start()]
+        text = source[position : match.start()]
         text = text.lstrip() if trim else text
         yield text.rstrip() if match["left"] else text
-        at, trim = match.end(), bool(match["right"])
+        position, trim = match.end(), bool(match["right"])
         body = match["body"].strip()
         if not (body.startswith("/*") and body.endswith("*/")):
             yield _tokens(body)
-    rest = source[at:]
+    rest = source[position:]
     yield rest.lstrip() if trim else rest
 
 
 def _tokens(body: str) -> list[_Token]:
     tokens: list[_Token] = []
-    at, spaced = 0, True
-    while at < len(body):
-        match = _TOKEN.match(body, at)
+    position, spaced = 0, True
+    while position < len(body):
+        match = _TOKEN.match(body, position)
         if not match or not match.lastgroup:
-            raise TemplateSyntaxError(f"unexpected {body[at]!r} in action")
+            raise TemplateSyntaxError(f"unexpected {body[position]!r} in action")
         kind = match.lastgroup
         if kind == "field" and not spaced:
             kind = "subfield"  # belongs to the operand right before it
         if kind != "space":
             tokens.append(_Token(kind, match.group()))
         spaced = kind == "space" or match.group() in ("(", "|", ",")
-        at = match.end()
+        position = match.end()
     if not tokens:
         raise TemplateSyntaxError("missing value for command")
     return tokens
 
 
 def _parse_list(pieces: Iterator[str | list[_Token]]) -> tuple[tuple[Node, ...], list[_Token]]:
-    """Nodes up to `end` or `else`, and the tokens of that action; None at the end of the text."""
+    """Nodes up to `end` or `else`, and the tokens of that action; no tokens at the end of the text."""
     nodes: list[Node] = []
     for piece in pieces:
         if isinstance(piece, str):
@@ -170,7 +170,7 @@ class _Reader:
 
     def __init__(self, tokens: list[_Token]) -> None:
         self._tokens = tokens
-        self._at = 0
+        self._position = 0
 
     def pipeline(self) -> Pipeline:
         pipeline = self._pipeline()
@@ -179,7 +179,7 @@ class _Reader:
         return pipeline
 
     def _peek(self) -> _Token | None:
-        return self._tokens[self._at] if self._at < len(self._tokens) else None
+        return self._tokens[self._position] if self._position < len(self._tokens) else None
 
     def _take(self, text: str | None = None) -> _Token:
         token = self._peek()
@@ -187,7 +187,7 @@ class _Reader:
             raise TemplateSyntaxError(
                 "unclosed action" if token is None else f"unexpected {token.text!r} in command"
             )
-        self._at += 1
+        self._position += 1
         return token
 
     def _pipeline(self) -> Pipeline:
@@ -200,12 +200,12 @@ class _Reader:
 
     def _variables(self) -> tuple[tuple[str, ...], bool]:
         """`$x :=`, `$x =` or `$i, $x :=` at the beginning of a pipeline."""
-        kinds = [(token.kind, token.text) for token in self._tokens[self._at : self._at + 4]]
+        kinds = [(token.kind, token.text) for token in self._tokens[self._position : self._position + 4]]
         shapes = [kind if kind != "mark" else text for kind, text in kinds]
         for length, shape in ((1, ["variable", "declare"]), (3, ["variable", ",", "variable", "declare"])):
             if shapes[: len(shape)] == shape:
                 names = tuple(text for kind, text in kinds[:length] if kind == "variable")
-                self._at += len(shape)
+                self._position += len(shape)
                 return names, kinds[length][1] == ":="
         return (), True
 
@@ -255,7 +255,7 @@ def _read_literal(text: str) -> str | int | float:
     if text[0] == "`":
         return text[1:-1]
     try:
-        found: str | int | float = json.loads(text.lstrip("+"))
+        value: str | int | float = json.loads(text.lstrip("+"))
     except ValueError:
         raise TemplateSyntaxError(f"malformed constant {text[:40]!r}") from None
-    return found
+    return value

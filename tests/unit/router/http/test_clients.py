@@ -1,4 +1,4 @@
-"""Plugin and proxy in the router's report, as programs written for Weave Net 2 look for them."""
+"""Plugin and proxy appear in the router's report, where programs written for Weave Net 2 expect them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.fakes.api_router import ApiRouter, running
 from tests.fakes.until import until
-from weave_cli.router_api.presence import tell_router
+from weave_cli.router_api.aio import tell_router
 
 PLUGIN = [
     ("socket", "/run/docker/plugins/weave.sock"),
@@ -21,13 +21,13 @@ PROXY = [("address", "tcp://0.0.0.0:12375"), ("address", "unix:///var/run/weave/
 
 async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
-    async with running(router) as ask:
+    async with running(router) as request:
 
         async def read_report() -> Any:
-            return await (await ask("GET", "/report", headers={"Accept": "application/json"})).json()
+            return await (await request("GET", "/report", headers={"Accept": "application/json"})).json()
 
         async def render(template: str) -> str:
-            return await (await ask("GET", "/report", params={"format": template})).text()
+            return await (await request("GET", "/report", params={"format": template})).text()
 
         async def wait_for(*running: str) -> Any:
             for _ in range(1000):
@@ -39,11 +39,11 @@ async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -
 
         assert {"Plugin", "Proxy"}.isdisjoint(await read_report())
         assert await render("{{json .Proxy}}") == "null"
-        assert (await ask("GET", "/proxyaddrs")).status == 404
+        assert (await request("GET", "/proxyaddrs")).status == 404
         address = f"127.0.0.1:{router.server.port}"
         tasks = [
-            asyncio.create_task(tell_router(address, name, facts))
-            for name, facts in (("plugin", PLUGIN), ("proxy", PROXY))
+            asyncio.create_task(tell_router(address, name, details))
+            for name, details in (("plugin", PLUGIN), ("proxy", PROXY))
         ]
         report = await wait_for("Plugin", "Proxy")
         assert report["Proxy"] == {"Addresses": [address for _, address in PROXY]}
@@ -62,11 +62,15 @@ async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -
             "MeshDriverName": "weavemesh",
         }
         assert await render("{{.Plugin.DriverName}}") == "weave"
-        assert await (await ask("GET", "/proxyaddrs")).text() == "".join(f"{one}\n" for _, one in PROXY)
-        assert (await ask("PUT", "/daemon/other")).status == 404
+        assert await (await request("GET", "/proxyaddrs")).text() == "".join(
+            f"{address}\n" for _, address in PROXY
+        )
+        assert (await request("PUT", "/daemon/other")).status == 404
         tasks[0].cancel()
         await wait_for("Proxy")
         stopping = asyncio.get_running_loop().time()
-    assert asyncio.get_running_loop().time() - stopping < 0.45, "a call that lasts must not hold up the end"
+    assert asyncio.get_running_loop().time() - stopping < 0.45, (
+        "an open registration must not delay the shutdown"
+    )
     tasks[1].cancel()
     await until(lambda: all(task.done() for task in tasks))

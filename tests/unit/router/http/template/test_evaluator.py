@@ -67,7 +67,7 @@ def test_template_renders_as_go_does(template: str, text: str) -> None:
         ("{{^}}", "unexpected '^' in action"),
     ],
 )
-def test_template_that_does_not_parse_says_why(template: str, reason: str) -> None:
+def test_syntax_error_gives_the_reason(template: str, reason: str) -> None:
     with pytest.raises(TemplateSyntaxError, match="^" + reason.replace("(", r"\(").replace("^", r"\^")):
         render_template(template, DATA)
 
@@ -75,7 +75,7 @@ def test_template_that_does_not_parse_says_why(template: str, reason: str) -> No
 @pytest.mark.parametrize(
     "template", ["{{.Nope}}", "{{.Version.X}}", "{{index .Router.Targets 7}}", "{{$x}}", "{{len 3}}"]
 )
-def test_template_that_asks_for_what_is_not_there_fails(template: str) -> None:
+def test_invalid_reference_fails(template: str) -> None:
     with pytest.raises(TemplateRunError):
         render_template(template, DATA)
 
@@ -97,7 +97,7 @@ def test_a_report_of_a_large_mesh_is_rendered() -> None:
         "}}" + "{{" * 4000,
     ],
 )
-def test_odd_templates_are_refused_at_once(source: str) -> None:
+def test_pathological_templates_are_rejected_quickly(source: str) -> None:
     started = time.process_time()
     with pytest.raises(TemplateSyntaxError):
         render_template(source, {})

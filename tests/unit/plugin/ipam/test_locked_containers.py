@@ -1,4 +1,4 @@
-"""Containers that Docker does not answer for, on a socket that answers like Docker."""
+"""Detection of locked containers, against a socket that responds like Docker."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ import pytest
 
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.plugin.ipam import locked
-from weave_cli.plugin.ipam.locked import find_locked
+from weave_cli.plugin.ipam import start_detection
+from weave_cli.plugin.ipam.start_detection import find_locked
 
 
 class _Engine(socketserver.ThreadingUnixStreamServer):
-    """Answers at once, unless the container's name begins with `locked`."""
+    """Responds immediately, unless the container's name begins with `locked`."""
 
     daemon_threads = True
     block_on_close = False
@@ -33,7 +33,7 @@ class _Handler(socketserver.StreamRequestHandler):
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
 
 
-def test_finds_those_that_docker_does_not_answer_for(tmp_path: Path) -> None:
+def test_finds_containers_whose_inspect_blocks(tmp_path: Path) -> None:
     path = str(tmp_path / "docker.sock")
     settings = read_settings({"DOCKER_HOST": f"unix://{path}"})
     with _Engine(path, _Handler) as engine:
@@ -42,12 +42,12 @@ def test_finds_those_that_docker_does_not_answer_for(tmp_path: Path) -> None:
         assert find_locked(settings, ["one", "two"], 10) == frozenset()
         began = time.monotonic()
         assert find_locked(settings, ["one", "locked1", "two"], 10) == {"locked1"}
-        assert time.monotonic() - began < 3  # it did not wait for the answer
+        assert time.monotonic() - began < 3  # it did not wait for the response
         assert find_locked(settings, ["locked1", "locked2", "one"], 0.5) == {"locked1", "locked2"}
         engine.shutdown()
 
 
-def test_engine_that_answers_nothing_has_no_locked_containers(tmp_path: Path) -> None:
+def test_unresponsive_engine_is_an_error(tmp_path: Path) -> None:
     path = str(tmp_path / "docker.sock")
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(path)
@@ -63,6 +63,6 @@ def test_failed_request_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
         other_end.close()
         return connection
 
-    monkeypatch.setattr(locked, "open_connection", open_broken)
+    monkeypatch.setattr(start_detection, "open_connection", open_broken)
     with pytest.raises(DockerError, match="Broken pipe"):
         find_locked(read_settings({}), ["one"], 0.1)

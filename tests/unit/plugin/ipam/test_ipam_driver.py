@@ -1,171 +1,30 @@
-"""The network driver and the address driver, called as Docker calls them, without a socket."""
+"""The IPAM driver, called as Docker calls it."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.fakes.attached_engine import FakeDocker, FakeEngine
-from tests.fakes.endpoint_links import FakeLinks
-from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
-from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import HostError, RouterError, UsageError
+from tests.unit.plugin.drivers import POOL, Host, with_host
+from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
-from weave_cli.plugin.ipam.address_keeper import AddressKeeper
-from weave_cli.plugin.ipam.allocations import ReleaseQueue
-from weave_cli.plugin.ipam.conflicts import ConflictDetector
-from weave_cli.plugin.ipam.ipam_driver import IpamDriver
-from weave_cli.plugin.ipam.start_detection import StartDetector
-from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.network_config import NetworkConfig
-from weave_cli.plugin.network_driver import NetworkDriver
-from weave_cli.plugin.protocol import Pool, guest_link
+from weave_cli.plugin.protocol import guest_link
 from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
-
-POOL = "weave-10.32.0.0/12-10.32.0.0/12"
-MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
-
-
-@dataclass
-class Host:
-    """One host's drivers over a router in memory."""
-
-    router: FakeRouterApi
-    journal: Journal
-    links: FakeLinks
-    releases: ReleaseQueue
-    network: NetworkDriver
-    addresses: IpamDriver
-    unused: list[str]
-    """Keys of isolated networks that the driver reported as left or deleted."""
-    docker_endpoints: set[str]
-    """Endpoints that Docker still has, where the interface does not tell."""
-    starts: FakeStarts
-
-    async def call(self, name: str, **body: Any) -> dict[str, Any]:
-        table = {**self.network.calls(), **self.addresses.calls()}
-        return await table[name](body)
-
-    async def request(self, **body: Any) -> str:
-        reply = await self.call("IpamDriver.RequestAddress", **{"PoolID": POOL, "Address": "", **body})
-        return str(reply["Address"])
-
-    async def release(self, address: str, pool: str = POOL) -> dict[str, Any]:
-        """What Docker is answered, when the router has heard of it."""
-        reply = await self.call("IpamDriver.ReleaseAddress", PoolID=pool, Address=address)
-        with suppress(UsageError):
-            await self.releases.wait_until_released(parse_address(address))
-        return reply
-
-    async def connect(self, network: str, endpoint: str, sandbox: str) -> list[Any]:
-        """Create an endpoint and join; the routes."""
-        interface = {"Address": "10.32.0.1/12", "AddressIPv6": "", "MacAddress": ""}
-        await self.call(
-            "NetworkDriver.CreateEndpoint", NetworkID=network, EndpointID=endpoint, Interface=interface
-        )
-        reply = await self.call(
-            "NetworkDriver.Join", NetworkID=network, EndpointID=endpoint, SandboxKey=sandbox, Options={}
-        )
-        return list(reply["StaticRoutes"])
-
-
-class FakeStarts(StartDetector):
-    """Never knows which container starts."""
-
-    def __init__(self) -> None:
-        self.last: Cidr | None = None
-
-    async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
-        return self.last
-
-
-@contextmanager
-def opened(path: str) -> Iterator[Journal]:
-    journal = Journal(path)
-    try:
-        yield journal
-    finally:
-        journal.close()
-
-
-def with_host(
-    tmp_path: Path,
-    scenario: Callable[[Host], Awaitable[None]],
-    *,
-    grace_s: float = 0,
-    limit_s: float = 0.5,
-) -> None:
-    """Run a scenario; allocations are given up after `limit_s`, `grace_s` after the plugin's start."""
-
-    async def run() -> None:
-        with opened(str(tmp_path / "plugin.db")) as journal:
-            async with running_router() as router, AsyncRouterClient(router.address) as client:
-                links = FakeLinks()
-                unused: list[str] = []
-                releases = ReleaseQueue(client, journal)
-                endpoints: set[str] = set()
-
-                async def has_endpoint(_network: str, endpoint: str) -> bool:
-                    return endpoint in endpoints
-
-                conflicts = ConflictDetector(
-                    journal, has_endpoint, is_link_present=links.is_present, grant_s=0.2
-                )
-                network = NetworkDriver(
-                    "weavemesh",
-                    links,
-                    journal,
-                    conflicts,
-                    is_global=False,
-                    on_unused=unused.append,
-                )
-                docker, starts = FakeDocker(FakeEngine()), FakeStarts()
-                addresses = IpamDriver(
-                    client,
-                    journal,
-                    releases,
-                    StartupGrace(grace_s=grace_s),
-                    conflicts,
-                    AddressKeeper(docker, journal, releases, drivers=("weavemesh",)),
-                    starts,
-                    limit_s=limit_s,
-                )
-                try:
-                    async with asyncio.timeout(20):
-                        await scenario(
-                            Host(
-                                router,
-                                journal,
-                                links,
-                                releases,
-                                network,
-                                addresses,
-                                unused,
-                                endpoints,
-                                starts,
-                            )
-                        )
-                finally:
-                    await addresses.close()
-
-    asyncio.run(run())
+from weave_cli.router_api.responses import AllocatorState
 
 
 def test_address_request_waits_for_the_router_at_boot(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
-        asking = asyncio.create_task(host.request())
+        requesting = asyncio.create_task(host.request())
         await asyncio.sleep(0.3)
-        assert not asking.done()
+        assert not requesting.done()
         await host.router.start()
-        assert await asking == "10.32.0.1/12"
+        assert await requesting == "10.32.0.1/12"
 
     with_host(tmp_path, scenario, grace_s=20, limit_s=10)
 
@@ -204,18 +63,18 @@ def test_pool_defaults_to_the_routers_subnet(tmp_path: Path) -> None:
 
 def test_repeated_default_pool_requests_end_with_advice(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
-        async def ask(times: int) -> None:
+        async def request_pools(times: int) -> None:
             for _ in range(times):
                 await host.call("IpamDriver.RequestPool", Pool="")
 
-        await ask(49)
+        await request_pools(49)
         await host.call("NetworkDriver.CreateNetwork", NetworkID="n" * 64, Options={}, IPv4Data=[])
-        await ask(49)
+        await request_pools(49)
         await host.call("IpamDriver.ReleasePool", PoolID=POOL)
-        await ask(49)
+        await request_pools(49)
         with pytest.raises(UsageError, match=r"--subnet 10\.32\.0\.0/12$"):
-            await ask(1)
-        await ask(1)
+            await request_pools(1)
+        await request_pools(1)
 
     with_host(tmp_path, scenario)
 
@@ -259,7 +118,7 @@ def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path
         pool = "weave-10.40.0.0/24-10.40.0.0/24"
         assert await host.request(PoolID=pool, Address="10.40.0.1", Options=gateway) == "10.40.0.1/24"
         assert host.journal.list_held() == []
-        with pytest.raises(RouterError, match="owned by other peer host2"):
+        with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(PoolID=pool, Address="10.40.0.1")
 
     with_host(tmp_path, scenario)
@@ -278,7 +137,7 @@ def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address:
 def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
-        with pytest.raises(RouterError, match="owned by other peer host2"):
+        with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(Address="10.32.0.9")
         assert host.journal.list_held() == []
 
@@ -302,7 +161,7 @@ def test_address_without_interface_can_be_reused(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request(Address="10.32.0.1")
         await host.connect("n1", "e1", "s1")
-        host.links.made.clear()  # the namespace went with the container while nobody told us
+        host.links.created.clear()  # the namespace was destroyed without a call to the plugin
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
 
     with_host(tmp_path, scenario)
@@ -312,7 +171,7 @@ def test_address_of_a_container_that_stopped_without_the_plugin_can_be_reused(tm
     async def scenario(host: Host) -> None:
         await host.request(Address="10.32.0.1")
         await host.connect("n1", "e1", "s1")
-        host.links.devices.add(guest_link("e1"))  # Docker moved it back, and could not tell us the rest
+        host.links.devices.add(guest_link("e1"))  # Docker moved it back, but could not reach the plugin
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
 
     with_host(tmp_path, scenario)
@@ -360,15 +219,14 @@ def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Pat
     with_host(tmp_path, scenario)
 
 
-def test_request_that_came_to_nothing_does_not_lock_its_container_out(tmp_path: Path) -> None:
+def test_abandoned_request_does_not_block_its_container(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request(Address="10.32.0.1")
-        assert (
-            await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        )  # Docker was killed, and starts it again
+        # Docker seems to have been killed, and to start the container again.
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
         await host.connect("n1", "e2", "s2")
         with pytest.raises(UsageError, match="in use by another container"):
-            await host.connect("n1", "e1", "s1")  # it was not: the first one was only slow
+            await host.connect("n1", "e1", "s1")  # in fact the first start was only slow
         await host.release("10.32.0.1")  # by Docker, for the one that failed
         assert list(host.router.owned) == ["10.32.0.1"]
         assert host.journal.list_endpoints(is_gone=False) == ["e2"]
@@ -403,7 +261,7 @@ def test_address_from_a_command_of_weave_is_refused(tmp_path: Path, owner: str, 
     with_host(tmp_path, scenario)
 
 
-def test_starting_container_gets_its_last_address_unless_somebody_has_it(tmp_path: Path) -> None:
+def test_starting_container_gets_its_last_address_unless_it_is_taken(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.starts.last = parse_cidr("10.32.0.7/12")
         assert await host.request() == "10.32.0.7/12"
@@ -430,40 +288,54 @@ def test_ipv6_address_is_derived_from_the_ipv4_address_of_the_same_endpoint(tmp_
     with_host(tmp_path, scenario)
 
 
-def test_kept_addresses_are_released_when_no_others_are_free(tmp_path: Path) -> None:
+def test_subnet_outside_the_allocation_range_is_explained(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        with pytest.raises(UsageError, match=r"^bad subnet 192\.168\.0\.0/24: set the container's address"):
+            await host.request(PoolID="weave-192.168.0.0/24-192.168.0.0/24")
+
+    with_host(tmp_path, scenario)
+
+
+def test_kept_addresses_are_released_when_no_others_are_free(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("weave_cli.plugin.ipam.ipam_driver._PEER_RESPONSE_S", 0.05)
+
     async def scenario(host: Host) -> None:
         address = parse_address("10.32.0.7")
         host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]
         host.journal.keep_address(address, 12)
         host.router.ring.clear()
-        asking = asyncio.create_task(host.request())
-        await asyncio.sleep(1.5)
+        host.router.allocator_description = "waiting for IP(s) to become available"  # must be ignored
+        requesting = asyncio.create_task(host.request())
+        await until(lambda: host.router.requests.count("GET /ipinfo/status") >= 3)
         assert "10.32.0.7" in host.router.owned, "the router is only slow"
-        host.router.ipam_status = "waiting for IP(s) to become available"
+        host.router.allocator_state = AllocatorState.EXHAUSTED
+        host.router.allocator_description = "any text"
         await until(lambda: "10.32.0.7" not in host.router.owned)
         host.router.ring.set()
-        assert await asking == "10.32.0.1/12"
+        assert await requesting == "10.32.0.1/12"
         assert host.journal.list_kept() == []
 
     with_host(tmp_path, scenario, limit_s=10)
 
 
-def test_address_is_asked_for_again_if_it_was_being_released(
+def test_address_is_requested_again_if_it_was_being_released(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(host: Host) -> None:
         allocate = AsyncRouterClient.allocate
 
-        async def answer_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
+        async def respond_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
             cidr = await allocate(client, *arguments)
             host.releases.release_in_background(cidr.address)
             await host.releases.wait_until_released(cidr.address)
             return cidr
 
-        monkeypatch.setattr(AsyncRouterClient, "allocate", answer_late)
+        monkeypatch.setattr(AsyncRouterClient, "allocate", respond_late)
         assert await host.request() == "10.32.0.1/12"
         assert list(host.router.owned) == ["10.32.0.1"]
-        assert [one.address for one in host.journal.list_held()] == [parse_address("10.32.0.1")]
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
 
     with_host(tmp_path, scenario)
 
@@ -471,7 +343,8 @@ def test_address_is_asked_for_again_if_it_was_being_released(
 def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.ring.clear()
-        host.router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
+        host.router.allocator_state = AllocatorState.UNAVAILABLE
+        host.router.allocator_description = "awaiting consensus (quorum: 2, known: 1)"
         with pytest.raises(RouterError, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
             await host.request()
 
@@ -486,15 +359,15 @@ async def time_out(host: Host, **body: Any) -> None:
 @pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
 def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
     async def scenario(host: Host) -> None:
-        repeating = asyncio.create_task(host.releases.run())
+        retrying = asyncio.create_task(host.releases.run())
         host.router.ring.clear()
         await time_out(host, **body)
         host.router.ring.set()
-        # It may be gone again before we look: what counts is that it was given back.
-        await until(lambda: any(one.startswith("DELETE ") for one in host.router.requests))
+        # The address may be released before the test sees it, so check for the release request.
+        await until(lambda: any(request.startswith("DELETE ") for request in host.router.requests))
         await until(lambda: not host.router.owned and host.journal.find_releasing() is None)
         assert host.journal.list_held() == []
-        repeating.cancel()
+        retrying.cancel()
 
     with_host(tmp_path, scenario)
 
@@ -550,7 +423,7 @@ def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> 
 def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request()
-        repeating = asyncio.create_task(host.releases.run())
+        retrying = asyncio.create_task(host.releases.run())
         await host.router.stop()
         assert await host.release("10.32.0.1") == {}
         assert host.journal.find_releasing() == parse_address("10.32.0.1")
@@ -558,12 +431,12 @@ def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
         host.releases.wake()
         await until(lambda: host.journal.find_releasing() is None)
         assert host.router.owned == {}
-        repeating.cancel()
+        retrying.cancel()
 
     with_host(tmp_path, scenario)
 
 
-def test_late_release_answer_keeps_the_next_holders_record(tmp_path: Path) -> None:
+def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.request()
         free = AsyncRouterClient.release
@@ -591,113 +464,16 @@ def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
         await host.release("10.32.0.1")
         await host.router.start()
         assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        repeating = asyncio.create_task(host.releases.run())
+        retrying = asyncio.create_task(host.releases.run())
         host.releases.wake()
-        await host.request()  # whatever was to be repeated had its turn
+        await host.request()  # lets pending retries run
         assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
-        repeating.cancel()
+        retrying.cancel()
 
     with_host(tmp_path, scenario)
 
 
-def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.call("NetworkDriver.CreateNetwork", NetworkID="on", Options=MULTICAST, IPv4Data=[])
-        await host.call("NetworkDriver.CreateNetwork", NetworkID="off", Options={}, IPv4Data=[])
-        assert len(await host.connect("on", "e1", "s1")) == 1
-        assert await host.connect("off", "e2", "s2") == []
-        assert await host.connect("never-heard-of", "e3", "s3") == []
-
-    with_host(tmp_path, scenario)
-
-
-def test_container_gets_only_one_multicast_route(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        for network in ("n1", "n2"):
-            await host.call("NetworkDriver.CreateNetwork", NetworkID=network, Options=MULTICAST)
-        assert len(await host.connect("n1", "e1", "s1")) == 1
-        assert await host.connect("n2", "e2", "s1") == []
-        for endpoint in ("e1", "e2"):
-            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID=endpoint)
-        assert len(await host.connect("n2", "e3", "s1")) == 1
-
-    with_host(tmp_path, scenario)
-
-
-def test_same_address_gets_the_same_mac_address(tmp_path: Path) -> None:
-    async def create(host: Host, endpoint: str, mac: str = "") -> dict[str, Any]:
-        interface = {"Address": "10.32.0.1/12", "MacAddress": mac}
-        return await host.call(
-            "NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID=endpoint, Interface=interface
-        )
-
-    async def scenario(host: Host) -> None:
-        await host.request(Address="10.32.0.1")
-        first = await create(host, "e1")
-        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
-        assert await create(host, "e2") == first
-        assert first["Interface"]["MacAddress"].endswith(":0a:20:00:01")
-        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e2")
-        # `docker run --mac-address`
-        assert await create(host, "e3", "02:00:00:00:00:09") == {"Interface": {}}
-        assert host.links.made["e3"] == "02:00:00:00:00:09"
-
-    with_host(tmp_path, scenario)
-
-
-def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.connect("n1", "e1", "s1")
-        assert host.journal.list_endpoints(is_gone=False) == ["e1"]
-        for _ in range(2):
-            await host.call("NetworkDriver.Leave", NetworkID="n1", EndpointID="e1")
-            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
-            await host.call("NetworkDriver.DeleteNetwork", NetworkID="n1")
-        assert host.links.made == {}
-        assert host.journal.list_endpoints(is_gone=False) == []
-        assert host.journal.list_endpoints(is_gone=True) == ["e1"]
-
-    with_host(tmp_path, scenario)
-
-
-def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        host.journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="key"))
-        host.journal.save_network("n2", NetworkConfig(driver="weavemesh"))
-        for network, endpoint in (("n1", "e1"), ("n2", "e2")):
-            await host.connect(network, endpoint, "s1")
-            assert host.unused == []
-        for network, endpoint in (("n2", "e2"), ("n1", "e1")):
-            await host.call("NetworkDriver.DeleteEndpoint", NetworkID=network, EndpointID=endpoint)
-        assert host.unused == ["key"]
-
-    with_host(tmp_path, scenario)
-
-
-def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        host.links.problem = "weave bridge not present. Did you launch weave?"
-        with pytest.raises(HostError, match="Did you launch weave"):
-            await host.connect("n1", "e1", "s1")
-        host.links.problem, host.links.hangs = None, True
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.05):  # as the server's deadline does
-                await host.connect("n1", "e2", "s2")
-        assert host.journal.list_endpoints(is_gone=False) == []
-        assert host.links.deleted == ["e1", "e2"]
-
-    with_host(tmp_path, scenario)
-
-
-def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        with pytest.raises(UsageError, match="not supported"):
-            await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=None)
-
-    with_host(tmp_path, scenario)
-
-
-def test_claim_behind_an_unanswered_one_names_the_cause(tmp_path: Path) -> None:
+def test_claim_queued_after_a_pending_one_names_the_cause(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.ring.clear()
         for _ in range(2):

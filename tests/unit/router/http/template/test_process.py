@@ -1,4 +1,4 @@
-"""Templates of `weave report -f` that take much, and the router meanwhile."""
+"""Resource limits for the templates of `weave report -f`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 import pytest
 
 from weave_cli.router.http.template.evaluator import TemplateRunError
-from weave_cli.router.http.template.process import render_apart
+from weave_cli.router.http.template.process import render_in_subprocess
 from weave_cli.router.http.template.syntax import TemplateSyntaxError
 
 LINKS = [{"Address": f"10.0.0.{number}"} for number in range(200)]
@@ -17,7 +17,7 @@ PEERS = [{"Name": f"host{number}", "Connections": LINKS} for number in range(200
 
 
 async def longest_pause() -> float:
-    """How long other work of the event loop had to wait, until this is cancelled."""
+    """Measure the longest delay of the event loop until cancelled."""
     longest = 0.0
     try:
         while True:
@@ -28,10 +28,12 @@ async def longest_pause() -> float:
         return longest
 
 
-async def test_text_is_what_the_template_makes() -> None:
-    assert await render_apart("{{range .Peers}}{{.Name}} {{end}}", {"Peers": [{"Name": "hé"}]}) == "hé "
+async def test_output_and_syntax_errors_are_passed_back() -> None:
+    assert (
+        await render_in_subprocess("{{range .Peers}}{{.Name}} {{end}}", {"Peers": [{"Name": "hé"}]}) == "hé "
+    )
     with pytest.raises(TemplateSyntaxError, match=r'^function "shout" not defined$'):
-        await render_apart("{{shout .}}", {})
+        await render_in_subprocess("{{shout .}}", {})
 
 
 @pytest.mark.parametrize(
@@ -39,17 +41,17 @@ async def test_text_is_what_the_template_makes() -> None:
     [
         "{{range $.Peers}}" * 9 + "{{json $}}" + "{{end}}" * 9,
         '{{$x := "12345678"}}{{range .Peers}}{{$x = print $x $x}}{{end}}',
-        # Many ways to read one width.
+        # A long run of zeros, which could make the width pattern backtrack.
         '{{$x := printf "%01000d" 0}}{{$x = print $x $x $x $x $x $x $x $x}}{{printf (print "%" $x)}}',
         '{{printf "%999999999d" 1}}',
         '{{printf "%.999999999s" 1}}',
     ],
 )
-async def test_work_has_a_limit_and_holds_nobody_up(source: str) -> None:
+async def test_rendering_is_limited_and_does_not_block_the_event_loop(source: str) -> None:
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     watch = asyncio.create_task(longest_pause())
     try:
-        text = await render_apart(source, {"Peers": PEERS})
+        text = await render_in_subprocess(source, {"Peers": PEERS})
         assert len(text) <= 16 << 20
     except TemplateRunError:
         pass

@@ -1,0 +1,150 @@
+"""A harness that calls the network driver and the IPAM driver as Docker does, but without a socket."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from tests.fakes.docker_engine import FakeDocker, FakeEngine
+from tests.fakes.endpoint_links import FakeVethPairs
+from tests.fakes.router_api import FakeRouterApi, running_router
+from weave_cli.attach.registrar.router_monitor import StartupGrace
+from weave_cli.base.errors import UsageError
+from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.plugin.ipam.address_keeper import AddressKeeper
+from weave_cli.plugin.ipam.allocations import ReleaseQueue
+from weave_cli.plugin.ipam.conflicts import ConflictDetector
+from weave_cli.plugin.ipam.ipam_driver import IpamDriver
+from weave_cli.plugin.ipam.start_detection import StartDetector
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.network_driver import NetworkDriver
+from weave_cli.plugin.protocol import Pool
+from weave_cli.router_api.aio import AsyncRouterClient
+
+POOL = "weave-10.32.0.0/12-10.32.0.0/12"
+
+
+@dataclass
+class Host:
+    """One host's drivers, connected to a fake router."""
+
+    router: FakeRouterApi
+    journal: Journal
+    links: FakeVethPairs
+    releases: ReleaseQueue
+    network: NetworkDriver
+    addresses: IpamDriver
+    unused: list[str]
+    """Keys of isolated networks that the driver reported as left or deleted."""
+    docker_endpoints: set[str]
+    """Endpoints that Docker reports when the interfaces are inconclusive."""
+    starts: FakeStarts
+
+    async def call(self, name: str, **body: Any) -> dict[str, Any]:
+        table = {**self.network.calls(), **self.addresses.calls()}
+        return await table[name](body)
+
+    async def request(self, **body: Any) -> str:
+        reply = await self.call("IpamDriver.RequestAddress", **{"PoolID": POOL, "Address": "", **body})
+        return str(reply["Address"])
+
+    async def release(self, address: str, pool: str = POOL) -> dict[str, Any]:
+        """Release the address and return the reply once the router has been called."""
+        reply = await self.call("IpamDriver.ReleaseAddress", PoolID=pool, Address=address)
+        with suppress(UsageError):
+            await self.releases.wait_until_released(parse_address(address))
+        return reply
+
+    async def connect(self, network: str, endpoint: str, sandbox: str) -> list[Any]:
+        """Create an endpoint and join; return the routes."""
+        interface = {"Address": "10.32.0.1/12", "AddressIPv6": "", "MacAddress": ""}
+        await self.call(
+            "NetworkDriver.CreateEndpoint", NetworkID=network, EndpointID=endpoint, Interface=interface
+        )
+        reply = await self.call(
+            "NetworkDriver.Join", NetworkID=network, EndpointID=endpoint, SandboxKey=sandbox, Options={}
+        )
+        return list(reply["StaticRoutes"])
+
+
+class FakeStarts(StartDetector):
+    """Returns `last` as the starting container's last address."""
+
+    def __init__(self) -> None:
+        self.last: Cidr | None = None
+
+    async def find_last_address(self, pool: Pool, name: str = "") -> Cidr | None:
+        return self.last
+
+
+def with_host(
+    tmp_path: Path,
+    scenario: Callable[[Host], Awaitable[None]],
+    *,
+    grace_s: float = 0,
+    limit_s: float = 0.5,
+) -> None:
+    """Run a scenario. limit_s: the allocation timeout. grace_s: the plugin's startup grace period."""
+
+    async def run() -> None:
+        with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
+            async with running_router() as router, AsyncRouterClient(router.address) as client:
+                links = FakeVethPairs()
+                unused: list[str] = []
+                releases = ReleaseQueue(client, journal)
+                endpoints: set[str] = set()
+
+                async def has_endpoint(_network: str, endpoint: str) -> bool:
+                    return endpoint in endpoints
+
+                conflicts = ConflictDetector(
+                    journal,
+                    has_endpoint,
+                    is_unrecorded_in_use=lambda address: False,
+                    is_link_present=links.is_present,
+                    grant_s=0.2,
+                )
+                network = NetworkDriver(
+                    "weavemesh",
+                    links,
+                    journal,
+                    conflicts,
+                    is_global=False,
+                    on_unused=unused.append,
+                    on_unknown_network=lambda: asyncio.sleep(0),
+                    check_other_hosts=lambda bridge, addresses: asyncio.sleep(0),
+                )
+                docker, starts = FakeDocker(FakeEngine()), FakeStarts()
+                addresses = IpamDriver(
+                    client,
+                    journal,
+                    releases,
+                    StartupGrace(grace_s=grace_s),
+                    conflicts,
+                    AddressKeeper(docker, journal, releases, drivers=("weavemesh",)),
+                    starts,
+                    limit_s=limit_s,
+                )
+                try:
+                    async with asyncio.timeout(20):
+                        await scenario(
+                            Host(
+                                router,
+                                journal,
+                                links,
+                                releases,
+                                network,
+                                addresses,
+                                unused,
+                                endpoints,
+                                starts,
+                            )
+                        )
+                finally:
+                    await addresses.close()
+
+    asyncio.run(run())

@@ -1,0 +1,141 @@
+"""The network driver, called as Docker calls it."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.unit.plugin.drivers import Host, with_host
+from weave_cli.base.errors import HostError, UsageError
+from weave_cli.net.addresses import parse_address
+from weave_cli.plugin.network_config import NetworkConfig
+from weave_cli.plugin.network_driver import endpoint_mac
+
+MULTICAST = {"com.docker.network.generic": {"works.weave.multicast": "true"}}
+SHARED = NetworkConfig(driver="weavemesh")
+ADDRESS = parse_address("10.32.0.7")
+
+
+def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.call("NetworkDriver.CreateNetwork", NetworkID="on", Options=MULTICAST, IPv4Data=[])
+        await host.call("NetworkDriver.CreateNetwork", NetworkID="off", Options={}, IPv4Data=[])
+        assert len(await host.connect("on", "e1", "s1")) == 1
+        assert await host.connect("off", "e2", "s2") == []
+        assert await host.connect("never-heard-of", "e3", "s3") == []
+
+    with_host(tmp_path, scenario)
+
+
+def test_container_gets_only_one_multicast_route(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        for network in ("n1", "n2"):
+            await host.call("NetworkDriver.CreateNetwork", NetworkID=network, Options=MULTICAST)
+        assert len(await host.connect("n1", "e1", "s1")) == 1
+        assert await host.connect("n2", "e2", "s1") == []
+        for endpoint in ("e1", "e2"):
+            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID=endpoint)
+        assert len(await host.connect("n2", "e3", "s1")) == 1
+
+    with_host(tmp_path, scenario)
+
+
+def test_same_address_gets_the_same_mac_address(tmp_path: Path) -> None:
+    async def create(host: Host, endpoint: str, mac: str = "") -> dict[str, Any]:
+        interface = {"Address": "10.32.0.1/12", "MacAddress": mac}
+        return await host.call(
+            "NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID=endpoint, Interface=interface
+        )
+
+    async def scenario(host: Host) -> None:
+        await host.request(Address="10.32.0.1")
+        first = await create(host, "e1")
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+        assert await create(host, "e2") == first
+        assert first["Interface"]["MacAddress"].endswith(":0a:20:00:01")
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e2")
+        # `docker run --mac-address`
+        assert await create(host, "e3", "02:00:00:00:00:09") == {"Interface": {}}
+        assert host.links.created["e3"] == "02:00:00:00:00:09"
+
+    with_host(tmp_path, scenario)
+
+
+def test_endpoint_is_recorded_until_docker_deletes_it(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.connect("n1", "e1", "s1")
+        assert host.journal.list_endpoints(is_gone=False) == ["e1"]
+        for _ in range(2):
+            await host.call("NetworkDriver.Leave", NetworkID="n1", EndpointID="e1")
+            await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+            await host.call("NetworkDriver.DeleteNetwork", NetworkID="n1")
+        assert host.links.created == {}
+        assert host.journal.list_endpoints(is_gone=False) == []
+        assert host.journal.list_endpoints(is_gone=True) == ["e1"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="key"))
+        host.journal.save_network("n2", NetworkConfig(driver="weavemesh"))
+        for network, endpoint in (("n1", "e1"), ("n2", "e2")):
+            await host.connect(network, endpoint, "s1")
+            assert host.unused == []
+        for network, endpoint in (("n2", "e2"), ("n1", "e1")):
+            await host.call("NetworkDriver.DeleteEndpoint", NetworkID=network, EndpointID=endpoint)
+        assert host.unused == ["key"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.links.error = "weave bridge not present. Did you launch weave?"
+        with pytest.raises(HostError, match="Did you launch weave"):
+            await host.connect("n1", "e1", "s1")
+        host.links.error, host.links.hangs = None, True
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.05):  # as the server's deadline does
+                await host.connect("n1", "e2", "s2")
+        assert host.journal.list_endpoints(is_gone=False) == []
+        assert host.links.deleted == ["e1", "e2"]
+
+    with_host(tmp_path, scenario)
+
+
+def test_endpoint_without_address_is_refused(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        with pytest.raises(UsageError, match="not supported"):
+            await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=None)
+
+    with_host(tmp_path, scenario)
+
+
+def test_mac_address_does_not_depend_on_the_host() -> None:
+    """Each host's network `weave` has a different ID."""
+    mac = endpoint_mac(ADDRESS, "n1", SHARED, is_ours=True)
+    assert mac == endpoint_mac(ADDRESS, "n2", SHARED, is_ours=True)
+    assert mac != endpoint_mac(ADDRESS + 1, "n1", SHARED, is_ours=True)
+
+
+def test_mac_address_is_local_unicast_and_ends_with_the_ipv4_address() -> None:
+    for network in map(str, range(100)):
+        mac = bytes.fromhex(endpoint_mac(ADDRESS, network, None, is_ours=False).replace(":", ""))
+        assert mac[0] & 0b11 == 0b10
+        assert mac[2:] == bytes((10, 32, 0, 7))
+
+
+def test_mac_addresses_differ_between_isolated_networks() -> None:
+    red, blue = (NetworkConfig(driver="weave", isolated_network=key) for key in ("red", "blue"))
+    assert endpoint_mac(ADDRESS, "n1", red, is_ours=True) != endpoint_mac(ADDRESS, "n2", blue, is_ours=True)
+
+
+def test_mac_addresses_differ_for_addresses_that_docker_chose() -> None:
+    assert endpoint_mac(ADDRESS, "n1", SHARED, is_ours=False) != endpoint_mac(
+        ADDRESS, "n2", SHARED, is_ours=False
+    )

@@ -1,0 +1,135 @@
+"""Clients take the reason of an error from its header, and from its text only for routers without one."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.api_router import THEM, US, ApiRouter, running
+from tests.fakes.router_http import CannedResponse, serving
+from tests.fakes.until import until
+from weave_cli.net.addresses import parse_cidr
+from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router_api import endpoints, legacy
+from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.error_reasons import Reason, RequestRefused, format_error_header, parse_error_header
+from weave_cli.router_api.responses import AllocatorState, AllocatorStatus
+from weave_cli.router_api.sync import RouterClient
+
+#: As released routers send them; these must not follow changes of our messages.
+LEGACY_ERRORS = [
+    ("range 10.9.0.0/16 out of bounds: 10.32.0.0/12", Reason.SUBNET_OUT_OF_RANGE, ""),
+    ("Unable to claim: address 10.32.0.9/12 is owned by other peer 7a:00(b)", Reason.OWNED_BY_PEER, ""),
+    ("Unable to claim: address 10.32.0.9/12 is already owned by c1", Reason.ADDRESS_IN_USE, "c1"),
+    ("Unable to claim: address 10.32.0.9/12 already in use", Reason.ADDRESS_IN_USE, ""),
+    ("Unable to claim: address 10.9.0.9/16 already in use by c1", Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, "c1"),
+    ("network shop has containers on host1", Reason.NETWORK_IN_USE, ""),
+    ("error during template execution", Reason.TEMPLATE_FAILED, ""),
+    ("cannot write weave.db", Reason.OTHER, ""),
+]
+
+
+async def read_errors(address: str, call: endpoints.Call[object]) -> set[tuple[Reason, str]]:
+    """Send the call with both clients; return the reasons and owners of their errors."""
+    async with AsyncRouterClient(address) as client:
+        with pytest.raises(RequestRefused) as from_async:
+            await client.send(call)
+    with pytest.raises(RequestRefused) as from_sync:
+        await asyncio.to_thread(RouterClient(address).send, call)
+    return {(caught.value.reason, caught.value.owner) for caught in (from_async, from_sync)}
+
+
+async def read_canned_errors(response: CannedResponse) -> set[tuple[Reason, str]]:
+    with serving({"POST /ip/_": response}) as api:
+        return await read_errors(api.address, endpoints.allocate())
+
+
+@pytest.fixture
+def no_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(legacy, "parse_error_text")
+    monkeypatch.delattr(legacy, "parse_status_page")
+
+
+@pytest.mark.parametrize("reason", Reason)
+async def test_header_overrides_a_misleading_text(reason: Reason) -> None:
+    text = "address 10.32.0.9/12 is already owned by c1"
+    assert await read_canned_errors((400, text, reason, "c2")) == {(reason, "c2")}
+
+
+@pytest.mark.parametrize(("text", "reason", "owner"), LEGACY_ERRORS)
+async def test_text_is_used_without_a_header(text: str, reason: Reason, owner: str) -> None:
+    assert await read_canned_errors((400, f"{text}\n")) == {(reason, owner)}
+
+
+def test_header_is_safe_for_any_owner() -> None:
+    owner = "a&reason=other\r\né"
+    header = format_error_header(Reason.ADDRESS_IN_USE, owner)
+    assert header.isascii() and header.isprintable()
+    assert parse_error_header(header) == (Reason.ADDRESS_IN_USE, owner)
+    assert len(format_error_header(Reason.ADDRESS_IN_USE, "\U0001f600" * 10_000)) < 4096
+
+
+@pytest.mark.parametrize("header", ["", "reason=from-a-later-version&owner=c1", "%"])
+def test_unknown_reason_is_other(header: str) -> None:
+    assert parse_error_header(header) == (Reason.OTHER, "")
+
+
+@pytest.mark.usefixtures("no_fallback")
+@pytest.mark.parametrize(
+    ("call", "reason", "owner"),
+    [
+        (endpoints.allocate(parse_cidr("10.9.0.0/16")), Reason.SUBNET_OUT_OF_RANGE, ""),
+        (endpoints.claim(parse_cidr("10.47.0.1/12"), local_only=True), Reason.OWNED_BY_PEER, ""),
+        (endpoints.claim(parse_cidr("10.32.0.1/12"), ident="c2"), Reason.ADDRESS_IN_USE, "c1"),
+        (endpoints.claim(parse_cidr("10.32.0.2/12"), ident="c2"), Reason.ADDRESS_IN_USE, ""),
+        (endpoints.claim(parse_cidr("10.9.0.1/16"), ident="c2"), Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, "c1"),
+        (endpoints.get_report("{{.Missing}}"), Reason.TEMPLATE_FAILED, ""),
+        (endpoints.get_report("{{ is owned by other peer "), Reason.OTHER, ""),
+        (endpoints.remove_network("missing"), Reason.OTHER, ""),
+    ],
+)
+async def test_router_sends_the_reason(
+    tmp_path: Path, call: endpoints.Call[object], reason: Reason, owner: str
+) -> None:
+    router = ApiRouter(tmp_path / "weave.db", setup=InitialRing(seeds=(US, THEM)))
+    async with running(router) as request:
+        for path in ("/ip/c1/10.32.0.1/12", "/ip/_/10.32.0.2/12", "/ip/c1/10.9.0.1/16"):
+            assert (await request("PUT", path)).status == 204
+        assert await read_errors(f"127.0.0.1:{router.server.port}", call) == {(reason, owner)}
+
+
+@pytest.mark.usefixtures("no_fallback")
+async def test_router_sends_the_allocator_state(tmp_path: Path) -> None:
+    router = ApiRouter(tmp_path / "weave.db")
+    subnet = parse_cidr("10.32.0.0/30")
+    async with running(router), AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client:
+        assert await client.allocator_status() == (AllocatorState.UNAVAILABLE, "idle")
+        for _ in range(2):
+            await client.allocate(subnet)
+        assert (await client.allocator_status()).state is AllocatorState.READY
+        blocked = asyncio.create_task(client.allocate(subnet))
+        await until(lambda: router.allocator.view().pending_allocations)
+        assert (await client.allocator_status()).state is AllocatorState.EXHAUSTED
+        blocked.cancel()
+
+
+@pytest.mark.parametrize(
+    "status",
+    [
+        AllocatorStatus(AllocatorState.READY, "ready"),
+        AllocatorStatus(AllocatorState.EXHAUSTED, "waiting for IP(s) to become available"),
+        AllocatorStatus(AllocatorState.UNAVAILABLE, "awaiting consensus (quorum: 2, known: 1)"),
+        AllocatorStatus(AllocatorState.DISABLED, ""),
+    ],
+)
+async def test_status_page_is_used_without_the_route(status: AllocatorStatus) -> None:
+    page = "        Version: 2.8.1\n\n        Service: router\n\n"
+    if status.description:
+        page += (
+            f"        Service: ipam\n         Status: {status.description}\n          Range: 10.32.0.0/12\n"
+        )
+    with serving({"GET /status": (200, page)}) as api:
+        async with AsyncRouterClient(api.address) as client:
+            assert await client.allocator_status() == status
