@@ -33,7 +33,8 @@ class FakeRouterApi:
         self.domain: str | None = "weave.local."
         self.allocation_range = parse_cidr("10.0.0.0/8")
         self.allocator_state = AllocatorState.READY
-        self.allocator_description = "a description for users"
+        self.ipam_status = "any text"
+        """The description of the allocator state, for users."""
         self.ring = asyncio.Event()
         """Allocations and claims wait for it."""
         self.ring.set()
@@ -207,7 +208,7 @@ class FakeRouterApi:
         return web.Response(text=OWN_NAME)
 
     async def _allocator_status(self, _request: web.Request) -> web.Response:
-        return web.json_response({"state": self.allocator_state, "description": self.allocator_description})
+        return web.json_response({"state": self.allocator_state, "description": self.ipam_status})
 
     async def _wait_for_ring(self) -> None:
         self.waiting += 1

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
-from tests.fakes.endpoint_links import FakeVethPairs
 from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.veth_pairs import FakeVethPairs
 from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_address

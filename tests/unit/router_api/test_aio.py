@@ -98,7 +98,7 @@ async def test_allocator_works_without_dns() -> None:
     async with router_and_client() as (router, client):
         router.domain = None
         assert (await client.contact()).domain is None
-        assert (await client.allocator_status()).state is AllocatorState.READY
+        assert (await client.get_allocator_status()).state is AllocatorState.READY
         assert str(await client.default_subnet()) == "10.32.0.0/12"
 
 
@@ -126,7 +126,7 @@ async def test_malformed_response_is_a_router_error(reply: bytes) -> None:
             client.list_owned(),
             client.list_names(),
             client.default_subnet(),
-            client.allocator_status(),
+            client.get_allocator_status(),
         ):
             with pytest.raises(RouterError):
                 await call

@@ -105,13 +105,13 @@ async def test_router_sends_the_allocator_state(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
     subnet = parse_cidr("10.32.0.0/30")
     async with running(router), AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client:
-        assert await client.allocator_status() == (AllocatorState.UNAVAILABLE, "idle")
+        assert await client.get_allocator_status() == (AllocatorState.UNAVAILABLE, "idle")
         for _ in range(2):
             await client.allocate(subnet)
-        assert (await client.allocator_status()).state is AllocatorState.READY
+        assert (await client.get_allocator_status()).state is AllocatorState.READY
         blocked = asyncio.create_task(client.allocate(subnet))
         await until(lambda: router.allocator.view().pending_allocations)
-        assert (await client.allocator_status()).state is AllocatorState.EXHAUSTED
+        assert (await client.get_allocator_status()).state is AllocatorState.EXHAUSTED
         blocked.cancel()
 
 
@@ -132,4 +132,4 @@ async def test_status_page_is_used_without_the_route(status: AllocatorStatus) ->
         )
     with serving({"GET /status": (200, page)}) as api:
         async with AsyncRouterClient(api.address) as client:
-            assert await client.allocator_status() == status
+            assert await client.get_allocator_status() == status

@@ -184,9 +184,9 @@ class AddressKeeper:
             recorded.setdefault(entry.container, set()).add(entry)
         for container in {*assigned_by_container, *(containers or recorded)}:
             entries = [
-                entry
+                merged
                 for assigned in assigned_by_container.get(container, ())
-                if (entry := _merge(assigned, previous.get((container, assigned.network)))) is not None
+                if (merged := _merge(assigned, previous.get((container, assigned.network)))) is not None
             ]
             name = assigned_by_container[container][0].container_name if entries else ""
             if set(entries) != recorded.get(container, set()) or (name and ids.get(name) != container):

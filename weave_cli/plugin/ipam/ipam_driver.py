@@ -255,7 +255,7 @@ class IpamDriver:
         while True:
             await asyncio.sleep(_PEER_RESPONSE_S)
             try:
-                if (await self._router.allocator_status()).state is AllocatorState.EXHAUSTED:
+                if (await self._router.get_allocator_status()).state is AllocatorState.EXHAUSTED:
                     self._keeper.release_spare(ip_range)
             except (RouterError, StoreError) as error:
                 log.debug("cannot find out whether addresses are free: %s", error)
@@ -300,7 +300,7 @@ class IpamDriver:
         where = f" in {request.pool.ip_range}" if request.pool else ""
         summary = f"no address{where} within {self._limit_s:.0f} s"
         try:
-            status = await self._router.allocator_status()
+            status = await self._router.get_allocator_status()
         except RouterError as error:
             return f"{summary}: {error}"
         if status.state is AllocatorState.DISABLED:

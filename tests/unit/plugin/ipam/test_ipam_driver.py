@@ -306,12 +306,12 @@ def test_kept_addresses_are_released_when_no_others_are_free(
         host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]
         host.journal.keep_address(address, 12)
         host.router.ring.clear()
-        host.router.allocator_description = "waiting for IP(s) to become available"  # must be ignored
+        host.router.ipam_status = "waiting for IP(s) to become available"  # must be ignored
         requesting = asyncio.create_task(host.request())
         await until(lambda: host.router.requests.count("GET /ipinfo/status") >= 3)
         assert "10.32.0.7" in host.router.owned, "the router is only slow"
         host.router.allocator_state = AllocatorState.EXHAUSTED
-        host.router.allocator_description = "any text"
+        host.router.ipam_status = "any text"
         await until(lambda: "10.32.0.7" not in host.router.owned)
         host.router.ring.set()
         assert await requesting == "10.32.0.1/12"
@@ -344,7 +344,7 @@ def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.ring.clear()
         host.router.allocator_state = AllocatorState.UNAVAILABLE
-        host.router.allocator_description = "awaiting consensus (quorum: 2, known: 1)"
+        host.router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
         with pytest.raises(RouterError, match=r"awaiting consensus \(quorum: 2, known: 1\)"):
             await host.request()
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
-from tests.fakes.endpoint_links import FakeVethPairs
 from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
+from tests.fakes.veth_pairs import FakeVethPairs
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
