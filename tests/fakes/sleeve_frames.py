@@ -1,4 +1,4 @@
-"""The list of frames in a sleeve packet, written and read as the specification has it."""
+"""A reference encoder and decoder for the list of frames in a sleeve packet."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ class PeerFrame:
 def encode_frames(frames: Iterable[PeerFrame]) -> bytes:
     """The list of frames in a packet."""
     return b"".join(
-        pack_peer_name(one.source)
-        + pack_peer_name(one.destination)
-        + len(one.frame).to_bytes(2, "big")
-        + one.frame
-        for one in frames
+        pack_peer_name(item.source)
+        + pack_peer_name(item.destination)
+        + len(item.frame).to_bytes(2, "big")
+        + item.frame
+        for item in frames
     )
 
 

@@ -1,4 +1,4 @@
-"""Sends VXLAN packets by hand, and tells whether a container gets the frame inside."""
+"""Sends hand-built VXLAN packets, and checks whether a container receives the inner frame."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ def socket_of(user: int, namespace: str, address: str = "0.0.0.0") -> socket.soc
     """A UDP socket that belongs to that user."""
 
     def make() -> socket.socket:
-        ctypes.CDLL(None).setfsuid(user)  # of this thread, which ends
-        made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
-        made.bind((address, 0))
-        return made
+        ctypes.CDLL(None).setfsuid(user)  # affects only this short-lived thread
+        udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        udp.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        udp.bind((address, 0))
+        return udp
 
     return call_in(namespace, make)
 
 
 def is_delivered(sender: socket.socket, target: tuple[str, int], container: str) -> bool:
-    """Closes the sender."""
+    """Whether a frame sent to `target` reaches the container. Closes `sender`."""
     frame = bytes.fromhex(f"ffffffffffff0a0000000099{_ETHERTYPE:x}") + os.urandom(64)
-    ear = call_in(
+    listener = call_in(
         container, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETHERTYPE))
     )
-    with sender, ear:
-        ear.settimeout(0.2)
+    with sender, listener:
+        listener.settimeout(0.2)
         for _ in range(5):
             with contextlib.suppress(TimeoutError, PermissionError):
                 sender.sendto(VXLAN_HEADER + frame, target)
-                if ear.recv(65536) == frame:
+                if listener.recv(65536) == frame:
                     return True
     return False

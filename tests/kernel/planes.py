@@ -1,4 +1,4 @@
-"""Data planes in processes of their own, and a stand-in for the mesh that carries their control messages."""
+"""Data paths in separate processes, and a fake mesh that carries their control messages."""
 
 from __future__ import annotations
 
@@ -7,28 +7,34 @@ import queue
 import subprocess
 import sys
 import threading
+import time
+from collections.abc import Callable, Collection
 from typing import Any
 
-from tests.kernel.namespaces import Host
-from tests.kernel.plane_process import LINGER_S
+from tests.kernel.datapath_process import LINGER_S
+from tests.kernel.namespaces import Host, Underlay
 from weave_cli.base.names import PeerName
+from weave_cli.router.datapath.host_upkeep import UPKEEP_INTERVAL_S
 from weave_cli.router.mesh.routes import find_routes
 
-#: What the router's container has for the network, and nothing else.
+#: Only the network capabilities of the router's container.
 _LEAST_PRIVILEGE = ("setpriv", "--bounding-set=-all,+net_admin,+net_raw")
 
 
 class Plane:
-    """One DataPlane on a host; events wait in order of arrival."""
+    """A data path process on a host. Its events are queued in order of arrival."""
 
-    def __init__(self, host: Host, name: int, *, linger_s: float = LINGER_S) -> None:
+    def __init__(
+        self, host: Host, name: int, *, linger_s: float = LINGER_S, upkeep_s: float = UPKEEP_INTERVAL_S
+    ) -> None:
         self.host = host
         self.name = name
         self._peers: dict[int, Plane] = {}
-        self._passed_over: list[dict[str, Any]] = []
+        self._skipped: list[dict[str, Any]] = []
         self.neighbours: dict[int, Plane] = {}
         self._events: queue.Queue[dict[str, Any]] = queue.Queue()
-        program = [sys.executable, "-m", "tests.kernel.plane_process", f"{name:x}", f"{linger_s}"]
+        program = [sys.executable, "-m", "tests.kernel.datapath_process"]
+        program += [f"{name:x}", str(linger_s), str(upkeep_s)]
         enter = ["ip", "netns", "exec", host.namespace]
         self._process = subprocess.Popen(
             [*enter, *_LEAST_PRIVILEGE, *program],
@@ -39,46 +45,46 @@ class Plane:
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
 
-    def order(self, do: str, **facts: Any) -> None:
-        """Send one order."""
+    def send(self, do: str, **fields: Any) -> None:
+        """Send one command."""
         assert self._process.stdin is not None
-        self._process.stdin.write(json.dumps({"do": do, **facts}) + "\n")
+        self._process.stdin.write(json.dumps({"do": do, **fields}) + "\n")
         self._process.stdin.flush()
 
     def wait_for(self, event: str, timeout_s: float = 40) -> dict[str, Any]:
-        """The next event of that kind; others are passed over."""
+        """The next event of this kind; others are skipped."""
         while True:
-            found = self._events.get(timeout=timeout_s)
-            if found["event"] == event:
-                return found
-            self._passed_over.append(found)
+            result = self._events.get(timeout=timeout_s)
+            if result["event"] == event:
+                return result
+            self._skipped.append(result)
 
     def attributes(self, conn: int) -> dict[str, Any]:
-        self.order("attributes", conn=conn)
+        self.send("attributes", conn=conn)
         return self.wait_for("attributes")
 
     def sleeve_pid(self) -> int | None:
-        """Process id of its sleeve process; None while there is none."""
-        self.order("sleeve")
+        """The PID of the sleeve process; None while there is none."""
+        self.send("sleeve")
         pid = self.wait_for("sleeve")["pid"]
         return None if pid is None else int(pid)
 
     def vxlan_mode(self) -> dict[str, str]:
         """What the kernel carries, by the neighbour's address."""
-        self.order("carriage")
+        self.send("carriage")
         return dict(self.wait_for("carriage")["to"])
 
     def unexpected(self) -> list[dict[str, Any]]:
-        """Failures that were told and not waited for."""
+        """The failure events that were skipped so far."""
         self.attributes(0)
-        return [event for event in self._passed_over if event["event"] in ("failed", "problem")]
+        return [event for event in self._skipped if event["event"] in ("failed", "error")]
 
-    def expect_control_from(self, conn: int, other: Plane) -> None:
-        """Control messages of the connection go to the other plane."""
-        self._peers[conn] = other
+    def expect_control_from(self, conn: int, second: Plane) -> None:
+        """Forward the connection's control messages to `other`."""
+        self._peers[conn] = second
 
     def stop(self) -> None:
-        """End it the orderly way, unless it has ended."""
+        """Stop the process cleanly, if it is still running."""
         assert self._process.stdin is not None and self._process.stdout is not None
         try:
             self._process.stdin.close()
@@ -89,7 +95,7 @@ class Plane:
         self._process.stdout.close()
 
     def kill(self) -> None:
-        """End it as a crash would."""
+        """Kill the process, as in a crash."""
         self._process.kill()
         self.stop()
 
@@ -99,66 +105,66 @@ class Plane:
             event = json.loads(line)
             if event["event"] == "control" and event["conn"] in self._peers:
                 try:
-                    facts = {key: event[key] for key in ("conn", "tag", "payload")}
-                    self._peers[event["conn"]].order("control", **facts)
+                    fields = {key: event[key] for key in ("conn", "tag", "payload")}
+                    self._peers[event["conn"]].send("control", **fields)
                 except (BrokenPipeError, ValueError):
-                    pass  # the other one has ended, as a TCP connection would show
+                    pass  # the other process has exited
             else:
                 self._events.put(event)
 
 
-def join(one: Plane, other: Plane, conn: int, **facts: Any) -> None:
-    """Start a connection of that number at both ends, `one` being the dialler; tell all of the new routes."""
-    one.expect_control_from(conn, other)
-    other.expect_control_from(conn, one)
-    for here, there in ((one, other), (other, one)):
+def join(first: Plane, second: Plane, conn: int, **fields: Any) -> None:
+    """Start connection `conn` at both ends, with `one` as the dialler, and update all routes."""
+    first.expect_control_from(conn, second)
+    second.expect_control_from(conn, first)
+    for here, there in ((first, second), (second, first)):
         here.neighbours[there.name] = there
-        here.order(
+        here.send(
             "start",
             conn=conn,
             uid=conn * 1_000_003,
             peer=there.name,
             nickname=f"host{there.host.number}",
             ip=there.host.address,
-            outbound=here is one,
-            **facts,
+            outbound=here is first,
+            **fields,
         )
-    tell_routes(one)
+    send_routes(first)
 
 
-def part(one: Plane, other: Plane, conn: int) -> None:
-    """End the connection at both ends, `one` first, and tell all of the new routes."""
-    for here, there in ((one, other), (other, one)):
-        here.order("end", conn=conn)
+def disconnect(first: Plane, second: Plane, conn: int) -> None:
+    """End the connection at both ends, `one` first, and update all routes."""
+    for here, there in ((first, second), (second, first)):
+        here.send("end", conn=conn)
         del here.neighbours[there.name]
-    for plane in (one, other):
-        tell_routes(plane)
+    for datapath in (first, second):
+        send_routes(datapath)
 
 
-def tell_routes(start: Plane) -> None:
-    """Tell every plane that can be reached from this one of the routes of them all, as the mesh does."""
+def send_routes(start: Plane) -> None:
+    """Send the current routes to every data path that is reachable from `start`, as the mesh does."""
     known = _reachable(start)
 
     def linked(name: PeerName) -> frozenset[PeerName]:
         return frozenset(map(PeerName, known[name].neighbours))
 
-    for name, plane in known.items():
+    for name, datapath in known.items():
         us = PeerName(name)
         broadcast = {}
         for source in map(PeerName, known):
-            found, hops = find_routes(
+            result, hops = find_routes(
                 source, lambda name, among: among & linked(name), map(PeerName, known), stop=us
             )
-            broadcast[f"{source:x}"] = sorted(linked(us) - hops.keys()) if found else []
-        unicast = {f"{name:x}": hop for name, hop in unicast_table(plane).items()}
-        plane.order("routes", unicast=unicast, broadcast=broadcast)
+            broadcast[f"{source:x}"] = sorted(linked(us) - hops.keys()) if result else []
+        unicast = {f"{name:x}": hop for name, hop in unicast_table(datapath).items()}
+        datapath.send("routes", unicast=unicast, broadcast=broadcast)
 
 
-def unicast_table(plane: Plane) -> dict[PeerName, PeerName]:
-    """The plane's next hops, its own name included, as the mesh computes them."""
-    known = _reachable(plane)
+def unicast_table(datapath: Plane) -> dict[PeerName, PeerName]:
+    """The next hops, including the peer's own name, as the mesh computes them."""
+    known = _reachable(datapath)
     _, hops = find_routes(
-        PeerName(plane.name),
+        PeerName(datapath.name),
         lambda name, among: among.intersection(known[name].neighbours),
         map(PeerName, known),
     )
@@ -167,10 +173,68 @@ def unicast_table(plane: Plane) -> dict[PeerName, PeerName]:
 
 def _reachable(start: Plane) -> dict[int, Plane]:
     known = {start.name: start}
-    waiting = [start]
-    while waiting:
-        for name, plane in waiting.pop().neighbours.items():
+    pending = [start]
+    while pending:
+        for name, datapath in pending.pop().neighbours.items():
             if name not in known:
-                known[name] = plane
-                waiting.append(plane)
+                known[name] = datapath
+                pending.append(datapath)
     return known
+
+
+def wait_for_overlay(datapath: Plane, name: str, *, conn: int = 1, within_s: float = 40) -> dict[str, Any]:
+    """Wait until the connection uses this overlay, and return its attributes."""
+    deadline = time.monotonic() + within_s
+    while (attributes := datapath.attributes(conn)).get("name") != name:
+        assert time.monotonic() < deadline, attributes
+        time.sleep(0.1)
+    return attributes
+
+
+class Mesh:
+    """Hosts numbered from 1 and connected as in `links`.
+
+    `old` hosts offer only sleeve, like Go routers. On `blocked` hosts the VXLAN port is closed.
+    """
+
+    def __init__(
+        self,
+        underlay: Underlay,
+        launch: Callable[[Host], Plane],
+        links: Collection[tuple[int, int]],
+        *,
+        old: Collection[int] = (),
+        blocked: Collection[int] = (),
+    ) -> None:
+        count = max(number for link in links for number in link)
+        self.hosts = [underlay.host() for _ in range(count)]
+        for number in blocked:
+            self.hosts[number - 1].block_udp(6784)
+        self.planes = [launch(host) for host in self.hosts]
+        self._links = dict(enumerate(links, start=1))
+        for conn, (one, other) in self._links.items():
+            overlays = ["sleeve"] if {one, other} & set(old) else ["vxlan", "sleeve"]
+            join(self.planes[one - 1], self.planes[other - 1], conn, overlays=overlays)
+        for conn, pair in self._links.items():
+            is_by_sleeve = set(pair) & {*old, *blocked}
+            for number in pair:
+                datapath = self.planes[number - 1]
+                wait_for_overlay(datapath, "sleeve" if is_by_sleeve else "vxlan", conn=conn)
+        for datapath in self.planes:
+            self._wait_until_settled(datapath, {*old, *blocked})
+        self.containers = [host.container() for host in self.hosts]
+
+    def _wait_until_settled(self, datapath: Plane, without_vxlan: Collection[int]) -> None:
+        """Wait until the VXLAN modes are final: relays get only unicast frames from the kernel."""
+        hops = unicast_table(datapath)
+        wanted = {}
+        for other in datapath.neighbours.values():
+            is_relay = any(hop == other.name for name, hop in hops.items() if name != hop)
+            is_carried = not {datapath.host.number, other.host.number} & {*without_vxlan}
+            wanted[other.host.address] = (
+                ("unicast" if is_relay else "everything") if is_carried else "nothing"
+            )
+        deadline = time.monotonic() + 20
+        while (modes := datapath.vxlan_mode()) != wanted:
+            assert time.monotonic() < deadline, (modes, wanted)
+            time.sleep(0.05)

@@ -1,7 +1,7 @@
-"""Real sleeve processes on hosts in namespaces, and a driver that plays the router for each of them.
+"""Real sleeve processes in namespaces, and a driver that acts as the router of each.
 
-The driver runs in one thread: it carries control messages from one SleeveConnection to the other as TCP
-would, feeds the processes, and computes routes over the links that are established.
+The driver runs in one thread. It carries control messages between the SleeveConnections as TCP would,
+exchanges messages with the processes, and computes routes over the established links.
 """
 
 from __future__ import annotations
@@ -13,8 +13,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.kernel.namespaces import Host, call_in
@@ -22,11 +21,10 @@ from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.host.devices.tap import open_tap
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
 from weave_cli.router.datapath.forwarder.messages import (
-    LARGEST_MESSAGE,
+    MAX_MESSAGE_LEN,
     BroadcastWanted,
-    ForgetNeighbour,
     PathMtuFound,
-    SendRefused,
+    SendFailed,
     SendSpecial,
     SetBroadcast,
     SetNeighbour,
@@ -46,14 +44,14 @@ from weave_cli.router.datapath.sleeve.connection import LinkChanged, SleeveConne
 from weave_cli.router.mesh.routes import find_routes
 
 PORT = 6783
-#: As for other programs of the router's container; the process needs even less.
+#: The capabilities of the router's container; the process needs even fewer.
 _NO_PRIVILEGE = ("setpriv", "--bounding-set=-all,+net_admin,+net_raw")
 
 
 def _udp(address: str = "0.0.0.0") -> socket.socket:
-    made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    made.bind((address, PORT))
-    return made
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    udp.bind((address, PORT))
+    return udp
 
 
 @dataclass(slots=True)
@@ -79,17 +77,17 @@ class SleeveHost:
     process: subprocess.Popen[bytes]
     control: socket.socket
     ends: dict[int, _End] = field(default_factory=dict)
-    told: list[ToRouter] = field(default_factory=list)
+    messages: list[ToRouter] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
 
-    def say(self, message: ToProcess) -> None:
-        """Give the process a message."""
+    def send(self, message: ToProcess) -> None:
+        """Send a message to the process."""
         self.control.send(encode_message(message))
 
-    def say_neighbour(self, end: _End) -> None:
-        """Tell the process what is known about that connection now."""
+    def send_neighbour(self, end: _End) -> None:
+        """Send the connection's current settings to the process."""
         link = end.sleeve.link
-        self.say(
+        self.send(
             SetNeighbour(
                 conn_id=end.conn_id,
                 name=end.other.name,
@@ -105,7 +103,7 @@ class SleeveHost:
         )
 
     def link_mtu(self, other: SleeveHost) -> int:
-        """What containers may send to that neighbour unfragmented."""
+        """The largest IP packet that reaches this neighbour unfragmented."""
         return next(end.sleeve.link.mtu for end in self.ends.values() if end.other is other)
 
 
@@ -121,7 +119,7 @@ class SleeveMesh:
         self._thread = threading.Thread(target=self._run)
 
     def launch(self, host: Host, *, mtu: int = 1500) -> SleeveHost:
-        """Make bridge and TAP device, start the process. Call all launches before `start`."""
+        """Create the bridge and TAP device, and start the process. Launch all hosts before `start`."""
         name = PeerName(0x7A0000000000 + host.number)
         host.run(f"ip link add weave mtu {mtu} type bridge")
         host.run("ip link set weave up")
@@ -150,7 +148,7 @@ class SleeveMesh:
         return self.hosts[-1]
 
     def start(self) -> None:
-        """Begin to play the routers."""
+        """Start the driver thread."""
         self._thread.start()
 
     def join(
@@ -161,7 +159,7 @@ class SleeveMesh:
         session_key: bytes | None = None,
         completes_checksums: bool = True,
     ) -> int:
-        """Begin a connection that `one` dialled; its number."""
+        """Start a connection that `one` dialled, and return its ID."""
         with self._lock:
             conn_id = self._next_conn
             self._next_conn += 1
@@ -190,26 +188,12 @@ class SleeveMesh:
             self._settle()
             return conn_id
 
-    def part(self, conn_id: int) -> None:
-        """End a connection."""
-        with self._lock:
-            for host in self.hosts:
-                if host.ends.pop(conn_id, None) is not None:
-                    host.say(ForgetNeighbour(conn_id=conn_id))
-            self._route()
-
     def serve_by_vxlan(self, one: SleeveHost, other: SleeveHost) -> None:
         """Tell `one` that the kernel carries frames to `other`."""
         with self._lock:
             end = next(end for end in one.ends.values() if end.other is other)
             end.vxlan_mode = VxlanMode.EVERYTHING
-            one.say_neighbour(end)
-
-    @contextmanager
-    def paused(self) -> Iterator[None]:
-        """Nothing is read from the processes meanwhile."""
-        with self._lock:
-            yield
+            one.send_neighbour(end)
 
     def wait_until(self, is_true: Callable[[], bool], timeout_s: float = 20) -> None:
         """Wait for a condition that the thread makes true."""
@@ -222,7 +206,7 @@ class SleeveMesh:
             time.sleep(0.02)
 
     def wait_established(self) -> None:
-        """All connections carry frames, their path MTU is known, and all routes are told."""
+        """Wait until all connections are established and have measured their path MTU."""
         self.wait_until(
             lambda: all(
                 end.is_established and end.sleeve.link.fragments_pass and not end.sleeve._search.is_searching
@@ -232,7 +216,7 @@ class SleeveMesh:
         )
 
     def forget(self, host: SleeveHost) -> None:
-        """The process of that host has ended, as the test wanted."""
+        """Remove a host whose process has exited as the test intended."""
         with self._lock:
             self.hosts.remove(host)
             self._gone.append(host)
@@ -240,7 +224,7 @@ class SleeveMesh:
         host.process.stderr.close()
 
     def stop(self) -> list[str]:
-        """Let go of all processes, which must end by themselves and well; what they logged."""
+        """Close the control sockets, check that all processes exit cleanly, and return their logs."""
         self._stopping = True
         if self._thread.ident is not None:
             self._thread.join()
@@ -265,7 +249,7 @@ class SleeveMesh:
             ready = poll.poll(20)
             with self._lock:
                 for fd, _ in ready:
-                    self._hear(by_fd[fd])
+                    self._receive(by_fd[fd])
                 now = time.monotonic()
                 for host in self.hosts:
                     for end in list(host.ends.values()):
@@ -274,17 +258,17 @@ class SleeveMesh:
                             end.sleeve.on_wake(now)
                 self._settle()
 
-    def _hear(self, host: SleeveHost) -> None:
+    def _receive(self, host: SleeveHost) -> None:
         now = time.monotonic()
         while True:
             try:
-                packet = host.control.recv(LARGEST_MESSAGE, socket.MSG_DONTWAIT)
+                packet = host.control.recv(MAX_MESSAGE_LEN, socket.MSG_DONTWAIT)
             except BlockingIOError:
                 return
             if not packet:
                 return
             message = decode_message(packet)
-            host.told.append(message)  # type: ignore[arg-type]
+            host.messages.append(message)  # type: ignore[arg-type]
             match message:
                 case SpecialReceived(conn_id=conn_id, address=address, frame=frame):
                     if conn_id in host.ends:
@@ -292,11 +276,11 @@ class SleeveMesh:
                 case PathMtuFound(conn_id=conn_id, path_mtu=path_mtu):
                     if conn_id in host.ends:
                         host.ends[conn_id].sleeve.on_path_mtu(path_mtu, now)
-                case SendRefused(conn_id=conn_id, reason=reason):
+                case SendFailed(conn_id=conn_id, reason=reason):
                     if conn_id in host.ends:
-                        host.ends[conn_id].sleeve.on_refusal(reason)
+                        host.ends[conn_id].sleeve.on_send_error(reason)
                 case BroadcastWanted(source=source):
-                    host.say(SetBroadcast(source=source, next_hops=self._broadcast(host, source)))
+                    host.send(SetBroadcast(source=source, next_hops=self._broadcast(host, source)))
 
     def _settle(self) -> None:
         busy = True
@@ -306,14 +290,14 @@ class SleeveMesh:
                 for end in list(host.ends.values()):
                     while (event := end.sleeve.next_event()) is not None:
                         busy = True
-                        self._do(host, end, event)
+                        self._handle_event(host, end, event)
 
-    def _do(self, host: SleeveHost, end: _End, event: object) -> None:
+    def _handle_event(self, host: SleeveHost, end: _End, event: object) -> None:
         match event:
             case LinkChanged():
-                host.say_neighbour(end)
+                host.send_neighbour(end)
             case SpecialReady(frame=frame, dont_fragment=dont_fragment):
-                host.say(SendSpecial(conn_id=end.conn_id, frame=frame, dont_fragment=dont_fragment))
+                host.send(SendSpecial(conn_id=end.conn_id, frame=frame, dont_fragment=dont_fragment))
             case ControlReady(sub_tag=sub_tag, body=body):
                 there = end.other.ends.get(end.conn_id)
                 if there is not None:
@@ -339,11 +323,11 @@ class SleeveMesh:
         return find_routes(start, lambda name, among: among & self._neighbours(name), known, stop)
 
     def _broadcast(self, host: SleeveHost, source: PeerName) -> tuple[PeerName, ...]:
-        found, hops = self._find_routes(source, stop=host.name)
-        return tuple(sorted(self._neighbours(host.name) - hops.keys())) if found else ()
+        is_reachable, hops = self._find_routes(source, stop=host.name)
+        return tuple(sorted(self._neighbours(host.name) - hops.keys())) if is_reachable else ()
 
     def _route(self) -> None:
         for host in self.hosts:
             _, hops = self._find_routes(host.name)
             unicast = {name: hop for name, hop in hops.items() if name != host.name}
-            host.say(SetRoutes(unicast=unicast, broadcast=self._broadcast(host, host.name)))
+            host.send(SetRoutes(unicast=unicast, broadcast=self._broadcast(host, host.name)))

@@ -1,4 +1,4 @@
-"""With a password, users cannot pass for a trusted host by forging an IPv6 source address."""
+"""With a password, local users cannot impersonate a trusted host by forging an IPv6 source address."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import pytest
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.namespaces import Underlay, call_in
+from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
 from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user, send_as_user
 from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.iptables import LEGACY, NFT, ensure_rules_without_router, for_ipv6, make_rules
@@ -24,16 +24,16 @@ _ETHERTYPE = 0x88B5
 
 
 def test_users_cannot_forge_a_trusted_source(router: Callable[[], Router]) -> None:
-    one, friend, member = router(), router(), router()
-    own6, friend6, _ = (here.host.add_ipv6() for here in (one, friend, member))
-    own4, friend4 = one.host.address, friend.host.address
-    one.start(password_option(one, PASSWORD), f"--trusted-subnets={own6}/64,{friend6}/64,{friend4}/32")
-    friend.start(password_option(friend, PASSWORD), f"--trusted-subnets={own6}/64", own6)
+    one, trusted_peer, member = router(), router(), router()
+    own6, trusted6, _ = (here.host.add_ipv6() for here in (one, trusted_peer, member))
+    own4, trusted4 = one.host.address, trusted_peer.host.address
+    one.start(password_option(one, PASSWORD), f"--trusted-subnets={own6}/64,{trusted6}/64,{trusted4}/32")
+    trusted_peer.start(password_option(trusted_peer, PASSWORD), f"--trusted-subnets={own6}/64", own6)
     member.start(password_option(member, PASSWORD))
-    eventually(lambda: " unencrypted " in connections(one), lambda: logs_of(one, friend))
+    eventually(lambda: " unencrypted " in connections(one), lambda: logs_of(one, trusted_peer))
     victim = Namespace.named(one.host.container())
-    local, trusted, untrusted = (Namespace.named(here.host.namespace) for here in (one, friend, member))
-    us, peer = (PeerName(0x7A0000000000 + here.host.number) for here in (one, friend))
+    local, trusted, untrusted = (Namespace.named(here.host.namespace) for here in (one, trusted_peer, member))
+    us, peer = (PeerName(0x7A0000000000 + here.host.number) for here in (one, trusted_peer))
 
     def by_vxlan(host: Namespace, destination: str, source: str | None) -> bool:
         return probe_vxlan_as_user(host, victim, destination, source=source)
@@ -51,16 +51,16 @@ def test_users_cannot_forge_a_trusted_source(router: Callable[[], Router]) -> No
 
     attempts = {
         "own address": (local, own6, None),
-        "forged": (local, own6, friend6),
-        "forged to loopback": (local, "::1", friend6),
-        "forged to all nodes": (local, "ff02::1%eth0", friend6),
-        "forged and mapped": (local, f"::ffff:{own4}", f"::ffff:{friend4}"),
-        "forged in IPv4": (local, own4, friend4),
-        "forged on another member": (untrusted, own6, friend6),
+        "forged": (local, own6, trusted6),
+        "forged to loopback": (local, "::1", trusted6),
+        "forged to all nodes": (local, "ff02::1%eth0", trusted6),
+        "forged and mapped": (local, f"::ffff:{own4}", f"::ffff:{trusted4}"),
+        "forged in IPv4": (local, own4, trusted4),
+        "forged on another member": (untrusted, own6, trusted6),
     }
     leaks = []
     for probe in (by_vxlan, by_sleeve):
-        eventually(lambda: probe(trusted, own6, None), lambda: logs_of(one, friend))  # noqa: B023
+        eventually(lambda: probe(trusted, own6, None), lambda: logs_of(one, trusted_peer))  # noqa: B023
         leaks += [f"{name} {probe.__name__}" for name, attempt in attempts.items() if probe(*attempt)]
     assert leaks == []
 

@@ -1,4 +1,4 @@
-"""Isolated networks between whole routers: what is of one stays in it, whatever containers forge."""
+"""Isolated networks between real routers: frames stay in their network, even if containers forge them."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ import pytest
 
 from tests.kernel.chains import chain
 from tests.kernel.namespaces import Underlay, call_in, udp_socket
+from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.networks import Network, derive_isolated_network
-from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager, OnChange
 from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER, mark_frame, mark_of
 
 RED, BLUE = derive_isolated_network("red"), derive_isolated_network("blue")
@@ -32,11 +32,11 @@ Routers = Callable[..., Router]
 
 @pytest.fixture(params=["vxlan", "sleeve"])
 def pair(request: pytest.FixtureRequest, router: Routers) -> tuple[Router, Router]:
-    """Two routers whose frames go by that overlay."""
+    """Two routers connected by the overlay of the parameter."""
     one, two = router(), router()
     for here, peers in ((one, []), (two, [one.host.address])):
-        sealed = [password_option(here, PASSWORD), "--no-fastdp"] if request.param == "sleeve" else []
-        here.start(*sealed, *peers)
+        options = [password_option(here, PASSWORD), "--no-fastdp"] if request.param == "sleeve" else []
+        here.start(*options, *peers)
     for here in (one, two):
         wait_for_overlay(here, request.param)
     return one, two
@@ -50,14 +50,14 @@ def wait_for_overlay(router: Router, overlay: str) -> None:
 
 
 def ensure(router: Router, key: str) -> str:
-    """The bridge of the isolated network."""
+    """Create the isolated network and return the name of its bridge."""
     status, bridge = router.ask("PUT", f"/realm/{key}")
     assert status == 200, bridge
     return bridge
 
 
 def reaches(one: str, other: str, address: str, *, tries: int = 20) -> bool:
-    """Does a datagram from one container get to another?"""
+    """Whether a datagram from one container reaches the other."""
     data = os.urandom(16)
     with udp_socket(one) as sender, udp_socket(other, port=5000) as receiver:
         receiver.settimeout(0.3)
@@ -70,22 +70,22 @@ def reaches(one: str, other: str, address: str, *, tries: int = 20) -> bool:
 
 
 @contextlib.contextmanager
-def ear(namespace: str) -> Iterator[socket.socket]:
-    """Hears every frame that comes to the container."""
-    opened = call_in(
+def capture(namespace: str) -> Iterator[socket.socket]:
+    """A packet socket that receives every frame of the container."""
+    listener = call_in(
         namespace, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(_ALL_PROTOCOLS))
     )
-    with opened:
-        opened.settimeout(0.5)
-        yield opened
+    with listener:
+        yield listener
 
 
-def hears(opened: socket.socket, *data: bytes) -> bool:
-    """Does a frame come with any of these?"""
+def receives(listener: socket.socket, *data: bytes, quiet_s: float = 0.5) -> bool:
+    """Whether a frame with any of these payloads arrives before the socket is quiet for `quiet_s`."""
+    listener.settimeout(quiet_s)
     with contextlib.suppress(TimeoutError):
         while True:
-            frame = opened.recv(65536)
-            if any(one in frame for one in data):
+            frame = listener.recv(65536)
+            if any(payload in frame for payload in data):
                 return True
     return False
 
@@ -97,11 +97,11 @@ def mac_of(namespace: str, underlay: Underlay) -> bytes:
 
 
 def address_of(namespace: str, underlay: Underlay) -> bytes:
-    shown = underlay.run_in(namespace, "ip -o -4 address show eth0").split()[3]
-    return socket.inet_aton(shown.split("/")[0])
+    cidr = underlay.run_in(namespace, "ip -o -4 address show eth0").split()[3]
+    return socket.inet_aton(cidr.split("/")[0])
 
 
-def test_an_isolated_network_is_one_network_and_no_other_reaches_it(pair: tuple[Router, Router]) -> None:
+def test_isolated_network_spans_hosts_and_is_unreachable_from_others(pair: tuple[Router, Router]) -> None:
     one, two = pair
     red, far_red = (here.host.container(ensure(here, "red")) for here in pair)
     far_blue = two.host.container(ensure(two, "blue"))
@@ -119,33 +119,36 @@ def test_forged_frames_stay_in_the_network_that_they_came_from(
     pair: tuple[Router, Router], underlay: Underlay
 ) -> None:
     one, two = pair
-    # The container that forges is in the shared network, then in an isolated network.
-    for villain in (one.host.container(), one.host.container(ensure(one, "red"))):
-        friend = two.host.container(*([ensure(two, "red")] if villain.endswith("2") else []))
+    # The forging container is first in the shared network, then in an isolated one.
+    for forger in (one.host.container(), one.host.container(ensure(one, "red"))):
+        friend = two.host.container(*([ensure(two, "red")] if forger.endswith("2") else []))
         victims = [
             two.host.container(ensure(two, "blue")),
             one.host.container(ensure(one, "blue")),
-            *([two.host.container()] if villain.endswith("2") else []),
+            *([two.host.container()] if forger.endswith("2") else []),
         ]
         number = int(friend.rpartition("c")[2])
-        assert reaches(villain, friend, f"10.32.{two.host.number}.{number}"), logs_of(one, two)
+        assert reaches(forger, friend, f"10.32.{two.host.number}.{number}"), logs_of(one, two)
         with contextlib.ExitStack() as stack:
-            ears = [stack.enter_context(ear(victim)) for victim in victims]
-            friends_ear = stack.enter_context(ear(friend))
-            mouth = stack.enter_context(ear(villain))
-            mouth.bind(("eth0", 0))
+            captures = [stack.enter_context(capture(victim)) for victim in victims]
+            friend_capture = stack.enter_context(capture(friend))
+            sender = stack.enter_context(capture(forger))
+            sender.bind(("eth0", 0))
             for victim in victims:
-                mac, place = mac_of(victim, underlay), address_of(victim, underlay)
+                mac, ip = mac_of(victim, underlay), address_of(victim, underlay)
                 tagged, plain = os.urandom(32), os.urandom(32)
-                for frame in (*forgeries(mac, tagged), *real_protocols(mac, place, plain)):
-                    mouth.send(frame)
-                for opened in ears:
-                    assert not hears(opened, tagged, plain), logs_of(one, two)
-            assert hears(friends_ear, tagged) and hears(friends_ear, plain)  # they did leave the container
+                for frame in (*forgeries(mac, tagged), *real_protocols(mac, ip, plain)):
+                    sender.send(frame)
+                # The other sockets queue their frames during the wait on the first one.
+                for listener in captures:
+                    quiet_s = 0.5 if listener is captures[0] else 0.01
+                    assert not receives(listener, tagged, plain, quiet_s=quiet_s), logs_of(one, two)
+            # The frames did leave the container.
+            assert receives(friend_capture, tagged) and receives(friend_capture, plain)
 
 
 def forgeries(victim: bytes, data: bytes) -> Iterator[bytes]:
-    """Frames to the victim or to everybody, from others' addresses, tagged and marked in all ways we know."""
+    """Unicast and broadcast frames with forged sources, and every kind of tag and mark."""
     for destination in (victim, _ALL):
         for source in (victim, bytes.fromhex("0a0000000099")):
             plain = destination + source + b"\x90\x00" + data
@@ -159,25 +162,25 @@ def forgeries(victim: bytes, data: bytes) -> Iterator[bytes]:
 
 
 def real_protocols(victim: bytes, address: bytes, data: bytes) -> Iterator[bytes]:
-    """What kernels understand: the victim is spoken to, and somebody says that he is the victim."""
-    villain = bytes.fromhex("0a0000000098")
+    """ARP, IPv4 and IPv6 packets that address the victim or impersonate it."""
+    forger = bytes.fromhex("0a0000000098")
     link_local = bytes.fromhex("fe80000000000000") + bytes(
         (victim[0] ^ 2, *victim[1:3], 0xFF, 0xFE, *victim[3:])
     )
-    for source in (victim, villain):
+    for source in (victim, forger):
         for destination in (victim, _ALL):
-            for kind in (1, 2):  # question and answer
+            for kind in (1, 2):  # ARP request and reply
                 yield (
                     destination + source + b"\x08\x06\0\x01\x08\0\6\4\0" + bytes((kind,))
                     + source + address + victim + address + data
                 )  # fmt: skip
-        for destination, place in (
+        for destination, ip in (
             (victim, address),
             (_ALL, b"\xff" * 4),
             (bytes.fromhex("01005e000001"), bytes((224, 0, 0, 1))),
         ):
-            yield destination + source + b"\x08\x00" + _ipv4_datagram(address, place, data)
-        for destination, place in (
+            yield destination + source + b"\x08\x00" + _ipv4_datagram(address, ip, data)
+        for destination, ip in (
             (victim, link_local),
             (bytes.fromhex("333300000001"), bytes.fromhex("ff02") + bytes(13) + b"\x01"),
         ):
@@ -190,7 +193,7 @@ def real_protocols(victim: bytes, address: bytes, data: bytes) -> Iterator[bytes
                 + length
                 + b"\x11\x40"
                 + link_local
-                + place
+                + ip
                 + datagram
             )
 
@@ -204,9 +207,7 @@ def _ipv4_datagram(source: bytes, destination: bytes, data: bytes) -> bytes:
     return head + struct.pack(">HHHH", 5000, 5000, 8 + len(data), 0) + data
 
 
-def test_a_host_on_the_way_that_lacks_the_isolated_network_passes_it_on(
-    underlay: Underlay, tmp_path: Path
-) -> None:
+def test_host_without_the_isolated_network_relays_it(underlay: Underlay, tmp_path: Path) -> None:
     line = [Router(host, tmp_path / f"host{host.number}") for host in chain(underlay, 3)]
     try:
         for number, one in enumerate(line):
@@ -217,16 +218,16 @@ def test_a_host_on_the_way_that_lacks_the_isolated_network_passes_it_on(
         one, _, three = line
         near, far = (here.host.container(ensure(here, "red")) for here in (one, three))
         between = line[1].host.container()
-        with ear(between) as opened:
+        with capture(between) as listener:
             assert reaches(near, far, f"10.32.{three.host.number}.1", tries=60), logs_of(*line)
             assert reaches(far, near, f"10.32.{one.host.number}.1"), logs_of(*line)
-            assert not hears(opened, b"\x88\xb6")
+            assert not receives(listener, b"\x88\xb6")
     finally:
         for one in line:
             one.kill()
 
 
-def test_isolated_networks_outlive_their_router_and_go_when_nobody_uses_them(router: Routers) -> None:
+def test_isolated_networks_survive_a_router_restart_and_are_removable_when_unused(router: Routers) -> None:
     one, two = router(), router()
     one.start()
     two.start(one.host.address)
@@ -249,7 +250,7 @@ def test_isolated_networks_outlive_their_router_and_go_when_nobody_uses_them(rou
     assert one.ask("PUT", "/realm/two%20words")[0] == 400
 
 
-def test_the_host_has_no_part_in_an_isolated_network(router: Routers, underlay: Underlay) -> None:
+def test_host_is_unreachable_from_an_isolated_network(router: Routers, underlay: Underlay) -> None:
     one = router()
     one.start()
     container = one.host.container(ensure(one, "red"))
@@ -266,7 +267,7 @@ def test_the_host_has_no_part_in_an_isolated_network(router: Routers, underlay: 
             server.recv(100)
 
 
-def test_a_network_with_the_number_of_another_is_refused(router: Routers) -> None:
+def test_network_with_the_vni_of_another_is_rejected(router: Routers) -> None:
     one = router()
     one.start()
     ensure(one, "red")
@@ -276,46 +277,58 @@ def test_a_network_with_the_number_of_another_is_refused(router: Routers) -> Non
     assert (status, "same number" in text) == (400, True)
 
 
-def test_an_isolated_network_goes_when_no_container_was_in_it_for_long(underlay: Underlay) -> None:
+def test_idle_isolated_network_is_removed(underlay: Underlay) -> None:
     host = underlay.host()
 
-    async def live() -> None:
-        manager = IsolatedNetworkManager(PeerName(1), 6784, lambda: 1450, _follow, idle_s=0.0)
+    async def scenario() -> None:
+        manager = make_manager(_ignore_change, idle_s=0.0)
         await manager.open()
         await manager.ensure(RED.key)
         host.container(bridge=RED.bridge)
-        await manager.look_after()
+        await manager.repair()
         assert manager.isolated_networks == {RED}
         host.run("ip link del vethwl1")
-        await manager.look_after()
+        await manager.repair()
         assert not manager.isolated_networks
 
-    call_in(host.namespace, lambda: asyncio.run(live()))
+    call_in(host.namespace, lambda: asyncio.run(scenario()))
     assert "weave" not in host.run("ip -br link")
 
 
-def test_a_network_is_not_removed_while_the_next_router_takes_it_over(underlay: Underlay) -> None:
+def test_network_is_not_removed_while_the_next_router_adopts_it(underlay: Underlay) -> None:
     host = underlay.host()
 
-    async def live() -> None:
-        before = IsolatedNetworkManager(PeerName(1), 6784, lambda: 1450, _follow)
+    async def scenario() -> None:
+        before = make_manager(_ignore_change)
         await before.open()
         await before.ensure(RED.key)
         removals: list[asyncio.Task[bool]] = []
 
-        async def follow(networks: frozenset[Network]) -> None:
+        async def on_change(networks: frozenset[Network]) -> None:
             if not removals:
                 removals.append(asyncio.create_task(manager.drop(RED.key)))
                 await asyncio.sleep(0.3)
-            assert all(is_link_present(one.bridge) for one in networks)
+            assert all(is_link_present(network.bridge) for network in networks)
 
-        manager = IsolatedNetworkManager(PeerName(1), 6784, lambda: 1450, follow)
+        manager = make_manager(on_change)
         await manager.open()
         assert await removals[0]
         assert not manager.isolated_networks
 
-    call_in(host.namespace, lambda: asyncio.run(live()))
+    call_in(host.namespace, lambda: asyncio.run(scenario()))
 
 
-async def _follow(_isolated_networks: frozenset[Network]) -> None:
-    """Nobody carries frames here."""
+def make_manager(on_change: OnChange, idle_s: float = 60.0) -> IsolatedNetworkManager:
+    return IsolatedNetworkManager(
+        PeerName(1),
+        6784,
+        lambda: 1450,
+        on_change,
+        tunnel=None,
+        has_vxlan6=lambda: False,
+        source=None,
+        idle_s=idle_s,
+    )
+
+
+async def _ignore_change(_isolated_networks: frozenset[Network]) -> None: ...

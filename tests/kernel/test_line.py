@@ -1,4 +1,4 @@
-"""Four routers in a line, each of which reaches its neighbours only: everything goes end to end.
+"""Four routers in a line, each of which reaches only its neighbours.
 
 1 --- 2 --- 3 --- 4
 """
@@ -37,7 +37,7 @@ def line(request: pytest.FixtureRequest, underlay: Underlay, tmp_path: Path) -> 
 
 
 def wait_for_all(peers: list[OurPeer]) -> None:
-    """Wait until everybody knows everybody, and all links are established."""
+    """Wait until every peer knows all others, and all links are established."""
     names = {peer.name for peer in peers}
 
     def is_complete() -> bool:
@@ -48,12 +48,18 @@ def wait_for_all(peers: list[OurPeer]) -> None:
     eventually(is_complete, lambda: logs_of(*peers), 60)
 
 
-def via(peer: Peer) -> dict[str, str]:
+def next_hops(peer: Peer) -> dict[str, str]:
     """Destination and next hop of frames."""
     return {route["Dest"]: route["Via"] for route in peer.report()["Router"]["UnicastRoutes"]}
 
 
-def test_names_addresses_and_routes_go_end_to_end(line: list[OurPeer]) -> None:
+def test_frames_names_and_addresses_go_end_to_end(line: list[OurPeer]) -> None:
+    """One test, because starting four routers takes most of its time."""
+    check_frames(line)
+    check_routes_names_and_addresses(line)
+
+
+def check_routes_names_and_addresses(line: list[OurPeer]) -> None:
     one, two, three, four = line
     assert [peer.established_with() for peer in line] == [
         {two.name},
@@ -61,9 +67,12 @@ def test_names_addresses_and_routes_go_end_to_end(line: list[OurPeer]) -> None:
         {two.name, four.name},
         {three.name},
     ]
-    nobody = "00:00:00:00:00:00"
+    no_hop = "00:00:00:00:00:00"
     eventually(
-        lambda: via(one) == {one.name: nobody, two.name: two.name, three.name: two.name, four.name: two.name},
+        lambda: (
+            next_hops(one)
+            == {one.name: no_hop, two.name: two.name, three.name: two.name, four.name: two.name}
+        ),
         lambda: logs_of(*line),
     )
     four.add_name(_WEB, "c4", "10.32.0.9")
@@ -72,12 +81,12 @@ def test_names_addresses_and_routes_go_end_to_end(line: list[OurPeer]) -> None:
     wait_for_name(four, _WEB, {"10.32.0.8", "10.32.0.9"}, *line)
     four.remove_name(_WEB, "c4", "10.32.0.9")
     wait_for_name(one, _WEB, {"10.32.0.8"}, *line)
-    # More than the ends' own shares: they ask each other, and everybody between.
-    given = [peer.allocate(f"c{count}") for count in range(25) for peer in (one, four)]
-    assert len(set(given)) == len(given)
+    # More than the two ends own, so they must request space from each other and from the hosts between.
+    allocated = [peer.allocate(f"extra{count}") for count in range(25) for peer in (one, four)]
+    assert len(set(allocated)) == len(allocated)
 
 
-def test_the_end_is_forgotten_with_the_host_before_it_and_comes_back(line: list[OurPeer]) -> None:
+def test_last_peer_is_forgotten_while_its_relay_is_down_and_comes_back(line: list[OurPeer]) -> None:
     one, two, three, four = line
     four.add_name(_WEB, "c4", "10.32.0.9")
     wait_for_name(one, _WEB, {"10.32.0.9"}, *line)
@@ -92,7 +101,8 @@ def test_the_end_is_forgotten_with_the_host_before_it_and_comes_back(line: list[
     assert one.allocate("new") != kept
 
 
-def test_frames_go_end_to_end_and_broadcasts_arrive_once(line: list[OurPeer]) -> None:
+def check_frames(line: list[OurPeer]) -> None:
+    """Unicast frames reach every container, and broadcasts arrive exactly once."""
     containers = [Container(peer, f"c{number}") for number, peer in enumerate(line, 1)]
     first, last = containers[0], containers[-1]
     for one in containers:
@@ -105,9 +115,9 @@ def test_frames_go_end_to_end_and_broadcasts_arrive_once(line: list[OurPeer]) ->
         for index, inbox in enumerate(inboxes):
             inbox.sendto(b"all %d" % index, ("10.32.0.63", 5555))
         for inbox in inboxes:
-            # Their own they get from their own kernel.
-            heard = sorted(inbox.recv(100) for _ in inboxes)
-            assert heard == [b"all %d" % number for number in range(len(inboxes))]
+            # Each container gets its own broadcast from its own kernel.
+            received = sorted(inbox.recv(100) for _ in inboxes)
+            assert received == [b"all %d" % number for number in range(len(inboxes))]
         for inbox in inboxes:
             inbox.settimeout(0.5)
             with pytest.raises(TimeoutError):

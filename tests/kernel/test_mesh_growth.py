@@ -1,4 +1,4 @@
-"""Many routers that know only the first of them."""
+"""A mesh of many routers that are all launched with only the first as their peer."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from tests.kernel.routers import Router
 _COUNT = 13
 
 
-def test_all_get_to_know_each_other_and_notice_a_blocked_port(router: Callable[..., Router]) -> None:
+def test_full_mesh_forms_and_notices_a_blocked_port(router: Callable[..., Router]) -> None:
     first, *others = [router() for _ in range(_COUNT)]
     first.start()
-    for one in others:
-        one.start(first.host.address)
+    for peer in others:
+        peer.start(first.host.address)
     all_links = f"{_COUNT} (with {_COUNT * (_COUNT - 1)} established connections)"
-    everybody = (first, *others)
+    routers = (first, *others)
     eventually(
-        lambda: all(all_links in one.ask("GET", "/status")[1] for one in everybody),
-        lambda: "\n".join(f"{one.ask('GET', '/status/peers')[1]}\n{one.log()}" for one in everybody),
+        lambda: all(all_links in peer.ask("GET", "/status")[1] for peer in routers),
+        lambda: "\n".join(f"{peer.ask('GET', '/status/peers')[1]}\n{peer.log()}" for peer in routers),
         timeout_s=120,
     )
 

@@ -1,4 +1,4 @@
-"""Whole routers with equal, different and missing passwords, in namespaces."""
+"""Real routers in namespaces with equal, different and missing passwords."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ from pytest_mock import MockerFixture
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.forged_frames import is_delivered, socket_of
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
+from tests.kernel.passwords import PASSWORD, logs_of, password_option
+from tests.kernel.passwords import connections as connections
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay
@@ -26,58 +28,26 @@ from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_network, tear_down
 from weave_cli.router.datapath.settings import DataPlaneSettings, make_network_config
 
-PASSWORD = "correct horse"
 _ALL_PROTOCOLS = 3
 
 
-@pytest.fixture
-def router(underlay: Underlay, tmp_path: Path) -> Iterator[Callable[[], Router]]:
-    """Makes routers on hosts of the underlay; all are ended."""
-    made: list[Router] = []
-
-    def make() -> Router:
-        host = underlay.host()
-        made.append(Router(host, tmp_path / f"host{host.number}"))
-        return made[-1]
-
-    yield make
-    for one in made:
-        if one.is_running:
-            one.kill()
-
-
-def password_option(router: Router, password: str, mode: int = 0o600) -> str:
-    file = router.state / "password"
-    file.touch(mode=mode)
-    file.write_text(password + "\n")
-    return f"--password-file={file}"
-
-
-def connections(router: Router) -> str:
-    return router.ask("GET", "/status/connections")[1]
-
-
-def logs_of(*routers: Router) -> str:
-    return "\n".join(f"--- {one.state}\n{connections(one)}{one.log()}" for one in routers)
-
-
 @contextmanager
-def tapped(underlay: Underlay) -> Iterator[list[bytes]]:
-    """All frames that cross the underlay meanwhile."""
+def capture_underlay(underlay: Underlay) -> Iterator[list[bytes]]:
+    """Capture all frames that cross the underlay."""
     frames: list[bytes] = []
-    ear = call_in(
+    capture = call_in(
         underlay.router,
         lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(_ALL_PROTOCOLS)),
     )
-    ear.settimeout(0.2)
+    capture.settimeout(0.2)
     is_over = threading.Event()
 
     def listen() -> None:
         while True:
             try:
-                frames.append(ear.recv(65536))
+                frames.append(capture.recv(65536))
             except TimeoutError:
-                if is_over.is_set():  # and all that came before has been read
+                if is_over.is_set():  # and all earlier frames have been read
                     return
 
     thread = threading.Thread(target=listen)
@@ -87,11 +57,11 @@ def tapped(underlay: Underlay) -> Iterator[list[bytes]]:
     finally:
         is_over.set()
         thread.join()
-        ear.close()
+        capture.close()
 
 
 def send_between(one: str, other: str, address: str) -> bytes:
-    """Bytes that nobody can guess, sent as datagrams until one has arrived."""
+    """Send random bytes in datagrams until one arrives, and return them."""
     data = os.urandom(64)
     with udp_socket(one) as sender, udp_socket(other, port=5000) as receiver:
         receiver.settimeout(1)
@@ -103,7 +73,7 @@ def send_between(one: str, other: str, address: str) -> bytes:
     raise AssertionError("nothing arrived")
 
 
-def joined(make: Callable[[], Router], *options: str) -> tuple[Router, Router]:
+def connect_pair(make: Callable[[], Router], *options: str) -> tuple[Router, Router]:
     """Two routers with the same password and options, connected."""
     one, two = make(), make()
     one.start(password_option(one, PASSWORD), *options)
@@ -113,13 +83,13 @@ def joined(make: Callable[[], Router], *options: str) -> tuple[Router, Router]:
     return one, two
 
 
-def test_same_password_admits_and_is_told_nowhere(router: Callable[[], Router]) -> None:
-    one, two = joined(router)
+def test_same_password_connects_and_is_never_revealed(router: Callable[[], Router]) -> None:
+    one, two = connect_pair(router)
     for here, there in ((one, two), (two, one)):
         eventually(lambda: f" {sealed_overlay()} " in connections(here), lambda: logs_of(one, two))  # noqa: B023
         line = connections(here)
-        who = f"7a:00:00:00:00:{there.host.number:02x}(host{there.host.number})"
-        assert f" established encrypted   {sealed_overlay()} {who} encrypted=true" in line
+        label = f"7a:00:00:00:00:{there.host.number:02x}(host{there.host.number})"
+        assert f" established encrypted   {sealed_overlay()} {label} encrypted=true" in line
         status, overview = here.ask("GET", "/status")
         assert (status, " Encryption: enabled\n" in overview) == (200, True)
         report = here.ask("GET", "/report", headers={"Accept": "application/json"})[1]
@@ -131,17 +101,17 @@ def test_same_password_admits_and_is_told_nowhere(router: Callable[[], Router]) 
 
 
 @pytest.mark.parametrize("is_trusting", [False, True], ids=["untrusted", "trusted"])
-def test_frames_are_sealed_but_between_sides_that_trust(
+def test_frames_are_encrypted_unless_both_hosts_trust_each_other(
     router: Callable[[], Router], underlay: Underlay, is_trusting: bool
 ) -> None:
-    one, two = joined(router, *(["--trusted-subnets=10.205.0.0/16"] if is_trusting else []))
-    words = " unencrypted vxlan " if is_trusting else f" encrypted   {sealed_overlay()} "
+    one, two = connect_pair(router, *(["--trusted-subnets=10.205.0.0/16"] if is_trusting else []))
+    expected = " unencrypted vxlan " if is_trusting else f" encrypted   {sealed_overlay()} "
     for here in (one, two):
-        eventually(lambda: words in connections(here), lambda: logs_of(one, two))  # noqa: B023
+        eventually(lambda: expected in connections(here), lambda: logs_of(one, two))  # noqa: B023
         trusted = "10.205.0.0/16" if is_trusting else "none"
         assert f" TrustedSubnets: {trusted}\n" in here.ask("GET", "/status")[1]
     near, far = one.host.container(), two.host.container()
-    with tapped(underlay) as frames:
+    with capture_underlay(underlay) as frames:
         sent = [
             send_between(near, far, f"10.32.{two.host.number}.1"),
             send_between(far, near, f"10.32.{one.host.number}.1"),
@@ -151,19 +121,19 @@ def test_frames_are_sealed_but_between_sides_that_trust(
 
 
 @pytest.mark.parametrize(("is_trusting", "port"), [(False, 6785), (True, 6784)], ids=["untrusted", "trusted"])
-def test_forged_frames_in_clear_reach_no_container_of_a_sealed_network(
+def test_forged_unencrypted_frames_reach_no_container(
     router: Callable[[], Router], underlay: Underlay, is_trusting: bool, port: int
 ) -> None:
-    one, friend, stranger = router(), underlay.host(), underlay.host()
+    one, trusted_host, outsider = router(), underlay.host(), underlay.host()
     host = one.host
-    trust = [f"--trusted-subnets={friend.address}/32,{host.address}/32"] if is_trusting else []
+    trust = [f"--trusted-subnets={trusted_host.address}/32,{host.address}/32"] if is_trusting else []
     one.start(password_option(one, PASSWORD), *trust)
     container = host.container()
 
     def reaches(sender: Host, address: str = host.address) -> bool:
         return is_delivered(socket_of(65534, sender.namespace), (address, port), container)
 
-    assert (reaches(friend), reaches(stranger)) == (is_trusting, False)
+    assert (reaches(trusted_host), reaches(outsider)) == (is_trusting, False)
     assert not reaches(host) and not reaches(host, "255.255.255.255")
     one.kill()
     # As `weave expose` does while the router is stopped.
@@ -171,10 +141,10 @@ def test_forged_frames_in_clear_reach_no_container_of_a_sealed_network(
     call_in(host.namespace, lambda: ensure_rules_without_router(FirewallFacts()))
     assert (host.run("iptables -S"), host.run("iptables -t raw -S")) == rules
     host.run("iptables -F")
-    assert (reaches(friend), reaches(stranger)) == (is_trusting, False)
+    assert (reaches(trusted_host), reaches(outsider)) == (is_trusting, False)
     if is_trusting:
         one.start()  # without a password
-        assert reaches(stranger)
+        assert reaches(outsider)
     else:
         call_in(host.namespace, tear_down)
     assert host.run("ip xfrm policy") == ""
@@ -191,36 +161,36 @@ def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, m
     assert host.run("ip link show up type vxlan") == ""
 
 
-def test_frames_by_sleeve_in_clear_come_from_trusted_hosts_only(
+def test_unencrypted_sleeve_frames_are_accepted_only_from_trusted_hosts(
     router: Callable[[], Router], underlay: Underlay
 ) -> None:
-    one, two, stranger = router(), router(), underlay.host()
+    one, two, outsider = router(), router(), underlay.host()
     one.start(password_option(one, PASSWORD), "--no-fastdp", f"--trusted-subnets={two.host.address}/32")
     two.start(password_option(two, PASSWORD), f"--trusted-subnets={one.host.address}/32", one.host.address)
     eventually(lambda: " unencrypted " in connections(one), lambda: logs_of(one, two))
     container = one.host.container()
     us, peer = (PeerName(0x7A0000000000 + here.host.number) for here in (one, two))
-    ear = call_in(
+    capture = call_in(
         container, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(_ALL_PROTOCOLS))
     )
     reached = []
-    with ear:
-        ear.settimeout(0.2)
-        for sender in (stranger, one.host, two.host):
+    with capture:
+        capture.settimeout(0.2)
+        for sender in (outsider, one.host, two.host):
             data = os.urandom(64)
             frame = PeerFrame(peer, us, bytes.fromhex("ffffffffffff0a000000009988b5") + data)
-            heard = []
+            received = []
             with udp_socket(sender.namespace) as forger:
                 for _ in range(10):
                     forger.sendto(pack_peer_name(peer) + encode_frames([frame]), (one.host.address, 6783))
                     with contextlib.suppress(TimeoutError):
-                        heard.append(ear.recv(65536))
-            if any(data in frame for frame in heard):
+                        received.append(capture.recv(65536))
+            if any(data in frame for frame in received):
                 reached.append(sender)
     assert reached == [two.host], logs_of(one, two)
 
 
-def test_trust_of_one_side_only_seals(router: Callable[[], Router]) -> None:
+def test_frames_are_encrypted_if_only_one_host_trusts_the_other(router: Callable[[], Router]) -> None:
     one, two = router(), router()
     one.start(password_option(one, PASSWORD), "--trusted-subnets=10.205.0.0/16")
     two.start(password_option(two, PASSWORD), one.host.address)
@@ -238,7 +208,7 @@ REFUSALS = {
         "Unable to decrypt TCP msg: the password of the peer is not ours",
         "Unable to decrypt TCP msg: the password of the peer is not ours",
     ),
-    "missing at the dialled": (
+    "missing at the listener": (
         None,
         PASSWORD,
         "no password specified, but peer requested an encrypted connection",
@@ -254,21 +224,25 @@ REFUSALS = {
 
 
 @pytest.mark.parametrize(
-    ("dialled", "dialler", "dialled_says", "dialler_says"), REFUSALS.values(), ids=list(REFUSALS)
+    ("listener_password", "dialler_password", "listener_error", "dialler_error"),
+    REFUSALS.values(),
+    ids=list(REFUSALS),
 )
-def test_other_password_is_refused_with_the_reason_on_both_sides(
+def test_password_mismatch_is_reported_on_both_sides(
     router: Callable[[], Router],
-    dialled: str | None,
-    dialler: str | None,
-    dialled_says: str,
-    dialler_says: str,
+    listener_password: str | None,
+    dialler_password: str | None,
+    listener_error: str,
+    dialler_error: str,
 ) -> None:
     one, two = router(), router()
-    one.start(*(() if dialled is None else [password_option(one, dialled)]))
-    two.start(*(() if dialler is None else [password_option(two, dialler)]), one.host.address)
-    eventually(lambda: f"failed      {dialler_says}" in connections(two), lambda: logs_of(one, two))
-    eventually(lambda: dialled_says in one.log(), lambda: logs_of(one, two))
-    assert dialler_says in two.log()
+    one.start(*(() if listener_password is None else [password_option(one, listener_password)]))
+    two.start(
+        *(() if dialler_password is None else [password_option(two, dialler_password)]), one.host.address
+    )
+    eventually(lambda: f"failed      {dialler_error}" in connections(two), lambda: logs_of(one, two))
+    eventually(lambda: listener_error in one.log(), lambda: logs_of(one, two))
+    assert dialler_error in two.log()
     for here in (one, two):
         assert here.ask("GET", "/status/peers")[1].count("(host") == 1
     assert connections(one) == ""

@@ -1,4 +1,4 @@
-"""What the kernel says about a path whose route comes and goes."""
+"""PathProbe on a path whose route is removed and restored."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def test_probe_survives_the_loss_of_its_route(underlay: Underlay) -> None:
         assert probe.send(b"frame").path_mtu == 1500
         host.run("ip route del default")
         lost = probe.send(b"frame")
-        assert (lost.path_mtu, lost.refusal) == (None, "Network is unreachable")
+        assert (lost.path_mtu, lost.send_error) == (None, "Network is unreachable")
         host.run("ip route add default via 10.205.1.254")
         assert probe.send(b"frame").path_mtu == 1500
     finally:

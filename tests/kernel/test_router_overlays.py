@@ -1,4 +1,4 @@
-"""Whole routers and the frames of their containers: over restarts, and in meshes that are not full."""
+"""Container traffic between real routers: across restarts, and in partial meshes."""
 
 from __future__ import annotations
 
@@ -13,16 +13,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.kernel.datapath_traffic import ETHERTYPE, exchange, mac_of, receive_test_frames, stream
 from tests.kernel.namespaces import packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.kernel.test_overlay_switch import exchange, stream
-from tests.kernel.test_sleeve import ETHERTYPE, frames_of_ours, mac_of
 from weave_cli.router.datapath.vxlan import heartbeat
 
 Launch = Callable[..., Router]
 
-ETHERTYPE_OF_HEARTBEATS = heartbeat.ETHERTYPE.to_bytes(2)
+HEARTBEAT_ETHERTYPE = heartbeat.ETHERTYPE.to_bytes(2)
 
 
 def overlays(router: Router) -> list[str]:
@@ -32,23 +31,25 @@ def overlays(router: Router) -> list[str]:
     return [line.split()[3] for line in text.splitlines() if " established " in line]
 
 
-def become(router: Router, wanted: list[str]) -> None:
+def wait_for_overlays(router: Router, wanted: list[str]) -> None:
     eventually(lambda: overlays(router) == wanted, router.log)
 
 
 class Echo:
-    """Asks another container every 20 ms, and counts the answers."""
+    """Sends a request to another container every 20 ms, and counts the replies."""
 
     def __init__(self, one: str, other: str, address: str) -> None:
         self._sender = udp_socket(one)
         self._receiver = udp_socket(other, port=5001)
         self._address = address
         self._stop = threading.Event()
-        self.asked = 0
-        self.answered = 0
-        self._threads = [threading.Thread(target=work) for work in (self._ask, self._answer, self._count)]
-        for made in (self._sender, self._receiver):
-            made.settimeout(0.2)
+        self.requests = 0
+        self.replies = 0
+        self._threads = [
+            threading.Thread(target=work) for work in (self._send_requests, self._send_replies, self._count)
+        ]
+        for udp in (self._sender, self._receiver):
+            udp.settimeout(0.2)
         for thread in self._threads:
             thread.start()
 
@@ -59,13 +60,13 @@ class Echo:
         self._sender.close()
         self._receiver.close()
 
-    def _ask(self) -> None:
+    def _send_requests(self) -> None:
         while not self._stop.is_set():
             self._sender.sendto(b"?", (self._address, 5001))
-            self.asked += 1
+            self.requests += 1
             time.sleep(0.02)
 
-    def _answer(self) -> None:
+    def _send_replies(self) -> None:
         while not self._stop.is_set():
             try:
                 _, source = self._receiver.recvfrom(10)
@@ -77,36 +78,36 @@ class Echo:
         while not self._stop.is_set():
             try:
                 self._sender.recv(10)
-                self.answered += 1
+                self.replies += 1
             except TimeoutError:
                 pass
 
 
 @contextmanager
 def echo(one: str, other: str, address: str) -> Iterator[Echo]:
-    made = Echo(one, other, address)
-    eventually(lambda: made.answered > 10, lambda: "no answers")
-    yield made
-    made.end()
+    pinger = Echo(one, other, address)
+    eventually(lambda: pinger.replies > 10, lambda: "no replies")
+    yield pinger
+    pinger.end()
 
 
 @pytest.mark.parametrize("ending", ["stop", "kill"])
-def test_vxlan_goes_on_while_a_router_restarts(router: Launch, ending: str) -> None:
+def test_vxlan_traffic_continues_while_a_router_restarts(router: Launch, ending: str) -> None:
     one, two = router(), router()
     two.start()
     one.start(two.host.address)
-    become(one, ["vxlan"])
-    become(two, ["vxlan"])
-    with echo(one.host.container(), two.host.container(), "10.32.2.1") as asking:
+    wait_for_overlays(one, ["vxlan"])
+    wait_for_overlays(two, ["vxlan"])
+    with echo(one.host.container(), two.host.container(), "10.32.2.1") as pinger:
         time.sleep(1)
-        before = asking.asked - asking.answered
+        before = pinger.requests - pinger.replies
         two.stop() if ending == "stop" else two.kill()
         two.start()
-        become(one, ["vxlan"])
-        become(two, ["vxlan"])
+        wait_for_overlays(one, ["vxlan"])
+        wait_for_overlays(two, ["vxlan"])
         time.sleep(2)
-        lost = asking.asked - asking.answered - before
-    assert lost <= 3, f"{lost} of {asking.asked}"
+        lost = pinger.requests - pinger.replies - before
+    assert lost <= 3, f"{lost} of {pinger.requests}"
 
 
 def test_heartbeats_to_a_few_neighbours_go_out_together(router: Launch) -> None:
@@ -120,31 +121,31 @@ def test_heartbeats_to_a_few_neighbours_go_out_together(router: Launch) -> None:
     time.sleep(6)
     sent_at: list[tuple[float, bytes]] = []
     with packet_socket(one.host.namespace, "weave-vxlan", timeout=30) as seen:
-        begun = time.monotonic()
-        while time.monotonic() < begun + 10:
+        started_at = time.monotonic()
+        while time.monotonic() < started_at + 10:
             frame, (_, _, direction, *_) = seen.recvfrom(100)
-            if direction == socket.PACKET_OUTGOING and frame[12:14] == ETHERTYPE_OF_HEARTBEATS:
+            if direction == socket.PACKET_OUTGOING and frame[12:14] == HEARTBEAT_ETHERTYPE:
                 sent_at.append((time.monotonic(), frame[:6]))
     gaps = [later - earlier for (earlier, _), (later, _) in itertools.pairwise(sent_at)]
     assert len({mac for _, mac in sent_at}) == 2
-    # Pairs: little time within one, much until the next.
+    # Heartbeats come in pairs: a short gap within a pair, and a long one between pairs.
     assert len(gaps) >= 3, sent_at
     assert all(min(pair) < max(pair) / 3 for pair in itertools.pairwise(gaps)), gaps
 
 
-def test_sleeve_is_there_again_when_the_router_is(router: Launch) -> None:
+def test_sleeve_traffic_resumes_after_a_router_restart(router: Launch) -> None:
     one, two = router(), router()
     two.host.block_udp(6784)
     two.start()
     one.start(two.host.address)
-    become(one, ["sleeve"])
-    become(two, ["sleeve"])
+    wait_for_overlays(one, ["sleeve"])
+    wait_for_overlays(two, ["sleeve"])
     with stream(one.host.container(), two.host.container(), "10.32.2.1") as running:
-        running.flows()
+        running.wait_for_progress()
         two.kill()
         two.start()
-        become(one, ["sleeve"])
-        running.flows()
+        wait_for_overlays(one, ["sleeve"])
+        running.wait_for_progress()
 
 
 def test_the_first_broadcast_of_a_new_connection_arrives(router: Launch) -> None:
@@ -156,10 +157,10 @@ def test_the_first_broadcast_of_a_new_connection_arrives(router: Launch) -> None
         containers.append(started.host.container())
     with packet_socket(containers[0]) as there, packet_socket(containers[1]) as here:
         one.ask("POST", f"/connect?peer={two.host.address}")
-        become(one, ["sleeve"])
+        wait_for_overlays(one, ["sleeve"])
         frame = b"\xff" * 6 + mac_of(here) + ETHERTYPE + b"the first"
         here.send(frame)
-        assert frames_of_ours(there, 2) == [frame]
+        assert receive_test_frames(there, 2) == [frame]
 
 
 def test_a_line_of_hosts_is_one_network(router: Launch) -> None:
@@ -172,15 +173,15 @@ def test_a_line_of_hosts_is_one_network(router: Launch) -> None:
     for other in (1, 2, 3):
         exchange(containers[0], containers[other], f"10.32.{other + 1}.1")
     with stream(containers[0], containers[3], "10.32.4.1") as running:
-        running.flows()
+        running.wait_for_progress()
 
 
-def test_reports_tell_who_carries_and_where_addresses_are(router: Launch, tmp_path: Path) -> None:
+def test_report_shows_the_overlay_and_mac_locations(router: Launch, tmp_path: Path) -> None:
     one, two = router(), router()
     two.host.block_udp(6784)
     two.start()
     one.start(two.host.address)
-    become(one, ["sleeve"])
+    wait_for_overlays(one, ["sleeve"])
     eventually(lambda: "vxlan=our heartbeats to" in one.ask("GET", "/status/connections")[1], one.log)
     assert " mtu=1438 vxlan=" in one.ask("GET", "/status/connections")[1]
     here, there = one.host.container(), two.host.container()
@@ -188,10 +189,10 @@ def test_reports_tell_who_carries_and_where_addresses_are(router: Launch, tmp_pa
     mac = two.host.underlay.run_in(there, "cat /sys/class/net/eth0/address").strip()
     status, text = one.ask("GET", "/report?format={{json%20.}}")
     assert status == 200
-    told = json.loads(text)["Router"]
-    (home,) = [line for line in told["MACs"] if line["Mac"] == mac]
-    assert (home["Name"], home["NickName"]) == ("7a:00:00:00:00:02", "host2")
-    assert told["OverlayDiagnostics"]["vxlan"]["Carriage"] == [
+    report = json.loads(text)["Router"]
+    (entry,) = [line for line in report["MACs"] if line["Mac"] == mac]
+    assert (entry["Name"], entry["NickName"]) == ("7a:00:00:00:00:02", "host2")
+    assert report["OverlayDiagnostics"]["vxlan"]["Carriage"] == [
         {"Name": "7a:00:00:00:00:02", "Address": two.host.address, "Carries": "nothing"}
     ]
-    assert told["Interface"] == "weave-vxlan (via kernel), weave-tap (via sleeve)"
+    assert report["Interface"] == "weave-vxlan (via kernel), weave-tap (via sleeve)"

@@ -1,4 +1,4 @@
-"""Sleeve processes on hosts in namespaces: frames travel, whole, at the right size, and once."""
+"""Sleeve processes in namespaces: frames arrive intact, at the right size, and once."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from itertools import pairwise
 import pytest
 
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
+from tests.kernel.datapath_traffic import ETHERTYPE, mac_of, receive_test_frames
 from tests.kernel.namespaces import Underlay, call_in, packet_socket, udp_socket
 from tests.kernel.programs import eventually
 from tests.kernel.sleeve_hosts import PORT, SleeveHost, SleeveMesh
@@ -24,21 +25,19 @@ KEY = bytes(range(32))
 KEYS = pytest.mark.parametrize("key", [None, KEY], ids=["plain", "sealed"])
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT, _IP_PMTUDISC_DO, _IP_MTU = 10, 0, 2, 14
 _IP_RECVERR = 11
-#: What the Ethernet type of frames made by these tests is.
-ETHERTYPE = b"\x90\x00"
 
 
 @pytest.fixture
 def mesh() -> Iterator[SleeveMesh]:
-    made = SleeveMesh()
-    yield made
-    made.stop()
+    mesh = SleeveMesh()
+    yield mesh
+    mesh.stop()
 
 
 def line(
     underlay: Underlay, mesh: SleeveMesh, length: int, key: bytes | None = None, *, mtu: int = 1500
 ) -> list[SleeveHost]:
-    """So many hosts, each joined to the next, each path measured."""
+    """`length` hosts, each connected to the next, with all paths measured."""
     hosts = [mesh.launch(underlay.host(), mtu=mtu) for _ in range(length)]
     mesh.start()
     for one, other in pairwise(hosts):
@@ -48,7 +47,7 @@ def line(
 
 
 def exchange(sender: str, receiver: str, address: str, sizes: tuple[int, ...]) -> None:
-    """Datagrams of those sizes, which may be fragmented, there, and a short one back for each."""
+    """Send datagrams of these sizes without DF, and a short reply to each."""
     ours, theirs = udp_socket(sender), udp_socket(receiver, port=5000)
     with ours, theirs:
         ours.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT)
@@ -62,7 +61,7 @@ def exchange(sender: str, receiver: str, address: str, sizes: tuple[int, ...]) -
 
 
 def refused_mtu(sender: str, address: str, size: int) -> int:
-    """Send a datagram that must not be fragmented and is too large; the MTU that the sender is told."""
+    """Send an oversized datagram with DF, and return the MTU from the ICMP reply."""
     with udp_socket(sender) as ours:
         ours.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
         ours.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
@@ -75,12 +74,12 @@ def refused_mtu(sender: str, address: str, size: int) -> int:
 
 
 def send_by_tcp(sender: str, receiver: str, address: str, size: int) -> int:
-    """Send so many bytes, and half as many back; the path MTU that the sender found."""
+    """Send `size` bytes, and half as many back. Returns the path MTU that the sender found."""
 
     def listen() -> socket.socket:
-        made = socket.create_server(("0.0.0.0", 5001))
-        made.settimeout(20)
-        return made
+        server = socket.create_server(("0.0.0.0", 5001))
+        server.settimeout(20)
+        return server
 
     listener = call_in(receiver, listen)
     content = os.urandom(size)
@@ -89,36 +88,21 @@ def send_by_tcp(sender: str, receiver: str, address: str, size: int) -> int:
         theirs.settimeout(20)
         with theirs:
             for source, sink, data in ((ours, theirs, content), (theirs, ours, content[: size // 2])):
-                got = bytearray()
+                received = bytearray()
                 sent = 0
-                while len(got) < len(data):
+                while len(received) < len(data):
                     if sent < len(data):
                         sent += source.send(data[sent : sent + 50_000])
                     piece = sink.recv(1 << 20)
                     assert piece
-                    got += piece
-                assert got == data
+                    received += piece
+                assert received == data
         mtu: int = ours.getsockopt(socket.IPPROTO_IP, _IP_MTU)
         return mtu
 
 
-def frames_of_ours(door: socket.socket, for_s: float) -> list[bytes]:
-    """The frames made by these tests that arrive within that time."""
-    found = []
-    door.settimeout(0.05)
-    deadline = time.monotonic() + for_s
-    while time.monotonic() < deadline:
-        try:
-            frame, facts = door.recvfrom(65_536)
-        except TimeoutError:
-            continue
-        if facts[2] != socket.PACKET_OUTGOING and frame[12:14] == ETHERTYPE:
-            found.append(frame)
-    return found
-
-
 def checksum_errors(underlay: Underlay, namespace: str) -> int:
-    """Packets that the kernel of that namespace refused for their TCP, UDP or ICMP checksum."""
+    """The number of TCP, UDP and ICMP checksum errors in the namespace."""
     table = [line.split() for line in underlay.run_in(namespace, "cat /proc/net/snmp").splitlines()]
     return sum(
         int(value)
@@ -126,12 +110,6 @@ def checksum_errors(underlay: Underlay, namespace: str) -> int:
         for name, value in zip(names, values, strict=True)
         if name == "InCsumErrors"
     )
-
-
-def mac_of(door: socket.socket) -> bytes:
-    """The address of the device that a packet socket is bound to."""
-    mac: bytes = door.getsockname()[4]
-    return mac
 
 
 @KEYS
@@ -149,18 +127,18 @@ def test_tcp_carries_every_byte_at_the_mtu_of_the_path(
     one, two = line(underlay, mesh, 2, key)
     mtu = 1438 if key is None else 1414
 
-    def found() -> tuple[int, int]:
+    def link_mtus() -> tuple[int, int]:
         return one.link_mtu(two), two.link_mtu(one)
 
-    eventually(lambda: found() == (mtu, mtu), lambda: f"the MTU of the path: {found()}")
+    eventually(lambda: link_mtus() == (mtu, mtu), lambda: f"link MTUs: {link_mtus()}")
     sender, receiver = one.host.container(), two.host.container()
-    # The containers believe in 1500 until ICMP tells them better.
+    # The containers assume 1500 until they get an ICMP error.
     assert send_by_tcp(sender, receiver, "10.32.2.1", 20_000_000) == mtu
     for container in (sender, receiver):
         assert checksum_errors(underlay, container) == 0
 
 
-def test_older_routers_get_whole_frames(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_routers_without_checksum_offload_get_complete_frames(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two, older = (mesh.launch(underlay.host()) for _ in range(3))
     mesh.start()
     mesh.join(one, two, session_key=KEY)
@@ -170,7 +148,7 @@ def test_older_routers_get_whole_frames(underlay: Underlay, mesh: SleeveMesh) ->
     for receiver, address in ((containers[2], "10.32.3.1"), (containers[1], "10.32.2.1")):
         exchange(containers[0], receiver, address, (1, 1000, 8000))
         send_by_tcp(containers[0], receiver, address, 3_000_000)
-    # relayed, so nobody on the way may be asked to complete anything
+    # Relayed frames must have complete checksums.
     exchange(containers[1], containers[2], "10.32.3.1", (1, 1000, 8000))
     send_by_tcp(containers[1], containers[2], "10.32.3.1", 3_000_000)
     for container in containers:
@@ -182,7 +160,7 @@ def test_a_path_that_loses_large_packets_silently_is_measured(
     underlay: Underlay, mesh: SleeveMesh, key: bytes | None
 ) -> None:
     one_host, two_host = underlay.host(), underlay.host()
-    # The router in the middle does not take what is larger than 1300, and tells nobody.
+    # The router in the middle silently drops packets larger than 1300.
     for host in (one_host, two_host):
         underlay.run_in(underlay.router, f"ip link set h{host.number} mtu 1300")
     one, two = mesh.launch(one_host), mesh.launch(two_host)
@@ -192,11 +170,11 @@ def test_a_path_that_loses_large_packets_silently_is_measured(
     mesh.wait_until(lambda: one.link_mtu(two) == two.link_mtu(one) == 1300 - overhead, timeout_s=60)
     sender, receiver = one.host.container(), two.host.container()
     assert send_by_tcp(sender, receiver, "10.32.2.1", 3_000_000) == 1300 - overhead
-    # Fragments do not pass, so that datagrams without DF are fragmented before they are packed.
+    # The path drops fragments, so sleeve fragments datagrams without DF before it encapsulates them.
     exchange(sender, receiver, "10.32.2.1", (1, 3000, 20_000))
 
 
-def test_a_link_that_becomes_narrower_is_followed(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_lowered_link_mtu_is_followed(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two = line(underlay, mesh, 2)
     sender, receiver = one.host.container(), two.host.container()
     assert send_by_tcp(sender, receiver, "10.32.2.1", 100_000) == 1438
@@ -205,7 +183,7 @@ def test_a_link_that_becomes_narrower_is_followed(underlay: Underlay, mesh: Slee
     assert one.link_mtu(two) == 1338
 
 
-def test_a_big_df_datagram_is_answered_with_the_mtu(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_oversized_df_datagram_gets_the_mtu_by_icmp(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two = line(underlay, mesh, 2)
     sender, receiver = one.host.container(), two.host.container()
     exchange(sender, receiver, "10.32.2.1", (10,))
@@ -213,7 +191,7 @@ def test_a_big_df_datagram_is_answered_with_the_mtu(underlay: Underlay, mesh: Sl
 
 
 @KEYS
-def test_a_narrower_bridge_at_the_other_end_is_told_to_the_sender(
+def test_lower_bridge_mtu_of_the_receiver_is_reported_to_the_sender(
     underlay: Underlay, mesh: SleeveMesh, key: bytes | None
 ) -> None:
     """Go routers give their containers a larger MTU than ours have."""
@@ -234,111 +212,112 @@ def test_a_line_of_three_relays_unicasts_and_broadcasts_once(
     containers = [host.host.container() for host in hosts]
     exchange(containers[0], containers[2], "10.32.3.1", (1, 1400, 8000))
     assert send_by_tcp(containers[0], containers[2], "10.32.3.1", 5_000_000) == hosts[1].link_mtu(hosts[2])
-    doors = [packet_socket(container) for container in containers]
+    socks = [packet_socket(container) for container in containers]
     try:
-        frame = b"\xff" * 6 + mac_of(doors[0]) + ETHERTYPE + b"broadcast"
-        doors[0].send(frame)
-        assert [frames_of_ours(door, 0.5) for door in doors] == [[], [frame], [frame]]
-        frame = mac_of(doors[2]) + mac_of(doors[0]) + ETHERTYPE + b"unicast"
-        doors[0].send(frame)
-        assert [frames_of_ours(door, 0.5) for door in doors] == [[], [], [frame]]
+        frame = b"\xff" * 6 + mac_of(socks[0]) + ETHERTYPE + b"broadcast"
+        socks[0].send(frame)
+        assert [receive_test_frames(sock, 0.5) for sock in socks] == [[], [frame], [frame]]
+        frame = mac_of(socks[2]) + mac_of(socks[0]) + ETHERTYPE + b"unicast"
+        socks[0].send(frame)
+        assert [receive_test_frames(sock, 0.5) for sock in socks] == [[], [], [frame]]
     finally:
-        for door in doors:
-            door.close()
+        for sock in socks:
+            sock.close()
 
 
-def test_macs_are_told_with_their_peers_and_moves_are_followed(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_macs_are_reported_with_their_peers_and_moves_are_followed(
+    underlay: Underlay, mesh: SleeveMesh
+) -> None:
     one, two, three = line(underlay, mesh, 3)
-    doors = [packet_socket(host.host.container()) for host in (one, two, three)]
-    wanderer = bytes.fromhex("0242ac110099")
+    socks = [packet_socket(host.host.container()) for host in (one, two, three)]
+    moving_mac = bytes.fromhex("0242ac110099")
     try:
-        for door, host in ((doors[1], two), (doors[2], three)):
-            door.send(b"\xff" * 6 + wanderer + ETHERTYPE + bytes(50))
-            told = MacLearned(mac=wanderer, peer=host.name)
-            mesh.wait_until(lambda told=told: told in one.told)  # type: ignore[misc]
-            frame = wanderer + mac_of(doors[0]) + ETHERTYPE + bytes(50)
-            doors[0].send(frame)
-            assert frames_of_ours(door, 0.5)[-1] == frame
-            time.sleep(2)
+        for sock, host in ((socks[1], two), (socks[2], three)):
+            if host is three:
+                time.sleep(2)  # wait out ECHO_WINDOW_S
+            sock.send(b"\xff" * 6 + moving_mac + ETHERTYPE + bytes(50))
+            learned = MacLearned(mac=moving_mac, peer=host.name)
+            mesh.wait_until(lambda learned=learned: learned in one.messages)  # type: ignore[misc]
+            frame = moving_mac + mac_of(socks[0]) + ETHERTYPE + bytes(50)
+            socks[0].send(frame)
+            assert receive_test_frames(sock, 0.5)[-1] == frame
     finally:
-        for door in doors:
-            door.close()
+        for sock in socks:
+            sock.close()
 
 
-def test_what_vxlan_carries_is_left_to_it(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_sleeve_does_not_duplicate_frames_that_vxlan_carries(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two = line(underlay, mesh, 2)
-    doors = [packet_socket(host.host.container()) for host in (one, two)]
+    socks = [packet_socket(host.host.container()) for host in (one, two)]
     try:
         mesh.serve_by_vxlan(one, two)
-        doors[0].send(b"\xff" * 6 + mac_of(doors[0]) + ETHERTYPE + b"not twice")
-        assert frames_of_ours(doors[1], 0.5) == []
-        doors[1].send(b"\xff" * 6 + mac_of(doors[1]) + ETHERTYPE + b"by sleeve")
-        assert len(frames_of_ours(doors[0], 0.5)) == 1
+        socks[0].send(b"\xff" * 6 + mac_of(socks[0]) + ETHERTYPE + b"not twice")
+        assert receive_test_frames(socks[1], 0.5) == []
+        socks[1].send(b"\xff" * 6 + mac_of(socks[1]) + ETHERTYPE + b"by sleeve")
+        assert len(receive_test_frames(socks[0], 0.5)) == 1
     finally:
-        for door in doors:
-            door.close()
+        for sock in socks:
+            sock.close()
 
 
 def record_packets(host: SleeveHost, work: Callable[[], None]) -> list[bytes]:
-    """The UDP payloads for the mesh port that the host sends while the work is done."""
-    with packet_socket(host.host.namespace) as door:
-        door.settimeout(0.2)
+    """The UDP payloads that the host sends to the mesh port during `work`."""
+    with packet_socket(host.host.namespace) as sock:
+        sock.settimeout(0.2)
         work()
-        found = []
+        payloads = []
         try:
             while True:
-                frame, facts = door.recvfrom(65_536)
+                frame, link_address = sock.recvfrom(65_536)
                 ports = struct.unpack_from(">HH", frame, 34) if len(frame) > 42 else (0, 0)
-                if facts[2] == socket.PACKET_OUTGOING and frame[23] == 17 and ports[1] == PORT:
-                    found.append(frame[42:])
+                if link_address[2] == socket.PACKET_OUTGOING and frame[23] == 17 and ports[1] == PORT:
+                    payloads.append(frame[42:])
         except TimeoutError:
-            return found
+            return payloads
 
 
 def test_replayed_and_foreign_packets_are_dropped(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two = line(underlay, mesh, 2, KEY)
-    doors = [packet_socket(host.host.container()) for host in (one, two)]
-    frame = b"\xff" * 6 + mac_of(doors[0]) + ETHERTYPE + b"once"
+    socks = [packet_socket(host.host.container()) for host in (one, two)]
+    frame = b"\xff" * 6 + mac_of(socks[0]) + ETHERTYPE + b"once"
     try:
-        packets = record_packets(one, lambda: doors[0].sendall(frame))
-        assert frames_of_ours(doors[1], 0.3) == [frame]
+        packets = record_packets(one, lambda: socks[0].sendall(frame))
+        assert receive_test_frames(socks[1], 0.3) == [frame]
         plain = pack_peer_name(one.name) + encode_frames([PeerFrame(one.name, two.name, frame)])
-        with udp_socket(one.host.namespace) as stranger:
+        with udp_socket(one.host.namespace) as forger:
             for packet in (*packets, plain, packets[-1][:-1] + b"\0"):
-                stranger.sendto(packet, (two.host.address, PORT))
-        assert frames_of_ours(doors[1], 0.5) == []
+                forger.sendto(packet, (two.host.address, PORT))
+        assert receive_test_frames(socks[1], 0.5) == []
     finally:
-        for door in doors:
-            door.close()
+        for sock in socks:
+            sock.close()
 
 
-def test_garbage_harms_nobody(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_garbage_packets_do_not_disturb_traffic(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two = line(underlay, mesh, 2)
     name = pack_peer_name(one.name)
     frames = encode_frames([PeerFrame(one.name, two.name, bytes(12) + b"\x08\x00" + os.urandom(20))])
-    with udp_socket(one.host.namespace) as stranger:
+    with udp_socket(one.host.namespace) as forger:
         for number in range(2000):
             rest = os.urandom(number % 100)
             packet = (rest, name + rest, name + frames + rest, name + frames[: number % len(frames)])[
                 number % 4
             ]
-            stranger.sendto(packet, (two.host.address, PORT))
+            forger.sendto(packet, (two.host.address, PORT))
     exchange(one.host.container(), two.host.container(), "10.32.2.1", (1000,))
     (log,) = (mesh.stop()[1],)
     assert "dropped a malformed packet" in log and len(log.splitlines()) < 20
 
 
-def test_a_host_that_is_not_there_is_told_with_the_kernels_words(
-    underlay: Underlay, mesh: SleeveMesh
-) -> None:
+def test_unreachable_host_is_reported_with_the_kernel_error(underlay: Underlay, mesh: SleeveMesh) -> None:
     one, two = mesh.launch(underlay.host()), mesh.launch(underlay.host())
     one.host.run("ip route replace unreachable 10.205.2.0/24")
     mesh.start()
     mesh.join(one, two)
-    mesh.wait_until(lambda: any("No route to host" in str(message) for message in one.told))
+    mesh.wait_until(lambda: any("No route to host" in str(message) for message in one.messages))
 
 
-def test_the_process_ends_when_its_device_is_gone(underlay: Underlay, mesh: SleeveMesh) -> None:
+def test_process_exits_when_its_device_is_removed(underlay: Underlay, mesh: SleeveMesh) -> None:
     one = mesh.launch(underlay.host())
     mesh.start()
     one.host.run("ip link del weave-tap")

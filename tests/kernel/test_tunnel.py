@@ -1,4 +1,4 @@
-"""Hosts with a password whose frames go through a tunnel, here a stand-in for WireGuard (tunnel_router)."""
+"""Hosts with a password, whose frames go through a fake WireGuard device (tunnel_router.py)."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ import pytest
 
 from tests.kernel.forged_frames import is_delivered, socket_of
 from tests.kernel.namespaces import Underlay, packet_socket, udp_socket
+from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.kernel.test_passwords import PASSWORD, connections, logs_of, password_option
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 
 
 class TunnelRouter(Router):
-    """A router with a stand-in for the WireGuard device."""
+    """A router with a fake WireGuard device."""
 
     _module = "tests.kernel.tunnel_router"
 
     @property
     def peers(self) -> Path:
-        """Who may use the tunnel."""
+        """The file with the peers of the fake device."""
         return self.state / "peers"
 
     def run(self, command: list[str], environment: dict[str, str] | None = None) -> None:  # type: ignore[override]
@@ -39,11 +39,11 @@ class TunnelRouter(Router):
 
 @pytest.fixture
 def router(underlay: Underlay, tmp_path: Path) -> Iterator[Callable[[], TunnelRouter]]:
-    """Makes routers on hosts whose tunnels end at one switch."""
+    """Creates routers on hosts whose tunnel devices are connected to one switch."""
     switch = underlay.namespace("t")
     underlay.run_in(switch, "ip link add switch type bridge")
     underlay.run_in(switch, "ip link set switch up")
-    made: list[TunnelRouter] = []
+    routers: list[TunnelRouter] = []
 
     def make() -> TunnelRouter:
         host = underlay.host()
@@ -51,11 +51,11 @@ def router(underlay: Underlay, tmp_path: Path) -> Iterator[Callable[[], TunnelRo
         host.run(f"ip link add weave-wg type veth peer name {port} netns {switch}")
         host.run("ip link set weave-wg arp off")
         underlay.run_in(switch, f"ip link set {port} master switch up")
-        made.append(TunnelRouter(host, tmp_path / f"host{host.number}"))
-        return made[-1]
+        routers.append(TunnelRouter(host, tmp_path / f"host{host.number}"))
+        return routers[-1]
 
     yield make
-    for one in made:
+    for one in routers:
         with contextlib.suppress(AssertionError):
             one.kill()
 
@@ -65,11 +65,11 @@ def wait_for(router: Router, overlay: str, count: int = 1) -> None:
 
 
 def ping(underlay: Underlay, container: str, number: int) -> str:
-    """Full-size packets that must not be fragmented, to the container of that host."""
+    """Ping the first container of host `number` with full-size DF packets."""
     return underlay.run_in(container, f"ping -c 2 -i 0.2 -W 5 -s 1362 -M do 10.32.{number}.1")
 
 
-def test_containers_go_on_talking_while_a_router_restarts(
+def test_traffic_continues_while_a_router_restarts(
     router: Callable[[], TunnelRouter], underlay: Underlay
 ) -> None:
     one, two = router(), router()
@@ -98,7 +98,7 @@ def test_host_that_returns_with_another_password_is_cut_off(router: Callable[[],
     two.kill()
     assert one.peers.read_text() != "{}"
     two.start(password_option(two, "battery staple"), one.host.address)
-    # long before the minute is over that a restart may take
+    # Well before LINGER_S, the minute that is allowed for a restart.
     eventually(lambda: "{}" in (one.peers.read_text(), two.peers.read_text()), lambda: logs_of(one, two), 30)
 
 
@@ -132,13 +132,13 @@ def test_users_cannot_send_into_the_tunnel(router: Callable[[], TunnelRouter]) -
         is_delivered(socket_of(user, one.host.namespace, here), (there, 6785), far) for user in (0, 65534)
     ]
     assert reached == [True, False]
-    # What they send after `weave expose` passes, although the VXLAN packet belongs to their socket.
+    # A user's traffic after `weave expose` passes, although the VXLAN packet belongs to the user's socket.
     assert one.ask("POST", "/expose/10.32.1.9/16")[0] < 300
     with socket_of(65534, one.host.namespace) as sender, udp_socket(far, port=5000) as receiver:
         for data in (b"waits for ARP", b"goes at once"):
             sender.sendto(data, ("10.32.2.1", 5000))
             assert receiver.recv(100) == data
-    assert "made again" not in one.log()
+    assert "restored firewall rules" not in one.log() and "recreated the weave bridge" not in one.log()
 
 
 _VPN = (
@@ -149,11 +149,11 @@ _VPN = (
 )
 
 
-def count_vxlan(ear: socket.socket) -> int:
+def count_vxlan(capture: socket.socket) -> int:
     count = 0
     with contextlib.suppress(BlockingIOError):
         while True:
-            packet = ear.recv(65536)
+            packet = capture.recv(65536)
             is_udp = packet[12:14] == b"\x08\0" and packet[23] == socket.IPPROTO_UDP
             count += is_udp and int.from_bytes(packet[36:38], "big") in (6784, 6785)
     return count
@@ -172,22 +172,22 @@ def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay
             return bool(ping(underlay, near, 2))
         return False
 
-    way_out = one.host.run("ip route show default").removeprefix("default")
-    for command in (f"ip route add 10.205.0.0/16 {way_out}", *_VPN):
+    default_route = one.host.run("ip route show default").removeprefix("default")
+    for command in (f"ip route add 10.205.0.0/16 {default_route}", *_VPN):
         one.host.run(command)
-    with packet_socket(one.host.namespace, "vpn-end", timeout=0) as ear:
+    with packet_socket(one.host.namespace, "vpn-end", timeout=0) as capture:
         # As wg-quick does for a default route; twice, as for two of them.
         for _ in range(2):
             one.host.run("ip rule add not fwmark 51820 table 51820")
             one.host.run("ip rule add table main suppress_prefixlength 0")
             eventually(is_reached, lambda: logs_of(one, two), 15)
-            assert " wireguard " in connections(one), "the tunnel carries them still"
-        # In front of this rule there is no room: the frames stay here.
+            assert " wireguard " in connections(one), "the tunnel is still in use"
+            # No rule can precede priority 0, so the frames must be dropped.
         one.host.run("ip rule add priority 0 table 51820")
         assert not is_reached()
-        assert count_vxlan(ear) == 0
+        assert count_vxlan(capture) == 0
         # The capture does see a leak: without the router and its firewall rule, frames take the VPN.
         one.kill()
         one.host.run("iptables -t raw -F WEAVE-NOTRACK-OUT")
         assert not is_reached()
-        assert count_vxlan(ear) > 0
+        assert count_vxlan(capture) > 0

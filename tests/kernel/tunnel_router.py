@@ -1,7 +1,7 @@
-"""Runs a router for kernels without WireGuard: a stand-in leads to the other hosts.
+"""Runs a router with a fake WireGuard device, for kernels without WireGuard.
 
-It is a veth device `weave-wg` on a switch of its own. Only admitted hosts have a neighbour entry.
-What the real device does is tested on whole machines.
+The fake is a veth device `weave-wg` on a separate switch. Only admitted hosts have a neighbour entry. The
+real device is tested in tests/machines.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from weave_cli.host.devices import wireguard
 from weave_cli.host.netlink.messages import get_link, open_netlink
 from weave_cli.net.overlays import TunnelPeer
 
-#: Of neighbour entries that nobody has to ask for.
+#: The state of static neighbour entries.
 _NUD_PERMANENT = 0x80
 
-#: Where the hosts are that the device knows, as the kernel would remember.
+#: The device's peers and their endpoints. Like the kernel's state, the file outlives the router.
 _PEERS = Path(os.environ["TUNNEL_PEERS"])
 
 
 def ensure_tunnel(wanted: wireguard.TunnelSettings, mtu: int) -> wireguard.Tunnel:
     with open_netlink() as netlink:
         link = get_link(TUNNEL_DEVICE)
-        if not link.is_up:  # another MAC address would cost it its neighbours
+        if not link.is_up:  # changing the MAC address would flush the neighbour entries
             netlink.link("set", index=link.index, address=_mac(wanted.address), mtu=mtu, state="up")
         wireguard._ensure_address(link, wanted.address)
         wireguard._ensure_routes(netlink, link.index, wanted)
@@ -36,7 +36,7 @@ def ensure_tunnel(wanted: wireguard.TunnelSettings, mtu: int) -> wireguard.Tunne
 
 
 def read_tunnel_port() -> None:
-    """It has none."""
+    """The fake device has no port."""
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:

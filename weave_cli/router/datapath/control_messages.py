@@ -1,8 +1,8 @@
-"""Control messages of overlays as mesh messages (docs/protocol/overlay.md#control-messages).
+"""Encodes overlay control messages as mesh messages (docs/protocol/overlay.md#control-messages).
 
-Peers that negotiated overlays use tag 7 with overlay index, sub tag and body. Older ones know sleeve only,
-and its sub tags 1 to 3 are the tags. Go routers crash on the wrong form and on indexes out of range, so
-neither is ever sent; if received, it is an error.
+Peers that negotiated overlays use tag 7, with an overlay index, a sub tag and a body. Older peers support
+only sleeve, and use its sub tags 1 to 3 as tags. Go routers crash on the wrong form and on an index out of
+range, so neither is ever sent, and receiving one is an error.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.errors import LocalProtocolError, RemoteProtocolError
-from weave_cli.router.datapath.sleeve.connection import SLEEVE
+from weave_cli.router.datapath.overlay.interface import SLEEVE
 from weave_cli.router.wire.messages import OverlayControl, Tag, decode_overlay_control, encode_overlay_control
 
 #: Tags that belong to overlays.
@@ -25,34 +25,36 @@ class ControlCodec:
     """Encodes and decodes the control messages of one connection."""
 
     def __init__(self, common: Sequence[str], *, is_compatible: bool) -> None:
-        """`common`: overlays of both ends, best first. `is_compatible`: the peer did not announce any."""
+        """`common`: the negotiated overlays, best first. `is_compatible`: the peer announced none."""
         self._common = tuple(common)
         self._is_compatible = is_compatible
 
     def encode(self, overlay: str, sub_tag: int, body: bytes) -> tuple[int, bytes]:
-        """Tag and payload. Raises LocalProtocolError for what the peer cannot handle."""
+        """Return tag and payload. Raises LocalProtocolError if the peer cannot handle the message."""
         if overlay not in self._common:
-            raise LocalProtocolError(f"control message of overlay {overlay}, which the peer does not know")
+            raise LocalProtocolError(
+                f"control message for overlay {overlay}, which the peer does not support"
+            )
         if not self._is_compatible:
             control = OverlayControl(self._common.index(overlay), sub_tag, body)
             return Tag.OVERLAY_CONTROL, encode_overlay_control(control)
         if sub_tag not in CONTROL_TAGS - {Tag.OVERLAY_CONTROL}:
-            raise LocalProtocolError(f"control message {sub_tag} of {overlay} to a peer that knows three")
+            raise LocalProtocolError(f"{overlay} control message {sub_tag} is unknown to a sleeve-only peer")
         return sub_tag, body
 
     def decode(self, tag: int, payload: bytes) -> tuple[str, int, bytes]:
-        """Overlay, sub tag and body. Raises RemoteProtocolError for what this peer must not send."""
+        """Return overlay, sub tag and body. Raises RemoteProtocolError if this peer must not send it."""
         if self._is_compatible:
             if tag == Tag.OVERLAY_CONTROL:
                 raise RemoteProtocolError("overlay control message from a peer that announced no overlays")
             if tag == Tag.OVERLAY_MTU and len(payload) < _MTU_SIZE:
-                raise RemoteProtocolError(f"path MTU message of {len(payload)} bytes")
+                raise RemoteProtocolError(f"path MTU message has length {len(payload)}, expected 2")
             return SLEEVE, tag, payload
         if tag != Tag.OVERLAY_CONTROL:
-            raise RemoteProtocolError(f"message of tag {int(tag)} from a peer that announced overlays")
+            raise RemoteProtocolError(f"message with tag {int(tag)} from a peer that announced overlays")
         control = decode_overlay_control(payload)
         if control.index >= len(self._common):
             raise RemoteProtocolError(
-                f"control message of overlay number {control.index}, of {len(self._common)} in common"
+                f"control message for overlay index {control.index}, with {len(self._common)} negotiated"
             )
         return self._common[control.index], control.sub_tag, control.body

@@ -14,25 +14,28 @@ from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.net.networks import Network
-from weave_cli.router.datapath.host_upkeep import HostUpkeep, follow_guests
+from weave_cli.router.datapath.host_upkeep import HostUpkeep, follow_guest_mtus
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
+from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.port_upkeep import keep_ports_guarded
 from weave_cli.router.datapath.settings import DataPlaneSettings, make_network_config
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
-from weave_cli.router.datapath.vxlan.requirements import PORT_FEATURE
 
 log = logging.getLogger(__name__)
 
 
 class DataPlane:
-    """Opens and closes it all; `connections` has what the mesh asks of it."""
+    """Owns the host's devices and the overlays. The mesh uses it through `connections`."""
+
+    #: Set by `report_isolated_networks_to`. There is no default, so that missing wiring fails.
+    _on_isolated_networks: Callable[[frozenset[int]], None]
 
     def __init__(self, settings: DataPlaneSettings, *, rng: random.Random) -> None:
         self._settings = settings
         config = make_network_config(settings)
         self.upkeep = HostUpkeep(config)
-        self._tasks = Tasks("the data path could not do its work")
+        self._tasks = Tasks("data path task failed")
         self.connections = OverlayConnections(settings, rng=rng, mtu=lambda: self.mtu, tasks=self._tasks)
         self.connections.vxlan.source = config.source or ""
         self.macs = self.connections.sleeve.taps.automatic.fdb
@@ -40,26 +43,25 @@ class DataPlane:
             settings.name,
             settings.vxlan_port,
             lambda: self.mtu,
-            self._follow_isolated_networks,
+            self._apply_isolated_networks,
             tunnel=settings.tunnel,
             has_vxlan6=lambda: self.upkeep.network.vxlan6_index is not None,
             source=config.source,
         )
         #: Why this host must not use IPv6; empty if it may.
         self.ipv6_problem = ""
-        self._keepers: tuple[asyncio.Task[None], ...] = ()
-        self._on_isolated_networks: Callable[[frozenset[int]], None] = lambda vnis: None
+        self._repair_tasks: tuple[asyncio.Task[None], ...] = ()
 
     def report_isolated_networks_to(self, on_isolated_networks: Callable[[frozenset[int]], None]) -> None:
-        """Set the callback for changes of this host's isolated networks, which gets their numbers."""
+        """Set the callback that gets the VNIs of this host's isolated networks. Required before `open`."""
         self._on_isolated_networks = on_isolated_networks
 
     def set_isolated_members(self, members: Mapping[int, frozenset[PeerName]]) -> None:
-        """Which other peers have which isolated networks, by number."""
+        """Set which other peers have each isolated network, by VNI."""
         self.connections.sleeve.taps.set_members(members)
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
-        """These MAC addresses, by network number, are no longer at that peer, who may be us."""
+        """Forget these MAC addresses, by VNI, at `peer`, which may be the local peer."""
         self.connections.sleeve.taps.forget_macs(peer, macs)
         self.connections.kernel.forget_macs(peer, macs)
 
@@ -78,24 +80,26 @@ class DataPlane:
 
     @property
     def sleeve_pid(self) -> int | None:
-        """Process id of the sleeve process; None if it does not run."""
+        """The PID of the sleeve process; None if it is not running."""
         return self.connections.sleeve.process.pid
 
     async def prepare(self) -> HostNetwork:
-        """Make bridge, devices, sysctls and firewall rules. Raises HostError with the reason."""
+        """Set up the bridge, devices, sysctls and firewall rules. Raises HostError."""
         await self.connections.sleeve.prepare()
         await asyncio.to_thread(release_ports, make_network_config(self._settings))
         network = await self.upkeep.prepare()
         self.ipv6_problem = network.ipv6_problem
         if network.ipv6_problem:
-            self.connections.sleeve.keep_to_ipv4()
+            self.connections.sleeve.restrict_to_ipv4()
         self.connections.use_tunnel(network.tunnel, network.tunnel_problem)
         if network.tunnel_problem:
-            log.warning("the router encrypts frames, which is slower: %s", network.tunnel_problem)
+            log.warning(
+                "WireGuard is unavailable, using slower sleeve encryption: %s", network.tunnel_problem
+            )
         return network
 
     async def open(self) -> None:
-        """Take over the entries of an earlier run, start listening, and keep the host's network in order."""
+        """Adopt the previous run's forwarding entries, start listening, and start the repair tasks."""
         network = self.upkeep.network
         await self.connections.kernel.open(
             has_tunnel=network.tunnel is not None, has_vxlan6=network.vxlan6_index is not None
@@ -103,33 +107,33 @@ class DataPlane:
         self.connections.vxlan.open()
         await self.connections.sleeve.open(self.mtu)
         await self.isolated_networks.open()
-        self._keepers = (
-            self._tasks.begin(self.upkeep.keep_up(self.connections.resume)),
-            self._tasks.begin(follow_guests(lambda: self.mtu)),
+        self._repair_tasks = (
+            self._tasks.begin(self.upkeep.repair_forever(self.connections.resume)),
+            self._tasks.begin(follow_guest_mtus(lambda: self.mtu)),
             self._tasks.begin(keep_ports_guarded()),
-            self._tasks.begin(self.isolated_networks.keep_up()),
+            self._tasks.begin(self.isolated_networks.repair_forever()),
         )
 
     def use_ipv6(self) -> None:
-        """Hosts are connected by IPv6 from now on; new connections wait until the devices are ready."""
+        """Prepare the devices for an IPv6 underlay. New connections wait until that is done."""
         self.connections.vxlan.uses_ipv6 = True
-        self.connections.preparation = self._tasks.begin(self.upkeep.use_ipv6(self._follow_ipv6))
+        self.connections.preparation = self._tasks.begin(self.upkeep.use_ipv6(self._on_ipv6_ready))
 
-    async def _follow_ipv6(self, network: HostNetwork) -> None:
-        await self.isolated_networks.look_after()
+    async def _on_ipv6_ready(self, network: HostNetwork) -> None:
+        await self.isolated_networks.repair()
         await self.connections.resume(network)
 
     async def close(self) -> None:
-        """Close sockets and timers. Devices, entries and rules stay, so containers keep talking."""
-        for keeper in self._keepers:
-            keeper.cancel()
+        """Close sockets and timers. Devices, entries and rules stay, so containers stay connected."""
+        for task in self._repair_tasks:
+            task.cancel()
         self.connections.clear()
         await self._tasks.ended()
         self.connections.vxlan.close()
         await self.connections.kernel.close()
         await self.connections.sleeve.close()
 
-    async def _follow_isolated_networks(self, isolated_networks: frozenset[Network]) -> None:
+    async def _apply_isolated_networks(self, isolated_networks: frozenset[Network]) -> None:
         await self.connections.kernel.set_networks(isolated_networks)
         await self.connections.sleeve.taps.set_networks(isolated_networks, self.mtu)
         self._on_isolated_networks(frozenset(network.vni for network in isolated_networks))

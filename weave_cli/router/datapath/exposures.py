@@ -1,8 +1,7 @@
-"""The host's own addresses on the network (`weave expose`): on the bridge, in the firewall, and after a
-reboot.
+"""The host's own addresses on the network (`weave expose`): bridge, firewall rules and storage.
 
-While the host is up, the bridge has the truth, as commands change it while no router runs. After a reboot the
-bridge is gone, and the stored addresses count.
+Within one boot the bridge is authoritative, because commands can change it while no router runs. After a
+reboot the bridge is gone, and the stored addresses are restored.
 """
 
 from __future__ import annotations
@@ -25,14 +24,14 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-#: In the store.
+#: The key in the store.
 _KEY: Final = "exposures"
 _MASQUERADED: Final = "masquerade"
 _PLAIN: Final = "plain"
 
 
 class ExposureManager:
-    """What the host has, what the store remembers, and changes of both."""
+    """Adds and removes exposed addresses, and keeps the host and the store in sync."""
 
     def __init__(
         self,
@@ -41,7 +40,7 @@ class ExposureManager:
         pump: Callable[[], None],
         ipv6_subnets: Ipv6Subnets | None = None,
     ) -> None:
-        """apply: gives the host these addresses, and no others; pump: writes what was saved."""
+        """`apply` sets the host's exposed addresses to exactly the given ones. `pump` commits the store."""
         self._store = store
         self._apply_all = apply
         self._ipv6_subnets = ipv6_subnets or Ipv6Subnets()
@@ -49,16 +48,17 @@ class ExposureManager:
         self._boot_id = read_boot_id()
         self._exposures: dict[Cidr, Exposure] = {}
         self._changing = asyncio.Lock()
-        #: Before that, a change would save itself without the addresses of the last run.
+        #: Changes wait for this, or they would overwrite the stored addresses of the previous run.
         self._is_recalled = asyncio.Event()
 
     def addresses(self) -> frozenset[int]:
         """The host's own addresses on the network."""
-        return frozenset(one.cidr.address for one in self._with_ipv6(self._exposures.values()))
+        return frozenset(exposure.cidr.address for exposure in self._with_ipv6(self._exposures.values()))
 
     async def recall(self) -> None:
-        """Restore the addresses, for which `expose` and `hide` wait; call this before the host's network is
-        made.
+        """Restore the stored addresses. Call it before the host's network is set up.
+
+        `expose` and `hide` block until it has finished.
         """
         boot_id, saved = decode_exposures(self._store.find_text(_KEY) or "")
         present = await asyncio.to_thread(read_exposed)
@@ -67,13 +67,13 @@ class ExposureManager:
         )
         if self._exposures:
             log.info("exposed: %s", ", ".join(map(str, self._exposures)))
-        with suppress(StoreError):  # the disk is full: saved later, and the router has to start
+        with suppress(StoreError):  # the disk is full: the router must still start, and saves later
             self._save()
         await self._apply(tuple(self._exposures.values()))
         self._is_recalled.set()
 
     async def expose(self, cidr: Cidr, *, masquerades: bool) -> None:
-        """Give the host this address; raises HostError and changes nothing if that fails."""
+        """Add an address. On failure, raises HostError and changes nothing."""
         await self._is_recalled.wait()
         async with self._changing:
             wanted = {**self._exposures, cidr: Exposure(cidr, masquerades)}
@@ -87,10 +87,10 @@ class ExposureManager:
             self._save()
 
     async def hide(self, cidr: Cidr) -> None:
-        """Remove this address; it is no error if the host does not have it."""
+        """Remove an address. It is not an error if the host does not have it."""
         await self._is_recalled.wait()
         async with self._changing:
-            wanted = {key: one for key, one in self._exposures.items() if key != cidr}
+            wanted = {key: exposure for key, exposure in self._exposures.items() if key != cidr}
             await self._apply(tuple(wanted.values()))
             self._exposures = wanted
             self._save()
@@ -100,10 +100,10 @@ class ExposureManager:
         await self._apply_all(tuple(self._with_ipv6(exposures)))
 
     def _with_ipv6(self, exposures: Iterable[Exposure]) -> Iterator[Exposure]:
-        for one in exposures:
-            yield one
-            if subnet6 := self._ipv6_subnets.find(one.cidr):
-                yield one._replace(cidr=derive_address6(subnet6, one.cidr.address))
+        for exposure in exposures:
+            yield exposure
+            if subnet6 := self._ipv6_subnets.find(exposure.cidr):
+                yield exposure._replace(cidr=derive_address6(subnet6, exposure.cidr.address))
 
     def _save(self) -> None:
         self._store.save_text(_KEY, encode_exposures(self._boot_id, self._exposures.values()))
@@ -113,7 +113,7 @@ class ExposureManager:
 def merge_exposures(
     saved: Iterable[Exposure], present: tuple[Cidr, ...] | None, *, is_same_boot: bool
 ) -> dict[Cidr, Exposure]:
-    """The addresses to expose. `present` is what the bridge has, None if there is no bridge."""
+    """The addresses to expose. `present`: those on the bridge; None if there is no bridge."""
     known = {exposure.cidr: exposure for exposure in saved}
     on_bridge = {cidr: known.get(cidr, Exposure(cidr)) for cidr in present or ()}
     return on_bridge if is_same_boot else {**known, **on_bridge}
@@ -121,18 +121,18 @@ def merge_exposures(
 
 def encode_exposures(boot_id: str, exposures: Iterable[Exposure]) -> str:
     """`BOOT-ID CIDR=masquerade CIDR=plain ...`"""
-    words = (f"{one.cidr}={_MASQUERADED if one.masquerades else _PLAIN}" for one in exposures)
-    return " ".join((boot_id, *words))
+    fields = (f"{exposure.cidr}={_MASQUERADED if exposure.masquerades else _PLAIN}" for exposure in exposures)
+    return " ".join((boot_id, *fields))
 
 
 def decode_exposures(text: str) -> tuple[str, tuple[Exposure, ...]]:
-    """Boot id and addresses; what cannot be parsed is left out, as the router has to start nevertheless."""
-    boot_id, *words = text.split() or [""]
-    found: list[Exposure] = []
-    for word in words:
-        cidr, _, manner = word.partition("=")
+    """Return the boot ID and addresses. Invalid entries are skipped, so that the router can still start."""
+    boot_id, *fields = text.split() or [""]
+    exposures: list[Exposure] = []
+    for field in fields:
+        cidr, _, mode = field.partition("=")
         try:
-            found.append(Exposure(parse_cidr(cidr), manner != _PLAIN))
+            exposures.append(Exposure(parse_cidr(cidr), mode != _PLAIN))
         except UsageError:
-            log.warning("cannot expose %r again", word)
-    return boot_id, tuple(found)
+            log.warning("cannot restore exposed address %r: invalid CIDR", field)
+    return boot_id, tuple(exposures)

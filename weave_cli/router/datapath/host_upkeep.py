@@ -1,4 +1,4 @@
-"""Makes the host's network at the router's start and again whenever somebody took part of it away."""
+"""Sets up the host's network when the router starts, and repairs it when other programs change it."""
 
 from __future__ import annotations
 
@@ -30,32 +30,35 @@ from weave_cli.net.overlays import IPV6_OVERHEAD
 
 log = logging.getLogger(__name__)
 
-#: Seconds between two looks for changes that nobody announces. The Go routers look every 10 s.
+#: The polling interval for changes that cause no kernel event. Go routers poll every 10 s.
 UPKEEP_INTERVAL_S: Final = 20.0
-#: Seconds until everything is checked although no change was seen: that takes a hundred times as long.
+#: The interval of full checks when no change was seen. A full check takes a hundred times as long as a poll.
 _FULL_INTERVAL_S: Final = 600.0
-#: At least between two looks, however often the firewall changes.
-_SHORTEST_INTERVAL_S: Final = 1.0
-#: Whoever changes one rule is about to change others.
-_SETTLE_S: Final = 0.1
+#: The minimum time between two checks, however often the firewall changes.
+_MIN_INTERVAL_S: Final = 1.0
+#: A program that changes one rule usually changes more right away.
+_DEBOUNCE_S: Final = 0.1
 
 
 class HostUpkeep:
-    """The host's network as configured; the kernel is spoken to in threads."""
+    """Keeps the host's network as configured. Kernel calls run in threads."""
+
+    #: Whether containers get IPv6 addresses; called whenever the MTU is derived. Must be set before
+    #: `prepare`.
+    has_ipv6_networks: Callable[[], bool]
 
     def __init__(self, config: HostNetworkConfig) -> None:
         self._config = config
         self._derives_mtu = config.mtu is None
-        #: What was applied last. A change that no caller waits for is applied within a second.
+        #: The configuration that was applied last. A change that no caller waits for is applied within 1 s.
         self._applied: HostNetworkConfig | None = None
         self._changing = asyncio.Lock()
         self._network: HostNetwork | None = None
-        self._last_problem: str | None = None
-        #: What the last successful check was of; the next one is due when that changes, or at that time.
+        self._last_error: str | None = None
+        #: The state at the last successful full check. The next is due when it changes, or at
+        #: `_full_check_at`.
         self._checked: tuple[object, ...] = ()
         self._full_check_at = 0.0
-        #: Returns whether containers get IPv6 addresses; called whenever the MTU is derived.
-        self.has_ipv6_networks: Callable[[], bool] = lambda: False
 
     def find_mtu(self) -> int | None:
         """The MTU of bridges and containers; None before `prepare`."""
@@ -63,42 +66,44 @@ class HostUpkeep:
 
     @property
     def network(self) -> HostNetwork:
-        """What the host has; prepare must have been."""
-        assert self._network is not None, "prepare comes first"
+        """The current state of the host's network; available after `prepare`."""
+        assert self._network is not None, "prepare() must be called first"
         return self._network
 
     async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:
-        """The host's own addresses from now on; at once, unless prepare is still to come.
+        """Set the exposed addresses. They are applied immediately, or by `prepare` if that has not run yet.
 
-        Raises HostError, and goes on wanting what it wanted before.
+        On failure, raises HostError and keeps the previous configuration.
         """
-        await self._want(replace(self._config.firewall, exposures=exposures))
+        await self._set_firewall(replace(self._config.firewall, exposures=exposures))
 
     async def redirect_dns(self, address: str, former: tuple[str, ...]) -> None:
-        """The same for queries to addresses where weaveDNS listened before.
+        """Redirect DNS queries from the `former` addresses of weaveDNS to `address`. Raises HostError.
 
-        That nobody beside this host asks it is seen to a second later: no launch waits for it.
+        The rule that blocks queries from other hosts is added within 1 s, so that launch need not wait.
         """
         async with self._changing:
             self._config = replace(self._config, firewall=replace(self._config.firewall, dns_listens=address))
         if former or self._config.firewall.dns_address:
             wanted = replace(self._config.firewall, dns_address=address, former_dns_addresses=former)
-            await self._want(wanted)
+            await self._set_firewall(wanted)
 
-    async def use_ipv6(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
-        """Make room for its headers, and a VXLAN device for it. Raises HostError."""
+    async def use_ipv6(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
+        """Lower the MTU for IPv6 headers and add the IPv6 VXLAN device. Raises HostError."""
         async with self._changing:
             self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
             mtu = self._config.mtu
             if mtu is not None and self._derives_mtu and not self._config.uses_ipv6:
                 mtu = self._config.limit_mtu(mtu - IPV6_OVERHEAD)
-                self._network = replace(self.network, mtu=mtu)  # or `follow_guests` would put it back
+                self._network = replace(
+                    self.network, mtu=mtu
+                )  # or `follow_guest_mtus` would restore the old MTU
             self._config = replace(self._config, uses_ipv6=True, mtu=mtu)
             self._applied = self._config
             self._network = await asyncio.to_thread(ensure_network, self._config)
-        await on_remade(self._network)
+        await on_recreated(self._network)
 
-    async def _want(self, firewall: FirewallFacts) -> None:
+    async def _set_firewall(self, firewall: FirewallFacts) -> None:
         async with self._changing:
             config = replace(self._config, firewall=firewall)
             if self._network is not None:
@@ -107,102 +112,104 @@ class HostUpkeep:
             self._config = config
 
     async def prepare(self) -> HostNetwork:
-        """Make bridge, devices, sysctls and rules. Raises HostError that says what is in the way."""
-        async with self._changing:  # `weave expose` may come now
+        """Set up the bridge, devices, sysctls and firewall rules. Raises HostError."""
+        async with self._changing:  # `weave expose` may run concurrently
             self._config = replace(self._config, has_ipv6_networks=self.has_ipv6_networks())
             self._network = network = await asyncio.to_thread(ensure_network, self._config)
-            # What was chosen at the start stays: containers have it already.
+            # Keep the initial MTU and tunnel choice: containers already depend on them.
             self._config = replace(self._config, mtu=network.mtu, makes_tunnel=network.tunnel is not None)
             self._applied = self._config
-        self._compare_mtus(network)
+        self._warn_if_mtu_too_large(network)
         if network.refused_sysctls:
             log.warning("cannot set sysctls: %s", ", ".join(network.refused_sysctls))
         if network.ipv6_problem and has_ipv6():
             log.warning("this host does not use IPv6: %s", network.ipv6_problem)
         if network.guard_problem:
-            log.warning("only the firewall keeps unencrypted frames out: %s", network.guard_problem)
+            log.warning("only the firewall blocks unencrypted frames: %s", network.guard_problem)
         return network
 
-    def _compare_mtus(self, network: HostNetwork) -> None:
+    def _warn_if_mtu_too_large(self, network: HostNetwork) -> None:
         needed = network.mtu + self._config.overhead
         if needed > network.underlay_mtu:
             log.warning(
-                "an MTU of %d needs packets of %d bytes between hosts, the underlay carries %d",
+                "MTU %d needs packets of %d bytes between hosts, but the underlay MTU is %d",
                 network.mtu,
                 needed,
                 network.underlay_mtu,
             )
 
-    async def keep_up(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
-        """Look after it for ever; `on_remade` is awaited when a device is not the one it was."""
-        with ExitStack() as opened:
+    async def repair_forever(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
+        """Check and repair the network forever. `on_recreated` is awaited after a device was recreated."""
+        with ExitStack() as stack:
             events = None
             try:
-                routing = opened.enter_context(open_routing_events())
-                events = opened.enter_context(open_firewall_events()), routing
+                routing = stack.enter_context(open_routing_events())
+                events = stack.enter_context(open_firewall_events()), routing
             except OSError as error:
-                log.info("the kernel tells of no changes of the firewall: %s", error)
+                log.info("cannot subscribe to firewall changes, polling instead: %s", error)
             while True:
-                await asyncio.sleep(_SHORTEST_INTERVAL_S)
+                await asyncio.sleep(_MIN_INTERVAL_S)
                 if self._applied == self._config:
-                    await _wait(events, self._distrust)
-                await self._try_to_look_after(on_remade)
+                    await _wait(events, self._force_full_check)
+                await self._check(on_recreated)
                 if events is None or has_legacy_tables():
-                    self._distrust()  # firewall rules may change without an event
+                    self._force_full_check()  # firewall rules may change without an event
 
-    def _distrust(self) -> None:
-        """Check everything the next time, whether or not a change can be seen."""
+    def _force_full_check(self) -> None:
+        """Make the next check a full one, even if no change is visible."""
         self._checked = ()
 
-    async def _try_to_look_after(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
+    async def _check(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
         try:
-            # Before the check: what changes meanwhile is for the next one.
-            present = (self._config, *take_snapshot())
+            # Take the snapshot first, so that a change during the check triggers another one.
+            snapshot = (self._config, *take_snapshot())
             now = time.monotonic()
             is_applied = self._applied == self._config
-            if is_applied and present == self._checked and now < self._full_check_at:
+            if is_applied and snapshot == self._checked and now < self._full_check_at:
                 ensure_sysctls()
                 return
-            self._distrust()
-            await self.look_after(on_remade)
-            self._checked, self._full_check_at = present, now + _FULL_INTERVAL_S
-            self._last_problem = None
+            self._force_full_check()
+            await self.repair(on_recreated)
+            self._checked, self._full_check_at = snapshot, now + _FULL_INTERVAL_S
+            self._last_error = None
         except (HostError, OSError) as error:
-            # Told once, tried for ever: whoever caused it may take it back.
-            if str(error) != self._last_problem:
+            # Log once, but keep retrying: the cause may go away.
+            if str(error) != self._last_error:
                 log.error("%s", error)
-            self._last_problem = str(error)
+            self._last_error = str(error)
         except Exception:
-            # A defect, of ours or of a library: rules and devices must be looked after all the same.
-            log.exception("cannot look after the host's network")
+            # A bug in weave or a library must not stop the repair loop.
+            log.exception("cannot check the host's network")
 
-    async def look_after(self, on_remade: Callable[[HostNetwork], Awaitable[None]]) -> None:
-        """Others flush chains and delete devices: make again what is missing."""
+    async def repair(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
+        """Restore missing rules and devices: other programs flush chains and delete devices."""
         async with self._changing:
             before = self.network
             self._applied = self._config
             after = await asyncio.to_thread(ensure_network, self._config)
         if after.underlay_mtu != before.underlay_mtu:
-            self._compare_mtus(after)
+            self._warn_if_mtu_too_large(after)
         if after.rules_changed:
-            log.info("firewall rules were gone or not in front: made again")
+            log.info("restored firewall rules that were missing or out of order")
         if _indices(before) != _indices(after):
-            log.warning("the weave bridge, or a device that belongs to it, was gone: made again")
-            await on_remade(after)
+            log.warning("recreated the weave bridge or one of its devices, which was missing")
+            await on_recreated(after)
             if after.tap_index is None and before.tap_index is not None:
-                # It has been opened again by now.
+                # `on_recreated` has reopened the TAP device.
                 async with self._changing:
                     after = await asyncio.to_thread(ensure_network, self._config)
-        # Only now: what failed above is to be made up for at the next look.
-        if self._network is before:  # else `use_ipv6` has come in between
+        # Update the state last, so that the next check retries whatever failed above.
+        if self._network is before:  # otherwise `use_ipv6` ran in the meantime
             self._network = after
 
 
-async def _wait(events: tuple[socket.socket, socket.socket] | None, on_any: Callable[[], None]) -> None:
-    """Until the next look is due: after an interval, or when others have changed firewall or routing rules.
+async def _wait(
+    events: tuple[socket.socket, socket.socket] | None, on_firewall_change: Callable[[], None]
+) -> None:
+    """Wait for the polling interval, or until another program changes firewall or routing rules.
 
-    firewalld removes all rules when it reloads, Docker puts its own in front of ours, and so do VPNs.
-    on_any: called after each change of the firewall.
+    firewalld removes all rules when it reloads; Docker and VPNs insert theirs before ours.
+    `on_firewall_change` is called after each firewall change.
     """
     if events is None:
         await asyncio.sleep(UPKEEP_INTERVAL_S)
@@ -210,24 +217,24 @@ async def _wait(events: tuple[socket.socket, socket.socket] | None, on_any: Call
     with suppress(TimeoutError):
         async with asyncio.timeout(UPKEEP_INTERVAL_S):
             firewall, routing = events
-            changes = (wait_for_change(firewall, on_any), receive_event(routing))
+            changes = (wait_for_change(firewall, on_firewall_change), receive_event(routing))
             waiting: list[asyncio.Task[Any]] = [asyncio.create_task(change) for change in changes]
             try:
                 await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             finally:
                 await cancel(*waiting)
-            await asyncio.sleep(_SETTLE_S)
+            await asyncio.sleep(_DEBOUNCE_S)
 
 
-async def follow_guests(mtu: Callable[[], int]) -> None:
-    """Make room for guests that send larger packets than the bridge's MTU, at the moment they are plugged in.
+async def follow_guest_mtus(mtu: Callable[[], int]) -> None:
+    """Raise port MTUs as soon as a guest with a larger MTU than the bridge's is attached. Runs forever.
 
-    Runs for ever. If events are lost, `ensure_network` makes up for it. mtu: returns that of the bridge.
+    `ensure_network` catches up on lost events. `mtu` returns the bridge's MTU.
     """
     with open_device_events() as events:
         while True:
             for device in read_changed(await receive_event(events)):
-                with suppress(OSError):  # removed just now
+                with suppress(OSError):  # the device was just removed
                     adjust_mtus(device, mtu())
 
 

@@ -1,6 +1,6 @@
-"""Withdraws MAC addresses from other hosts when they leave this one, and takes their withdrawals.
+"""Announces MAC addresses that leave this host, and applies the announcements of other hosts.
 
-The kernel reports when the interface of a container goes down, however the container ended.
+The kernel reports when a container's interface goes down, regardless of how the container stopped.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from weave_cli.router.datapath.withdrawals import MacsByVni, WithdrawalChannel
 
 log = logging.getLogger(__name__)
 
-#: How long entries are collected for one message: a container may have many addresses.
+#: How long to collect entries for one message: a container may have many addresses.
 _COLLECT_S: Final = 0.02
-#: How many events are read before other tasks get their turn.
+#: Events to read before yielding to other tasks.
 _MAX_EVENTS: Final = 256
 
 
 class MacWithdrawal:
-    """`forget(peer, macs)` makes this host forget MAC addresses at a peer; `flush` sends queued messages."""
+    """`forget(peer, macs)` removes a peer's MAC addresses from this host. `flush` sends queued messages."""
 
     def __init__(
         self, us: PeerName, forget: Callable[[PeerName, MacsByVni], None], flush: Callable[[], None]
@@ -40,7 +40,7 @@ class MacWithdrawal:
         self._forget = forget
         self._flush = flush
         self.channel = WithdrawalChannel(forget)
-        self._tasks = Tasks("other hosts are not told which containers end")
+        self._tasks = Tasks("cannot announce the MAC addresses of stopped containers")
         self._running: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -58,13 +58,13 @@ class MacWithdrawal:
                 if not removed:
                     continue
                 await asyncio.sleep(_COLLECT_S)
-                if macs := _find_withdrawn([*removed, *_receive_waiting(events)]):
+                if macs := _find_withdrawn([*removed, *_receive_pending(events)]):
                     self._forget(self._us, macs)
                     self.channel.withdraw(macs)
                     self._flush()
 
 
-def _receive_waiting(events: socket.socket) -> list[RemovedEntry]:
+def _receive_pending(events: socket.socket) -> list[RemovedEntry]:
     removed: list[RemovedEntry] = []
     for _ in range(_MAX_EVENTS):
         try:
@@ -72,16 +72,16 @@ def _receive_waiting(events: socket.socket) -> list[RemovedEntry]:
         except BlockingIOError:
             break
         except OSError as error:
-            if error.errno != errno.ENOBUFS:  # events were lost: the entries of other hosts then expire
+            if error.errno != errno.ENOBUFS:  # after lost events, other hosts' entries just expire
                 raise
     return removed
 
 
 def _find_withdrawn(removed: Iterable[RemovedEntry]) -> MacsByVni:
-    """An entry that expired while its port is running belongs to a container that is only silent."""
+    """The addresses whose port is down. An entry that expired on a running port is an idle container."""
     macs: dict[int, set[bytes]] = {}
     for entry in removed:
         with suppress(OSError):  # the bridge is gone
             if (network := find_network(socket.if_indextoname(entry.bridge))) and not is_running(entry.port):
                 macs.setdefault(network.vni, set()).add(entry.mac)
-    return {vni: frozenset(found) for vni, found in macs.items()}
+    return {vni: frozenset(addresses) for vni, addresses in macs.items()}

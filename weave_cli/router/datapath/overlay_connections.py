@@ -1,8 +1,8 @@
-"""The overlays of each connection: which are tried, which works, and which one carries frames.
+"""Runs the overlays of each connection and selects the one that carries its frames.
 
 VXLAN carries what it can in the kernel; the sleeve process carries the rest, through the TAP device.
-Connections are identified by the mesh's connection numbers. Results are reported through callbacks, never
-from within a call.
+Connections are identified by the mesh's connection IDs. Results are reported through callbacks, never
+synchronously.
 """
 
 from __future__ import annotations
@@ -23,6 +23,9 @@ from weave_cli.host.network import HostNetwork
 from weave_cli.router.datapath.connection import Connection, TunnelKeys
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import (
+    SLEEVE,
+    VXLAN,
+    WIREGUARD,
     BlackHole,
     ControlReady,
     Established,
@@ -34,46 +37,49 @@ from weave_cli.router.datapath.overlay.interface import (
 )
 from weave_cli.router.datapath.overlay.switch import BestChanged, NoneWorks, OverlaySwitch, SwitchEvent
 from weave_cli.router.datapath.settings import DataPlaneSettings
-from weave_cli.router.datapath.sleeve.connection import SLEEVE, SleeveConnection
+from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.sleeve.paths import BroadcastRoutes, SleevePaths
-from weave_cli.router.datapath.vxlan.connection import VXLAN
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
 from weave_cli.router.datapath.vxlan.paths import VxlanPaths
-from weave_cli.router.datapath.vxlan.requirements import find_obstacle
-from weave_cli.router.datapath.vxlan.wireguard import SUB_TAG_KEY, WIREGUARD
+from weave_cli.router.datapath.vxlan.reasons import find_obstacle
+from weave_cli.router.datapath.vxlan.wireguard import SUB_TAG_KEY
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features
 
 log = logging.getLogger(__name__)
 
-
 _SWITCHED_OFF: Final = "switched off on this host, by WEAVE_NO_FASTDP"
 
 
 class OverlayConnections:
-    """All connections; `vxlan`, `sleeve` and `kernel` do what is decided here."""
+    """Makes the decisions for all connections; `vxlan`, `sleeve` and `kernel` carry them out."""
+
+    # Set by `report_to`. There are no defaults, so that missing wiring fails.
+    _on_established: Callable[[int], None]
+    _on_failed: Callable[[int, str], None]
+    _send_control: Callable[[int, int, bytes], None]
 
     def __init__(
         self, settings: DataPlaneSettings, *, rng: random.Random, mtu: Callable[[], int], tasks: Tasks
     ) -> None:
-        """mtu: returns that of bridge and containers, once the host's network is made."""
+        """`mtu` returns the MTU of the bridge and containers, once the host's network is set up."""
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)
         latency = Latency()
-        self.vxlan = VxlanPaths(settings.name, rng=rng, act=self._act_in_kernel, latency=latency)
+        self.vxlan = VxlanPaths(settings.name, rng=rng, on_event=self._on_kernel_event, latency=latency)
         self.vxlan.uses_ipv6 = settings.uses_ipv6
         self.sleeve = SleevePaths(
             settings.name,
             udp_port=settings.mesh_port,
             host=settings.host,
             trusted_subnets=settings.clear_sources,
-            act=lambda conn_id, event: self._act(conn_id, SLEEVE, event),
+            on_event=lambda conn_id, event: self._on_event(conn_id, SLEEVE, event),
             latency=latency,
         )
         self.kernel = VxlanFdb(
             linger_s=settings.linger_s,
-            may_inherit=settings.may_be_carried,
-            tell=self.sleeve.set_vxlan_mode,
+            may_inherit=settings.allows_vxlan,
+            on_mode_change=self.sleeve.set_vxlan_mode,
         )
         #: A change of the host's devices that new connections wait for.
         self.preparation: asyncio.Task[None] | None = None
@@ -81,11 +87,8 @@ class OverlayConnections:
         self._mtu = mtu
         self._tasks = tasks
         self._connections: dict[int, Connection] = {}
-        self._leading: frozenset[PeerName] = frozenset()
-        self._keys = TunnelKeys(settings, self.kernel, self._act)
-        self._on_established: Callable[[int], None] = lambda conn_id: None
-        self._on_failed: Callable[[int, str], None] = lambda conn_id, reason: None
-        self._send_control: Callable[[int, int, bytes], None] = lambda conn_id, tag, payload: None
+        self._next_hops: frozenset[PeerName] = frozenset()
+        self._keys = TunnelKeys(settings, self.kernel, self._on_event)
 
     def report_to(
         self,
@@ -94,21 +97,24 @@ class OverlayConnections:
         on_failed: Callable[[int, str], None],
         send_control: Callable[[int, int, bytes], None],
     ) -> None:
-        """Callbacks: frames get through; no overlay works, so close the connection; send this tag and
-        payload.
+        """Set the callbacks. Required before the first connection starts.
+
+        `on_established(conn_id)`: frames get through.
+        `on_failed(conn_id, reason)`: no overlay works, so the connection must be closed.
+        `send_control(conn_id, tag, payload)`: send a message to the neighbour.
         """
         self._on_established = on_established
         self._on_failed = on_failed
         self._send_control = send_control
 
-    def use_tunnel(self, tunnel: Tunnel | None, problem: str) -> None:
-        """The WireGuard device for connections from now on, or why there is none."""
-        self._keys.tunnel, self._keys.problem = tunnel, problem
+    def use_tunnel(self, tunnel: Tunnel | None, unavailable_reason: str) -> None:
+        """Set the WireGuard device for new connections, or the reason why there is none."""
+        self._keys.tunnel, self._keys.unavailable_reason = tunnel, unavailable_reason
         if tunnel is not None:
             self.overlays = (VXLAN, WIREGUARD, SLEEVE)
 
     async def resume(self, network: HostNetwork) -> None:
-        """The devices are new, so entries and sockets of the old ones are gone."""
+        """Restore forwarding entries and sockets after the devices were recreated."""
         self._keys.tunnel = network.tunnel
         self.vxlan.set_mtu(network.mtu)
         await self.kernel.resume(
@@ -116,12 +122,12 @@ class OverlayConnections:
         )
         self.vxlan.open()
         for conn_id, connection in self._connections.items():
-            if connection.has_our_key:  # a device that was made anew has another one
+            if connection.has_our_key:  # a recreated device has a new key
                 self._keys.offer(conn_id, connection)
         await self.sleeve.resume(network.mtu, has_tap=network.tap_index is not None)
 
     def clear(self) -> None:
-        """Forget all connections: what is reported of them from now on changes nothing."""
+        """Forget all connections, so that their later events are ignored."""
         self._connections.clear()
 
     def start_connection(
@@ -135,9 +141,9 @@ class OverlayConnections:
         address: str,
         session_key: bytes | None = None,
     ) -> None:
-        """A connection was introduced: start its overlays. `address` is host:port as dialled.
+        """Start the overlays of a connection after its handshake.
 
-        session_key encrypts frames; None means that they travel in clear.
+        `address` is the dialled host:port. `session_key` encrypts frames; None means unencrypted.
         """
         connection = Connection(
             self._settings,
@@ -167,13 +173,13 @@ class OverlayConnections:
         if tried:
             connection.start = self._tasks.begin(self._start(conn_id, connection))
         elif common:
-            self._fail(conn_id, f"no working forwarders to {connection.who}: {kernel_overlay}: {obstacle}")
+            self._fail(conn_id, f"no working forwarders to {connection.label}: {kernel_overlay}: {obstacle}")
         else:
             theirs, ours = " ".join(connection.offered) or "none", " ".join(self.overlays)
             self._fail(conn_id, f"no overlays in common with peer (it offers {theirs}, we offer {ours})")
 
     def receive_control(self, conn_id: int, tag: int, payload: bytes) -> None:
-        """A message with tag 1, 2, 3 or 7; ignored if its connection has ended.
+        """Handle a message with tag 1, 2, 3 or 7; ignored if its connection has ended.
 
         Raises RemoteProtocolError if the peer must not send it on this connection.
         """
@@ -187,7 +193,7 @@ class OverlayConnections:
             self._paths(name).receive_control(conn_id, sub_tag, body)
 
     def end_connection(self, conn_id: int) -> None:
-        """The connection is over; working paths are used for a while longer. Unknown ones are ignored."""
+        """End a connection, if it is known. A working VXLAN path stays in use for a while."""
         if self._connections.pop(conn_id, None) is None:
             return
         lingers = self.vxlan.is_working(conn_id)
@@ -196,67 +202,70 @@ class OverlayConnections:
         self.kernel.end(conn_id, lingers=lingers)
 
     def expel_host(self, ip: str) -> None:
-        """The host at that IP address does not have our password, or is not wanted any more: it loses what
-        earlier connections left to it.
-        """
+        """Revoke the remaining tunnel access of a host that was forgotten or lacks the password."""
         self.kernel.expel(ip)
 
     def set_routes(self, unicast: Mapping[PeerName, PeerName], broadcast: BroadcastRoutes) -> None:
-        """New routes: next hops to every peer, and who gets the broadcasts of each peer.
+        """Set the next hop to every peer, and the recipients of each peer's broadcasts.
 
-        A neighbour that is the next hop to others passes our broadcasts on to them.
+        A neighbour that is the next hop to other peers relays our broadcasts to them.
         """
         hops = {name: hop for name, hop in unicast.items() if hop != UNKNOWN_PEER}
         self.sleeve.set_routes(hops, broadcast)
         indirect = frozenset(name for name, hop in hops.items() if hop != name)
         self.kernel.set_indirect(indirect)
-        self._leading = frozenset(hops[name] for name in indirect)
-        self.vxlan.set_relays(self._leading)
+        self._next_hops = frozenset(hops[name] for name in indirect)
+        self.vxlan.set_relays(self._next_hops)
         self._choose_relays()
 
     def attributes(self, conn_id: int) -> dict[str, str | int | bool]:
         """For status pages: the overlay that carries frames, its MTU, and why no better one does.
 
-        If none does: what sleeve waits for, as it takes a minute to give up.
+        If no overlay works yet, it says what sleeve is waiting for, because sleeve takes a minute to time
+        out.
         """
         connection = self._connections.get(conn_id)
         if connection is None:
             return {}
         best = connection.switch.best
         own = self._paths(best).attributes(conn_id) if best is not None else {}
-        waited = self.sleeve.waits_for(conn_id) if best is None else ""
-        return {**own, **({SLEEVE: waited} if waited else {}), **connection.switch.why_not_better()}
+        waiting_for = self.sleeve.waits_for(conn_id) if best is None else ""
+        return {
+            **own,
+            **({SLEEVE: waiting_for} if waiting_for else {}),
+            **connection.switch.fallback_reasons(),
+        }
 
     def seconds_unchanged(self, conn_id: int) -> int:
-        """For how long the connection has had its overlay, or none."""
+        """Seconds since the connection started or last changed its overlay."""
         connection = self._connections.get(conn_id)
         return 0 if connection is None else int(time.monotonic() - connection.changed_at)
 
     def diagnostics(self) -> dict[str, Any]:
-        """By overlay, for experts: what the kernel carries to whom. Empty for sleeve, as in Go routers."""
+        """What the kernel carries to each neighbour, by overlay. Empty for sleeve, as in Go routers."""
         modes = self.kernel.modes()
         vxlan_mode = [
             {
-                "Name": format_peer_name(one.neighbour.name),
-                "Address": one.neighbour.address,
+                "Name": format_peer_name(connection.neighbour.name),
+                "Address": connection.neighbour.address,
                 "Carries": modes.get(conn_id, VxlanMode.NOTHING).name.lower(),
             }
-            for conn_id, one in self._connections.items()
+            for conn_id, connection in self._connections.items()
         ]
         return {VXLAN: {"Port": self._settings.vxlan_port, "Carriage": vxlan_mode}, SLEEVE: None}
 
     def _choose_relays(self) -> None:
-        """Where sleeve does not work the kernel floods nevertheless: better to reach one host than none."""
+        """A relay needs a working sleeve. Otherwise the kernel floods to it, to reach at least that host."""
         self.kernel.set_relays(
             frozenset(
-                one.neighbour.name
-                for one in self._connections.values()
-                if one.neighbour.name in self._leading and one.switch.works(SLEEVE)
+                connection.neighbour.name
+                for connection in self._connections.values()
+                if connection.neighbour.name in self._next_hops and connection.switch.works(SLEEVE)
             )
         )
 
     def _find_obstacle(self, connection: Connection) -> str | None:
-        """Why the kernel cannot carry its frames; None if it may."""
+        """Why the kernel overlay cannot be tried on this connection; None if it can."""
         if VXLAN not in self.overlays:
             return _SWITCHED_OFF
         end = connection.vxlan_end
@@ -273,7 +282,7 @@ class OverlayConnections:
         )
 
     def _connect_vxlan(self, connection: Connection) -> str | None:
-        """Returns the reason if it cannot be tried."""
+        """Prepare the VXLAN path. Returns the reason on failure."""
         try:
             self.vxlan.connect(connection, self._mtu())
         except HostError as error:
@@ -281,7 +290,7 @@ class OverlayConnections:
         return None
 
     async def _start(self, conn_id: int, connection: Connection) -> None:
-        """Without a forwarding entry, heartbeats would be flooded to all neighbours."""
+        """Start the overlays. VXLAN heartbeats wait for a forwarding entry, or they would be flooded."""
         self.sleeve.start(conn_id)
         if self.preparation is not None and not self.preparation.done():
             await asyncio.wait((self.preparation,))
@@ -291,7 +300,7 @@ class OverlayConnections:
             await self.kernel.begin(connection.vxlan_end)
         except (HostError, OSError) as error:
             overlay = connection.kernel_overlay
-            self._follow(conn_id, connection, connection.switch.failed(overlay, str(error)))
+            self._apply_switch_event(conn_id, connection, connection.switch.failed(overlay, str(error)))
             return
         if connection.is_initiator and connection.switch.is_tried(WIREGUARD):
             self._keys.offer(conn_id, connection)
@@ -303,12 +312,12 @@ class OverlayConnections:
             await asyncio.wait((connection.start,))
         await self._keys.admit(conn_id, connection, key_offer)
 
-    def _act_in_kernel(self, conn_id: int, event: Any) -> None:
+    def _on_kernel_event(self, conn_id: int, event: Any) -> None:
         if connection := self._connections.get(conn_id):
-            self._act(conn_id, connection.kernel_overlay, event)
+            self._on_event(conn_id, connection.kernel_overlay, event)
 
-    def _act(self, conn_id: int, overlay: str, event: Any) -> None:
-        """Do what an event of an overlay asks for."""
+    def _on_event(self, conn_id: int, overlay: str, event: Any) -> None:
+        """Handle an event of an overlay."""
         connection = self._connections.get(conn_id)
         if connection is None:
             return
@@ -324,53 +333,59 @@ class OverlayConnections:
             case Established() if overlay != SLEEVE:
                 self._tasks.begin(self._carry(conn_id, connection))
             case Established():
-                self._follow(conn_id, connection, switch.established(overlay))
+                self._apply_switch_event(conn_id, connection, switch.established(overlay))
                 self._choose_relays()
             case BlackHole(reason=reason):
                 self.sleeve.drive(conn_id, SleeveConnection.verify)
-                self._follow(conn_id, connection, switch.found_black_hole(overlay, reason))
+                self._apply_switch_event(conn_id, connection, switch.found_black_hole(overlay, reason))
             case Held(reason=reason):
                 self.kernel.hold(conn_id)
-                self._follow(conn_id, connection, switch.held(overlay, reason))
+                self._apply_switch_event(conn_id, connection, switch.held(overlay, reason))
             case Failed(reason=reason):
-                self._follow(conn_id, connection, switch.failed(overlay, reason))
+                self._apply_switch_event(conn_id, connection, switch.failed(overlay, reason))
                 self._choose_relays()
 
     async def _carry(self, conn_id: int, connection: Connection) -> None:
-        """The path works: add it to the kernel's entries, then report it."""
+        """Add a working path to the kernel's forwarding entries, then report it as established."""
         overlay = connection.kernel_overlay
         try:
             await self.kernel.carry(conn_id)
         except (HostError, OSError) as error:
             self.kernel.hold(conn_id)
-            self._follow(conn_id, connection, connection.switch.failed(overlay, str(error)))
+            self._apply_switch_event(conn_id, connection, connection.switch.failed(overlay, str(error)))
             return
         if self.vxlan.carries_large_frames(conn_id):
             had_black_hole = connection.switch.has_black_hole(overlay)
-            self._follow(conn_id, connection, connection.switch.established(overlay))
+            self._apply_switch_event(conn_id, connection, connection.switch.established(overlay))
             if had_black_hole:
                 self.sleeve.drive(conn_id, SleeveConnection.measure)
 
-    def _follow(self, conn_id: int, connection: Connection, event: SwitchEvent | None) -> None:
+    def _apply_switch_event(self, conn_id: int, connection: Connection, event: SwitchEvent | None) -> None:
         """Apply a decision of the switch, unless the connection ended meanwhile."""
         if event is None or self._connections.get(conn_id) is not connection:
             return
         if isinstance(event, BestChanged):
-            self._follow_best(conn_id, connection, event)
+            self._on_best_changed(conn_id, connection, event)
         match event:
             case NoneWorks(reason=reason):
-                self._fail(conn_id, f"no working forwarders to {connection.who}: {reason}")
+                self._fail(conn_id, f"no working forwarders to {connection.label}: {reason}")
             case BestChanged() if not connection.is_established:
                 connection.changed_at = time.monotonic()
                 connection.is_established = True
                 self._on_established(conn_id)
             case BestChanged(before=before, now=now):
                 connection.changed_at = time.monotonic()
-                reasons = connection.switch.why_not_better().items()
+                reasons = connection.switch.fallback_reasons().items()
                 why = "".join(f"; {name}: {reason}" for name, reason in reasons)
-                log.info("%s: overlay %s after %s%s", connection.who, now or "none", before or "none", why)
+                log.info(
+                    "%s: overlay changed from %s to %s%s",
+                    connection.label,
+                    before or "none",
+                    now or "none",
+                    why,
+                )
 
-    def _follow_best(self, conn_id: int, connection: Connection, event: BestChanged) -> None:
+    def _on_best_changed(self, conn_id: int, connection: Connection, event: BestChanged) -> None:
         """A path with a black hole for large frames is used only if no other works."""
         overlay = connection.kernel_overlay
         if event.before == overlay:

@@ -1,4 +1,4 @@
-"""Drives one overlay of all connections: delivers its events, and wakes it when it asked for that."""
+"""Drives one overlay for all connections: delivers its events and runs its timers."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ Overlay = TypeVar("Overlay", bound=VxlanConnection | SleeveConnection)
 
 
 class Paths(Generic[Overlay]):
-    """By connection number; those of connections that have ended are ignored."""
+    """The overlay's state machines by connection ID. Calls for ended connections are ignored."""
 
-    def __init__(self, on_event: Callable[[int, Any], None], latency: Latency | None) -> None:
+    def __init__(self, on_event: Callable[[int, Any], None], latency: Latency) -> None:
         """`on_event` may release the connection."""
         self.overlays: dict[int, Overlay] = {}
         self._on_event = on_event
-        self._latency = latency or Latency()
+        self._latency = latency
         self._timers: dict[int, asyncio.TimerHandle] = {}
 
     def drive(self, conn_id: int, call: Callable[[Overlay, float], object]) -> None:
-        """Call the overlay with the time, and do what it wants then."""
+        """Call the overlay with the current time, then deliver its events and reschedule its timer."""
         if (overlay := self.overlays.get(conn_id)) is None:
             return
         loop = asyncio.get_running_loop()
@@ -49,7 +49,6 @@ class Paths(Generic[Overlay]):
         return self.overlays[conn_id].attributes() if conn_id in self.overlays else {}
 
     def release(self, conn_id: int) -> None:
-        """The connection ended."""
         self.overlays.pop(conn_id, None)
         self._cancel_timer(conn_id)
 

@@ -1,4 +1,4 @@
-"""Guards the bridge ports that weave does not create itself, or that an earlier release created.
+"""Guards the bridge ports that weave did not create, or that a release before 0.3.0 created.
 
 Docker adds a port to its bridge well before the container runs, so following the kernel's events is enough.
 """
@@ -41,7 +41,7 @@ async def keep_ports_guarded() -> None:
             try:
                 if all(datagrams):
                     await asyncio.to_thread(ports.update, datagrams)
-                else:  # at the start, or after lost events
+                else:  # at startup, or after lost events
                     await asyncio.to_thread(ports.reload)
             except HostError as error:
                 log.error("%s", error)
@@ -64,7 +64,7 @@ class _Ports:
     def update(self, datagrams: list[bytes]) -> None:
         events = (parse_link(body) for datagram in datagrams for _, _, body in split_messages(datagram))
         changed = []
-        # Events may be out of date, and those of the bridge lack the port's options.
+        # Events may be stale, and those from the bridge lack the port's options.
         for index, name in {event.index: event.name for event in events}.items():
             self._links.pop(index, None)
             if link := find_link(name):
@@ -88,7 +88,7 @@ class _Ports:
         self._isolate({port.namespace for port in changed if port.namespace is not None})
 
     def _isolate(self, namespaces: Collection[int]) -> None:
-        """Isolate the docker_gwbridge ports of those that are on our networks.
+        """Isolate the docker_gwbridge ports of the namespaces that are attached to our networks.
 
         Other ports stay as they are: containers reach a swarm's published ports through one of them.
         """

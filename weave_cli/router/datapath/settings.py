@@ -1,4 +1,4 @@
-"""Settings of the data path, and the host network that follows from them."""
+"""Settings of the data path, and the host network configuration derived from them."""
 
 from __future__ import annotations
 
@@ -14,34 +14,34 @@ from weave_cli.net.kernel_ports import choose_ports
 from weave_cli.router.datapath.overlay.device_macs import bridge_mac, overlay_mac
 from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address, tunnel_address
 
-#: How long frames still go to a neighbour whose router is gone: most routers only restart, and the kernels on
-#: both sides work without them.
+#: How long frames are still sent to a neighbour whose router is gone. It is usually just restarting, and the
+#: kernels on both sides keep forwarding without it.
 LINGER_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataPlaneSettings:
-    """`mtu`: WEAVE_MTU, or None for the underlay's less 50. `mesh_port`: for TCP and sleeve.
+    """`mesh_port`: for TCP and sleeve. `mtu`: WEAVE_MTU, or None for the underlay's MTU minus 50.
 
-    `clear_sources`: networks of hosts whose frames may travel in clear, from `--trusted-subnets`. Empty: all
-    frames are encrypted. None: there is no password, so none are.
+    `clear_sources`: the `--trusted-subnets`, whose hosts may exchange unencrypted frames. Empty if all frames
+    are encrypted; None if there is no password.
     """
 
     name: PeerName
     mesh_port: int
     host: str | None = None
-    """Address of this host for frames of all overlays; None for all."""
+    """The local address for frames of all overlays; None for any address."""
     mtu: int | None = None
     docker_bridge: str = DOCKER_BRIDGE
     linger_s: float = LINGER_S
     control_address: str = HTTP_ADDRESS
-    clear_sources: tuple[Cidr, ...] | None = None
+    clear_sources: tuple[Cidr, ...] | None
     wants_vxlan: bool = True
     uses_ipv6: bool = False
     """Some hosts of the mesh are known to be connected by IPv6."""
 
-    def may_be_carried(self, address: str) -> bool:
-        """Whether VXLAN may carry frames to and from this IP address: through the tunnel, or in clear."""
+    def allows_vxlan(self, address: str) -> bool:
+        """Whether VXLAN may be used with this IP address: inside the tunnel, or unencrypted."""
         if self.clear_sources is None:
             return True
         if self.tunnel is not None and is_tunnel_address(address):

@@ -1,8 +1,7 @@
-"""Gossip channel `mac-withdrawals` (docs/protocol/overlay.md#mac-withdrawals): MAC addresses that are no
-longer at the sender, so that others forget them at once. Sans-I/O.
+"""Gossip channel `mac-withdrawals` (docs/protocol/overlay.md#mac-withdrawals). No I/O.
 
-Nothing is stored or repeated. Whoever misses a message has entries that expire by themselves, as Go routers
-have.
+A message lists MAC addresses that have left the sender, so that other hosts forget them immediately. Nothing
+is stored or retransmitted: on a host that misses a message the entries expire, as they do on Go routers.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from weave_cli.router.mesh.gossip import Gossiper
 CHANNEL: Final = "mac-withdrawals"
 
 _MAX_BYTES: Final = 2 << 20
-#: In one message, which is then half as long as it may be.
+#: Per message, which then takes half of _MAX_BYTES.
 _MAX_MACS: Final = 65_536
 
 _VNI = re.compile(r"[0-9a-f]{6}", re.ASCII)
@@ -59,11 +58,11 @@ class Withdrawal:
 def decode_withdrawal(data: bytes) -> Withdrawal:
     """Raises RemoteProtocolError for a malformed message. Unknown keys are ignored."""
     if len(data) > _MAX_BYTES:
-        raise RemoteProtocolError(f"MAC withdrawal of {len(data)} bytes")
+        raise RemoteProtocolError(f"MAC withdrawal is too large: {len(data)} bytes")
     try:
         message = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise RemoteProtocolError(f"MAC withdrawal is not JSON: {error}") from error
+        raise RemoteProtocolError(f"MAC withdrawal is not valid JSON: {error}") from error
     rows = message.get("macs", {}) if isinstance(message, dict) else None
     if not isinstance(rows, dict):
         raise RemoteProtocolError("MAC withdrawal without a table")
@@ -77,7 +76,7 @@ class WithdrawalChannel(Gossiper):
         self._on_withdrawn = on_withdrawn
 
     def withdraw(self, macs: MacsByVni) -> None:
-        """Tell all peers that these are no longer at this host."""
+        """Announce to all peers that these addresses have left this host."""
         self.channel.broadcast(Withdrawal(macs))
 
     def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Withdrawal:

@@ -1,4 +1,4 @@
-"""The two forms of overlays' control messages; what a Go router would crash on is neither sent nor taken."""
+"""Both forms of overlay control messages. Forms that crash Go routers are neither sent nor accepted."""
 
 from __future__ import annotations
 
@@ -25,9 +25,7 @@ OLD = ControlCodec(("sleeve",), is_compatible=True)
         (OLD, ("sleeve", 3, b"\x05\x9e"), 3, "059e"),
     ],
 )
-def test_messages_look_like_this(
-    codec: ControlCodec, message: tuple[str, int, bytes], tag: int, payload: str
-) -> None:
+def test_wire_format(codec: ControlCodec, message: tuple[str, int, bytes], tag: int, payload: str) -> None:
     assert codec.encode(*message) == (tag, bytes.fromhex(payload))
     assert codec.decode(tag, bytes.fromhex(payload)) == message
 
@@ -35,17 +33,17 @@ def test_messages_look_like_this(
 @pytest.mark.parametrize(
     ("codec", "tag", "payload", "reason"),
     [
-        (BOTH, 7, b"", "overlay control message of 0 bytes"),
-        (BOTH, 7, b"\0", "overlay control message of 1 bytes"),
-        (BOTH, 7, b"\2\1", "overlay number 2, of 2 in common"),
-        (GO, 7, b"\1\1", "overlay number 1, of 1 in common"),
+        (BOTH, 7, b"", "overlay control message .*0 bytes"),
+        (BOTH, 7, b"\0", "overlay control message .*1 byte"),
+        (BOTH, 7, b"\2\1", "overlay index 2, with 2 negotiated"),
+        (GO, 7, b"\1\1", "overlay index 1, with 1 negotiated"),
         (GO, 1, b"", "tag 1 from a peer that announced overlays"),
         (GO, 3, b"\x05\x9e", "tag 3 from a peer that announced overlays"),
         (OLD, 7, b"\0\1", "from a peer that announced no overlays"),
-        (OLD, 3, b"\x05", "path MTU message of 1 bytes"),
+        (OLD, 3, b"\x05", "path MTU message has length 1, expected 2"),
     ],
 )
-def test_the_wrong_form_is_refused(codec: ControlCodec, tag: int, payload: bytes, reason: str) -> None:
+def test_wrong_form_is_rejected(codec: ControlCodec, tag: int, payload: bytes, reason: str) -> None:
     with pytest.raises(RemoteProtocolError, match=reason):
         codec.decode(tag, payload)
 
@@ -54,13 +52,15 @@ def test_the_wrong_form_is_refused(codec: ControlCodec, tag: int, payload: bytes
     ("codec", "overlay", "sub_tag"),
     [(GO, "vxlan", 0), (OLD, "vxlan", 0), (OLD, "sleeve", 0), (OLD, "sleeve", 7)],
 )
-def test_what_the_peer_could_not_take_is_not_sent(codec: ControlCodec, overlay: str, sub_tag: int) -> None:
+def test_message_that_the_peer_cannot_handle_is_not_sent(
+    codec: ControlCodec, overlay: str, sub_tag: int
+) -> None:
     with pytest.raises(LocalProtocolError):
         codec.encode(overlay, sub_tag, b"")
 
 
 @given(st.sampled_from([BOTH, GO, OLD]), st.sampled_from(sorted(CONTROL_TAGS)), st.binary(max_size=8))
-def test_no_bytes_break_the_decoder(codec: ControlCodec, tag: int, payload: bytes) -> None:
+def test_arbitrary_input_does_not_crash(codec: ControlCodec, tag: int, payload: bytes) -> None:
     try:
         overlay, sub_tag, body = codec.decode(tag, payload)
     except RemoteProtocolError:

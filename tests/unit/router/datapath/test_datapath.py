@@ -1,4 +1,4 @@
-"""The data path where the kernel refuses: no namespace is needed for that."""
+"""The data path without devices: netlink calls are replaced, so no namespace is needed."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.host.network import HostNetwork
 from weave_cli.net.overlays import TunnelPeer
 from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import Held, Neighbour
 from weave_cli.router.datapath.settings import DataPlaneSettings
 from weave_cli.router.datapath.vxlan import fdb as vxlan_fdb
@@ -34,11 +35,14 @@ from weave_cli.router.wire.messages import Tag
 US = PeerName(1)
 
 
-class Plane(DataPlane):
-    """One whose devices are not there, on connection 7 to a peer that offers these overlays."""
+class BareDataPath(DataPlane):
+    """A data path without devices. `connect` starts connection 7 to a peer that offers the given overlays."""
 
-    def __init__(self, **settings: Any) -> None:
-        super().__init__(DataPlaneSettings(name=US, mesh_port=6783, **settings), rng=random.Random(1))
+    def __init__(self, clear_sources: tuple[()] | None = None, *, wants_vxlan: bool = True) -> None:
+        settings = DataPlaneSettings(
+            name=US, mesh_port=6783, clear_sources=clear_sources, wants_vxlan=wants_vxlan
+        )
+        super().__init__(settings, rng=random.Random(1))
         self.failed: list[tuple[int, str]] = []
         self.connections.report_to(
             on_established=lambda conn_id: None,
@@ -55,7 +59,7 @@ class Plane(DataPlane):
             rules_changed=False,
         )
 
-    def meet(self, overlays: Sequence[str] | None, **changes: Any) -> None:
+    def connect(self, overlays: Sequence[str] | None, **changes: Any) -> None:
         features = Features(
             name=PeerName(2),
             nickname="host2",
@@ -63,23 +67,22 @@ class Plane(DataPlane):
             conn_id=2,
             overlays=None if overlays is None else tuple(overlays),
         )
-        facts = {
+        arguments = {
             "connection_uid": 7,
             "remote_ip": "127.0.0.1",
             "outbound": False,
             "address": "127.0.0.1:1",
         }
-        self.connections.start_connection(7, features, **{**facts, **changes})
+        self.connections.start_connection(7, features, **{**arguments, **changes})
 
 
-class TunnelPlane(Plane):
-    """One with a password and a WireGuard device, or the reason why there is none."""
+class TunnelDataPath(BareDataPath):
+    """A data path with a password, and either a WireGuard device or the reason why there is none."""
 
-    def __init__(self, problem: str = "") -> None:
+    def __init__(self, unavailable_reason: str = "") -> None:
         super().__init__(clear_sources=())
-        tunnel = None if problem else Tunnel(4, bytes([1] * 32))
-        self.connections._keys.tunnel, self.connections._keys.problem = tunnel, problem
-        self.connections.overlays = ("vxlan", "sleeve") if problem else ("vxlan", "wireguard", "sleeve")
+        tunnel = None if unavailable_reason else Tunnel(4, bytes([1] * 32))
+        self.connections.use_tunnel(tunnel, unavailable_reason)
         self.connections.kernel._has_tunnel = tunnel is not None
         self.sent: list[tuple[int, bytes]] = []
         self.connections.report_to(
@@ -89,11 +92,11 @@ class TunnelPlane(Plane):
         )
 
 
-def on_plane(scenario: Callable[[Plane], Any]) -> None:
+def run_scenario(scenario: Callable[[BareDataPath], Any]) -> None:
     async def run() -> None:
-        plane = Plane()
-        await scenario(plane)
-        await plane.close()
+        datapath = BareDataPath()
+        await scenario(datapath)
+        await datapath.close()
 
     asyncio.run(run())
 
@@ -106,32 +109,32 @@ def refusing_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", refuse)
 
 
-def test_connection_that_has_only_vxlan_is_ended_without_its_entry() -> None:
-    async def scenario(plane: Plane) -> None:
-        plane.meet(("vxlan",))
-        await until(lambda: plane.failed)
-        assert plane.failed == [
+def test_vxlan_only_connection_fails_if_its_entry_cannot_be_added() -> None:
+    async def scenario(datapath: BareDataPath) -> None:
+        datapath.connect(("vxlan",))
+        await until(lambda: datapath.failed)
+        assert datapath.failed == [
             (
                 7,
                 "no working forwarders to 00:00:00:00:00:02(host2): vxlan: [Errno 24] Too many open files",
             )
         ]
 
-    on_plane(scenario)
+    run_scenario(scenario)
 
 
-def test_connection_that_may_yet_use_sleeve_waits_for_it() -> None:
-    async def scenario(plane: Plane) -> None:
-        plane.meet(("vxlan", "sleeve"))
-        # At once, not when it gives up after a minute.
-        assert plane.connections.attributes(7) == {
+def test_connection_waits_for_sleeve_after_vxlan_fails() -> None:
+    async def scenario(datapath: BareDataPath) -> None:
+        datapath.connect(("vxlan", "sleeve"))
+        # Reported immediately, not only when sleeve times out after a minute.
+        assert datapath.connections.attributes(7) == {
             "sleeve": "waiting for UDP heartbeat from host2 at 127.0.0.1, any port"
         }
-        await until(lambda: "vxlan" in plane.connections.attributes(7))
-        assert plane.connections.attributes(7)["vxlan"] == "[Errno 24] Too many open files"
-        assert plane.failed == []
+        await until(lambda: "vxlan" in datapath.connections.attributes(7))
+        assert datapath.connections.attributes(7)["vxlan"] == "[Errno 24] Too many open files"
+        assert datapath.failed == []
 
-    on_plane(scenario)
+    run_scenario(scenario)
 
 
 @pytest.mark.parametrize(
@@ -143,63 +146,63 @@ def test_connection_that_may_yet_use_sleeve_waits_for_it() -> None:
         (("vxlan", "sleeve"), {"outbound": True, "address": "127.0.0.1:7000"}, "uses UDP port 7001"),
     ],
 )
-def test_what_is_not_tried_is_told(
+def test_reason_for_not_trying_vxlan_is_reported(
     overlays: tuple[str, ...] | None, changes: dict[str, Any], reason: str
 ) -> None:
-    async def scenario(plane: Plane) -> None:
-        plane.meet(overlays, **changes)
-        assert reason in str(plane.connections.attributes(7)["vxlan"])
-        assert plane.connections.attributes(9) == {}
+    async def scenario(datapath: BareDataPath) -> None:
+        datapath.connect(overlays, **changes)
+        assert reason in str(datapath.connections.attributes(7)["vxlan"])
+        assert datapath.connections.attributes(9) == {}
 
-    on_plane(scenario)
+    run_scenario(scenario)
 
 
-def test_both_ends_tell_their_keys_to_who_has_the_password(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The end that dialled tells its own first; the other one admits it before it answers."""
+def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The dialling end sends its key first. The other end adds that key before it replies."""
     admitted: list[Mapping[str, TunnelPeer | None]] = []
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
     monkeypatch.setattr(vxlan_fdb, "reconcile_peers", admitted.append)
-    # nothing here has the address in the tunnel
+    # No local interface has the tunnel address.
     monkeypatch.setattr(vxlan_paths, "PathProbe", lambda address, port, source: PathProbe(address, port))
 
     async def scenario() -> None:
         for is_initiator in (True, False):
-            plane = TunnelPlane()
-            plane.meet(
-                plane.connections.overlays,
+            datapath = TunnelDataPath()
+            datapath.connect(
+                datapath.connections.overlays,
                 session_key=bytes(32),
                 outbound=is_initiator,
                 address="127.0.0.1:6784",
             )
             if is_initiator:
-                await until(lambda: plane.sent)  # noqa: B023
+                await until(lambda: datapath.sent)  # noqa: B023
                 assert admitted == []
-            # on a slow path the key may come after the first heartbeats were given up
-            plane.connections._act_in_kernel(7, Held("no heartbeats"))
+            # On a slow path the key may arrive after the first heartbeats have timed out.
+            datapath.connections._on_kernel_event(7, Held("no heartbeats"))
             theirs = KeyOffer(7000, bytes([2] * 32))
-            plane.connections.receive_control(
+            datapath.connections.receive_control(
                 7, Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + encode_offer(theirs)
             )
-            await until(lambda: admitted and plane.sent)  # noqa: B023
+            await until(lambda: admitted and datapath.sent)  # noqa: B023
             ours = encode_offer(KeyOffer(6784, bytes([1] * 32)))
-            assert plane.sent == [(Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + ours)]
+            assert datapath.sent == [(Tag.OVERLAY_CONTROL, bytes((1, SUB_TAG_KEY)) + ours)]
             (peer,) = admitted.pop().values()
             assert peer == TunnelPeer(
                 public_key=theirs.public_key,
                 preshared_key=derive_preshared_key(bytes(32)),
                 endpoint=("127.0.0.1", 7000),
             )
-            await plane.close()
+            await datapath.close()
 
     asyncio.run(scenario())
 
 
-def test_host_that_moved_keeps_its_endpoint_when_others_come(monkeypatch: pytest.MonkeyPatch) -> None:
-    """WireGuard follows it; the address that its connection began with is old then."""
-    told: list[Mapping[str, TunnelPeer | None]] = []
+def test_host_that_moved_keeps_its_endpoint_when_peers_are_added(monkeypatch: pytest.MonkeyPatch) -> None:
+    """WireGuard follows the host, so the address from the start of its connection is stale."""
+    updates: list[Mapping[str, TunnelPeer | None]] = []
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: None)
     monkeypatch.setattr(vxlan_fdb, "extend_fdb", lambda entries, device: None)
-    monkeypatch.setattr(vxlan_fdb, "reconcile_peers", told.append)
+    monkeypatch.setattr(vxlan_fdb, "reconcile_peers", updates.append)
     peers = {
         f"240.0.0.{number}": TunnelPeer(
             public_key=bytes([number] * 32), preshared_key=bytes(32), endpoint=(f"10.0.0.{number}", 6784)
@@ -208,68 +211,70 @@ def test_host_that_moved_keeps_its_endpoint_when_others_come(monkeypatch: pytest
     }
 
     async def scenario() -> None:
-        kernel = TunnelPlane().connections.kernel
+        kernel = TunnelDataPath().connections.kernel
         for number, (address, peer) in enumerate(peers.items()):
             name = PeerName(number + 2)
             await kernel.begin(
                 Neighbour(conn_id=number, uid=number, name=name, nickname="", address=address, udp_port=6785)
             )
             await kernel.admit(number, peer)
-        assert told == [{"240.0.0.2": peers["240.0.0.2"]}, {**peers, "240.0.0.2": None}]
+        assert updates == [{"240.0.0.2": peers["240.0.0.2"]}, {**peers, "240.0.0.2": None}]
         await kernel.resume(has_tunnel=True)
-        assert told[2:] == [peers], "a new device knows nobody"
+        assert updates[2:] == [peers], "a new device has no peers"
         await kernel.close()
 
     asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(
-    ("problem", "overlays", "reason"),
+    ("unavailable_reason", "overlays", "reason"),
     [
         ("", ("vxlan", "sleeve"), "the peer does not offer it"),
         ("this kernel has no WireGuard", ("vxlan", "wireguard", "sleeve"), "this kernel has no WireGuard"),
     ],
     ids=["older peer", "no module"],
 )
-def test_why_wireguard_is_not_used_is_told(problem: str, overlays: tuple[str, ...], reason: str) -> None:
+def test_reason_for_not_using_wireguard_is_reported(
+    unavailable_reason: str, overlays: tuple[str, ...], reason: str
+) -> None:
     async def scenario() -> None:
-        plane = TunnelPlane(problem)
-        plane.meet(overlays, session_key=bytes(32))
-        assert plane.connections.attributes(7)["wireguard"] == reason
-        assert "vxlan" not in plane.connections.attributes(7)
-        await plane.close()
+        datapath = TunnelDataPath(unavailable_reason)
+        datapath.connect(overlays, session_key=bytes(32))
+        assert datapath.connections.attributes(7)["wireguard"] == reason
+        assert "vxlan" not in datapath.connections.attributes(7)
+        await datapath.close()
 
     asyncio.run(scenario())
 
 
-def test_what_the_operator_switched_off_is_neither_offered_nor_tried() -> None:
+def test_disabled_vxlan_is_neither_offered_nor_tried() -> None:
     async def scenario() -> None:
-        plane = Plane(wants_vxlan=False)
-        assert plane.connections.overlays == ("sleeve",)
-        plane.meet(("vxlan", "sleeve"))
-        assert "WEAVE_NO_FASTDP" in str(plane.connections.attributes(7)["vxlan"])
+        datapath = BareDataPath(wants_vxlan=False)
+        assert datapath.connections.overlays == ("sleeve",)
+        datapath.connect(("vxlan", "sleeve"))
+        assert "WEAVE_NO_FASTDP" in str(datapath.connections.attributes(7)["vxlan"])
 
     asyncio.run(scenario())
 
 
-def test_nothing_in_common_ends_the_connection() -> None:
-    async def scenario(plane: Plane) -> None:
-        plane.meet(("awsvpc",))
-        await until(lambda: plane.failed)
-        assert plane.failed == [
+def test_connection_fails_without_a_common_overlay() -> None:
+    async def scenario(datapath: BareDataPath) -> None:
+        datapath.connect(("awsvpc",))
+        await until(lambda: datapath.failed)
+        assert datapath.failed == [
             (7, "no overlays in common with peer (it offers awsvpc, we offer vxlan sleeve)")
         ]
 
-    on_plane(scenario)
+    run_scenario(scenario)
 
 
-async def test_new_connections_add_their_entries_and_only_trouble_reads_the_table(
+async def test_entries_are_added_without_reading_the_table_until_a_path_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     calls: list[str] = []
     monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: calls.append("read"))
     monkeypatch.setattr(vxlan_fdb, "extend_fdb", lambda entries, device: calls.append(f"add {len(entries)}"))
-    kernel = Plane().connections.kernel
+    kernel = BareDataPath().connections.kernel
     for number in (2, 3):
         name, address = PeerName(number), f"10.0.0.{number}"
         await kernel.begin(
@@ -282,17 +287,19 @@ async def test_new_connections_add_their_entries_and_only_trouble_reads_the_tabl
     await kernel.close()
 
 
-async def test_when_three_paths_fall_silent_all_are_asked_for_the_shortest_interval(
+async def test_three_silent_paths_switch_all_to_the_shortest_interval(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     wanted: dict[int, int] = {}
 
-    def note(overlay: VxlanConnection, seconds: int, now: float) -> None:
+    def record(overlay: VxlanConnection, seconds: int, now: float) -> None:
         wanted[overlay.neighbour.conn_id] = seconds
 
-    monkeypatch.setattr(VxlanConnection, "want_interval", note)
+    monkeypatch.setattr(VxlanConnection, "request_interval", record)
     monkeypatch.setattr(VxlanConnection, "has_worked", True)
-    paths = vxlan_paths.VxlanPaths(PeerName(99), rng=random.Random(0), act=lambda conn_id, event: None)
+    paths = vxlan_paths.VxlanPaths(
+        PeerName(99), rng=random.Random(0), on_event=lambda conn_id, event: None, latency=Latency()
+    )
     for number in range(12):
         end = Neighbour(
             conn_id=number, uid=number, name=PeerName(number), nickname="", address="127.0.0.1", udp_port=9
@@ -303,6 +310,6 @@ async def test_when_three_paths_fall_silent_all_are_asked_for_the_shortest_inter
     paths.set_relays(frozenset({PeerName(7)}))
     assert wanted[7] == 5
     for number in range(3):
-        paths._do(number, Held("no heartbeats"))
+        paths._handle_event(number, Held("no heartbeats"))
     await until(lambda: set(wanted.values()) == {5})
     paths.close()

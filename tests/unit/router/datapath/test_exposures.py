@@ -7,7 +7,7 @@ import pytest
 
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.datapath import exposures as room
+from weave_cli.router.datapath import exposures as exposures_module
 from weave_cli.router.datapath.exposures import (
     ExposureManager,
     decode_exposures,
@@ -20,7 +20,7 @@ ONE, TWO, THREE = (parse_cidr(text) for text in ("10.1.0.1/16", "10.2.0.1/16", "
 SAVED = (Exposure(ONE), Exposure(TWO, masquerades=False))
 
 
-def test_text_brings_them_back() -> None:
+def test_stored_text_round_trips() -> None:
     text = encode_exposures("boot", SAVED)
     assert text == "boot 10.1.0.1/16=masquerade 10.2.0.1/16=plain"
     assert decode_exposures(text) == ("boot", SAVED)
@@ -28,12 +28,12 @@ def test_text_brings_them_back() -> None:
     assert decode_exposures("boot nonsense=plain 10.1.0.1/16=masquerade") == ("boot", SAVED[:1])
 
 
-def test_after_a_reboot_all_come_back() -> None:
+def test_all_addresses_are_restored_after_a_reboot() -> None:
     assert merge_exposures(SAVED, None, is_same_boot=False) == {ONE: SAVED[0], TWO: SAVED[1]}
     assert list(merge_exposures(SAVED, (THREE,), is_same_boot=False)) == [ONE, TWO, THREE]
 
 
-def test_what_was_hidden_or_exposed_without_a_router_counts() -> None:
+def test_changes_made_without_a_router_are_kept() -> None:
     assert merge_exposures(SAVED, (TWO, THREE), is_same_boot=True) == {
         TWO: Exposure(TWO, masquerades=False),
         THREE: Exposure(THREE),
@@ -51,16 +51,16 @@ class Upkeep:
 @pytest.mark.parametrize(
     ("present", "expected"), [(None, [ONE, TWO]), ((ONE,), [ONE]), ((), [])], ids=["no bridge", "one", "none"]
 )
-def test_a_router_that_starts_wants_them_again(
+def test_addresses_are_restored_at_startup(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     present: tuple[object, ...] | None,
     expected: list[object],
 ) -> None:
-    monkeypatch.setattr(room, "remove_exposed", lambda _: True)
-    monkeypatch.setattr(room, "read_exposed", lambda: None)
+    monkeypatch.setattr(exposures_module, "remove_exposed", lambda _: True)
+    monkeypatch.setattr(exposures_module, "read_exposed", lambda: None)
 
-    async def live_twice() -> Upkeep:
+    async def restart() -> Upkeep:
         store = Store(tmp_path / "weave.db")
         first = ExposureManager(store, Upkeep().want_exposures, store.commit)
         await first.recall()
@@ -68,19 +68,19 @@ def test_a_router_that_starts_wants_them_again(
             await first.expose(cidr, masquerades=True)
         await first.hide(THREE)
         store.close()
-        monkeypatch.setattr(room, "read_exposed", lambda: present)
+        monkeypatch.setattr(exposures_module, "read_exposed", lambda: present)
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
         await ExposureManager(store, upkeep.want_exposures, store.commit).recall()
         store.close()
         return upkeep
 
-    assert [one.cidr for one in asyncio.run(live_twice()).wanted] == expected
+    assert [exposure.cidr for exposure in asyncio.run(restart()).wanted] == expected
 
 
-def test_a_change_waits_for_the_addresses_of_the_last_run(
+def test_change_waits_until_the_addresses_are_restored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(room, "read_exposed", lambda: (ONE,))
+    monkeypatch.setattr(exposures_module, "read_exposed", lambda: (ONE,))
 
     async def expose_early() -> Upkeep:
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
@@ -92,4 +92,4 @@ def test_a_change_waits_for_the_addresses_of_the_last_run(
         store.close()
         return upkeep
 
-    assert [one.cidr for one in asyncio.run(expose_early()).wanted] == [ONE, TWO]
+    assert [exposure.cidr for exposure in asyncio.run(expose_early()).wanted] == [ONE, TWO]

@@ -1,14 +1,14 @@
-"""What a kernel leaves to network cards, done for a TAP device: checksums and large TCP segments. No I/O.
+"""Checksum and TCP segmentation offload for a TAP device, which a network card would do. No I/O.
 
-Frames travel with a virtio-net header between kernel and TAP device (linux/virtio_net.h, in the byte order of
-the machine):
+Each frame to or from the TAP device starts with a virtio-net header (linux/virtio_net.h, host byte order):
 
-    byte 0    flags: 1, the checksum is to be completed
-         1    kind: 1, TCP over IPv4
-         2-3  length of all headers | 4-5 bytes of payload in a segment
-         6-7  where the checksummed part begins | 8-9 where in it the checksum is
+    byte 0    flags: 1 = the checksum must be completed
+         1    GSO type: 1 = TCP over IPv4
+         2-3  length of all headers | 4-5 payload bytes per segment
+         6-7  start of the checksummed part | 8-9 offset of the checksum in that part
 
-The checksum field of an unfinished frame has the sum of the pseudo header (RFC 9293, 3.1).
+An "unfinished" frame is one that Linux calls CHECKSUM_PARTIAL: its checksum field holds only the sum of the
+pseudo header (RFC 9293, 3.1).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ GSO_TCPV4: Final = 1
 
 PROTOCOL_TCP: Final = 6
 _PROTOCOL_UDP: Final = 17
-#: Where the checksum is in a header, by protocol.
+#: Offset of the checksum in the transport header, by protocol.
 _CHECKSUM_OFFSETS: Final = {PROTOCOL_TCP: 16, _PROTOCOL_UDP: 6}
 
 _IP: Final = 14
@@ -36,13 +36,13 @@ _VLAN_TAGS: Final = (b"\x81\x00", b"\x88\xa8")
 _VLAN_TAG_LEN: Final = 4
 _DF: Final = 0x40
 _FIN_PSH: Final = 0x09
-_CHECKSUM_OF_NOTHING: Final = 0xFFFF
+_ZERO_CHECKSUM: Final = 0xFFFF
 
 
 class Captured(NamedTuple):
     """A frame from the bridge, or the segments of a large one.
 
-    `is_unfinished`: they are TCP or UDP over IPv4, without VLAN tag, and lack their checksum.
+    `is_unfinished`: the frames are TCP or UDP over IPv4 without a VLAN tag, and lack their checksum.
     """
 
     frames: Sequence[bytes]
@@ -50,33 +50,33 @@ class Captured(NamedTuple):
 
 
 def parse_captured(data: bytes) -> Captured:
-    """What was read from a TAP device, with its header. Checksums are completed in unusual frames."""
+    """Parse one read from a TAP device. Checksums of other than TCP or UDP over IPv4 are completed here."""
     frame = data[VIRTIO_HEADER_LEN:]
     if not data[0] & NEEDS_CHECKSUM:
         return Captured((frame,))
     _, kind, _, payload_len, start, offset = VIRTIO.unpack_from(data)
-    frames = cut_segments(frame, start, payload_len) if kind == GSO_TCPV4 else (frame,)
-    if _checksum_place(frame) == (start, offset):
+    frames = split_segments(frame, start, payload_len) if kind == GSO_TCPV4 else (frame,)
+    if _locate_checksum(frame) == (start, offset):
         return Captured(frames, is_unfinished=True)
-    return Captured([_complete(one, start, offset) for one in frames])
+    return Captured([_complete(segment, start, offset) for segment in frames])
 
 
 def complete_checksum(frame: bytes) -> bytes:
-    """The whole frame for an unfinished one; others stay as they are."""
-    place = _checksum_place(frame)
-    return frame if place is None else _complete(frame, *place)
+    """Complete the checksum of an unfinished frame. Other protocols are returned unchanged."""
+    location = _locate_checksum(frame)
+    return frame if location is None else _complete(frame, *location)
 
 
 def unfinished_header(frame: bytes) -> bytes:
-    """The header with which the kernel takes an unfinished frame."""
-    place = _checksum_place(frame)
-    return NO_OFFLOAD if place is None else VIRTIO.pack(NEEDS_CHECKSUM, 0, 0, 0, *place)
+    """The virtio header that asks the kernel to complete the frame's checksum."""
+    location = _locate_checksum(frame)
+    return NO_OFFLOAD if location is None else VIRTIO.pack(NEEDS_CHECKSUM, 0, 0, 0, *location)
 
 
-def cut_segments(frame: bytes, tcp: int, payload_len: int) -> Sequence[bytes]:
-    """Cut a large TCP segment, whose TCP header begins at `tcp`, as a network card would; all are unfinished.
+def split_segments(frame: bytes, tcp: int, payload_len: int) -> Sequence[bytes]:
+    """Split a large TCP segment, whose TCP header starts at offset `tcp`, into unfinished frames.
 
-    With DF all get the same identification, which has no meaning then (RFC 6864).
+    With DF set, all get the same IP identification, which is unused in that case (RFC 6864).
     """
     ip = _IP
     while frame[ip - 2 : ip] in _VLAN_TAGS:
@@ -108,7 +108,7 @@ def cut_segments(frame: bytes, tcp: int, payload_len: int) -> Sequence[bytes]:
 
 
 def pseudo_header_sum(addresses: bytes, protocol: int, length: int) -> bytes:
-    """What the checksum field of an unfinished frame contains."""
+    """The value of the checksum field in an unfinished frame."""
     pseudo = addresses + bytes((0, protocol)) + length.to_bytes(2, "big")
     return (0xFFFF - internet_checksum(pseudo)).to_bytes(2, "big")
 
@@ -124,8 +124,8 @@ def _headers(header: bytearray, ip: int, tcp: int, payload_len: int) -> tuple[by
     return bytes(header[: tcp + 4]), bytes(header[tcp + 8 :])
 
 
-def _checksum_place(frame: bytes) -> tuple[int, int] | None:
-    """Where the checksummed part begins, and the checksum in it; None unless TCP or UDP over IPv4."""
+def _locate_checksum(frame: bytes) -> tuple[int, int] | None:
+    """Start of the checksummed part and offset of the checksum in it; None unless TCP or UDP over IPv4."""
     if frame[12:14] != IPV4_ETHERTYPE or len(frame) < _IP + 20:
         return None
     start, offset = _IP + (frame[_IP] & 0x0F) * 4, _CHECKSUM_OFFSETS.get(frame[_IP + 9])
@@ -134,6 +134,6 @@ def _checksum_place(frame: bytes) -> tuple[int, int] | None:
 
 def _complete(frame: bytes, start: int, offset: int) -> bytes:
     at = start + offset
-    # 0 would mean that there is none
-    checksum = internet_checksum(frame[start:]) or _CHECKSUM_OF_NOTHING
+    # 0 means "no checksum" in UDP.
+    checksum = internet_checksum(frame[start:]) or _ZERO_CHECKSUM
     return frame[:at] + checksum.to_bytes(2, "big") + frame[at + 2 :]

@@ -1,12 +1,12 @@
 """Encryption of sleeve packets: nonces, counters and replay protection (docs/protocol/overlay.md#packets).
 
 The highest bit of the sequence number is set in the DF stream; each stream counts from 0. Byte 0 of the nonce
-is 80 if the sender dialled the TCP connection, else 00; bytes 16-23 are the sequence number as sent, the rest
-is zero. So no nonce is used twice with a key: not in both directions, not in both streams, and not on the TCP
-connection, whose nonces begin with 40 or c0.
+is 0x80 if the sender dialled the TCP connection, else 0x00; bytes 16-23 are the sequence number as sent; the
+rest is zero. So a key never sees a nonce twice, across both directions, both streams and the TCP connection,
+whose nonces start with 0x40 or 0xc0.
 
-libsodium is called directly, with a buffer that is used again: `nacl.bindings` makes several new ones for
-each packet, which takes almost as long as the encryption itself.
+libsodium is called directly, with a reused buffer: `nacl.bindings` allocates several buffers per packet,
+which takes almost as long as the encryption itself.
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ _SEQUENCE_LEN: Final = 8
 _HEADER_LEN: Final = NAME_LEN + _SEQUENCE_LEN
 _TAG_LEN: Final = SEALED_PACKET_OVERHEAD - _HEADER_LEN
 _KEY_LEN: Final = 32
-#: Enough for most networks; larger packets replace the buffer.
-_FIRST_BUFFER_LEN: Final = 2048
+#: Enough for most networks; the buffer grows for larger packets.
+_INITIAL_BUFFER_LEN: Final = 2048
 
 
 class PacketSealer:
-    """Encrypts what we send over one connection."""
+    """Encrypts outgoing packets of one connection."""
 
     def __init__(self, key: bytes, *, is_initiator: bool, sender: bytes) -> None:
         """`sender` is our packed peer name."""
-        self._key = _checked(key)
-        self._nonce_head = _nonce_head(is_initiator)
+        self._key = _validate_key(key)
+        self._nonce_prefix = _nonce_prefix(is_initiator)
         self._sender = sender
         self._next = 0
         self._next_df = _DF_BIT
-        self._make_room(_FIRST_BUFFER_LEN)
+        self._allocate(_INITIAL_BUFFER_LEN)
 
     def seal(self, frames: bytes, *, dont_fragment: bool) -> bytes:
-        """The UDP payload with this list of frames."""
+        """Encrypt a list of frames and return the UDP payload."""
         if dont_fragment:
             number = self._next_df
             self._next_df += 1
@@ -50,19 +50,19 @@ class PacketSealer:
             number = self._next
             self._next += 1
         size = SEALED_PACKET_OVERHEAD + len(frames)
-        if size > self._room:
-            self._make_room(size)
+        if size > self._capacity:
+            self._allocate(size)
         sequence = number.to_bytes(_SEQUENCE_LEN, "big")
         self._packet[NAME_LEN:_HEADER_LEN] = sequence
         lib.crypto_secretbox_easy(
-            self._sealed_at, frames, len(frames), self._nonce_head + sequence, self._key
+            self._sealed_at, frames, len(frames), self._nonce_prefix + sequence, self._key
         )
         sealed: bytes = self._packet[:size]
         return sealed
 
-    def _make_room(self, size: int) -> None:
-        """Packets are built in place, behind the name that never changes."""
-        self._room = size
+    def _allocate(self, size: int) -> None:
+        """Allocate the buffer. Packets are built in place, after the constant sender name."""
+        self._capacity = size
         self._memory = ffi.new("unsigned char[]", size)
         self._packet = ffi.buffer(self._memory)
         self._packet[:NAME_LEN] = self._sender
@@ -70,49 +70,49 @@ class PacketSealer:
 
 
 class PacketOpener:
-    """Decrypts what the neighbour sends over one connection."""
+    """Decrypts incoming packets of one connection."""
 
     def __init__(self, key: bytes, *, is_initiator: bool) -> None:
         """`is_initiator` is our own role."""
-        self._key = _checked(key)
-        self._nonce_head = _nonce_head(not is_initiator)
+        self._key = _validate_key(key)
+        self._nonce_prefix = _nonce_prefix(not is_initiator)
         self._seen = ReplayWindow()
         self._seen_df = ReplayWindow()
-        self._make_room(_FIRST_BUFFER_LEN)
+        self._allocate(_INITIAL_BUFFER_LEN)
 
     def open(self, payload: bytes) -> bytes | None:
-        """The list of frames in a UDP payload; None if its number was used before or is too old.
+        """Decrypt a UDP payload to its list of frames; None if it is a replay or too old.
 
-        Raises RemoteProtocolError if it cannot be decrypted: forged, damaged, or from an earlier connection.
+        Raises RemoteProtocolError if it is forged, corrupt, or from an earlier connection.
         """
         sequence = payload[NAME_LEN : NAME_LEN + _SEQUENCE_LEN]
         if len(sequence) < _SEQUENCE_LEN:
-            raise RemoteProtocolError(f"sealed sleeve packet of {len(payload)} bytes is too short")
+            raise RemoteProtocolError(f"encrypted sleeve packet of {len(payload)} bytes is too short")
         sealed = payload[_HEADER_LEN:]
         size = len(sealed) - _TAG_LEN
-        if size > self._room:
-            self._make_room(size)
-        # libsodium refuses what is shorter than a tag
+        if size > self._capacity:
+            self._allocate(size)
+        # libsodium rejects input that is shorter than a tag.
         if lib.crypto_secretbox_open_easy(
-            self._memory, sealed, len(sealed), self._nonce_head + sequence, self._key
+            self._memory, sealed, len(sealed), self._nonce_prefix + sequence, self._key
         ):
-            raise RemoteProtocolError("sleeve packet does not open with the connection's key")
+            raise RemoteProtocolError("cannot decrypt sleeve packet with the connection's key")
         number = int.from_bytes(sequence, "big")
-        # only after decryption: a forged number must not move the window
+        # Only after decryption: a forged sequence number must not move the window.
         window = self._seen_df if number & _DF_BIT else self._seen
         if not window.admit(number & ~_DF_BIT):
             return None
         frames: bytes = self._opened[:size]
         return frames
 
-    def _make_room(self, size: int) -> None:
-        self._room = size
+    def _allocate(self, size: int) -> None:
+        self._capacity = size
         self._memory = ffi.new("unsigned char[]", size)
         self._opened = ffi.buffer(self._memory)
 
 
 class ReplayWindow:
-    """The numbers used in the highest window of 2^20 seen so far, and in the one before it."""
+    """Tracks the sequence numbers seen in the latest window of 2^20, and in the one before it."""
 
     def __init__(self) -> None:
         self._window = 0
@@ -120,7 +120,7 @@ class ReplayWindow:
         self._used_before = bytearray()
 
     def admit(self, number: int) -> bool:
-        """Whether the number is new; it counts as used from now on."""
+        """Record the number and return whether it is new."""
         window, offset = number >> _WINDOW_BITS, number & _OFFSET_MASK
         if window == self._window:
             used = self._used
@@ -142,13 +142,13 @@ class ReplayWindow:
         return True
 
 
-def _checked(key: bytes) -> bytes:
-    """libsodium does not check its length."""
+def _validate_key(key: bytes) -> bytes:
+    """libsodium does not check the key length."""
     if len(key) != _KEY_LEN:
-        raise ValueError(f"a key of {len(key)} bytes")
+        raise ValueError(f"invalid key length: {len(key)} bytes")
     return key
 
 
-def _nonce_head(is_initiator: bool) -> bytes:
-    """The first 16 bytes of the nonces of packets that this end sends."""
+def _nonce_prefix(is_initiator: bool) -> bytes:
+    """The first 16 bytes of the nonce of each packet sent in this role."""
     return (b"\x80" if is_initiator else b"\0") + bytes(15)

@@ -1,4 +1,4 @@
-"""Forwards frames between bridge and neighbours: the inner loop of the sleeve process.
+"""Forwards frames between the bridge and the neighbours: the inner loop of the sleeve process.
 
 Input is handled in batches, so that output can be packed and sent together.
 """
@@ -11,10 +11,9 @@ from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.net.addresses import Cidr, is_in_subnets
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
-from weave_cli.router.datapath.forwarder.clear_packets import ClearPackets
-from weave_cli.router.datapath.forwarder.drops import SUMMARY_CHECK_S, DropCounter
 from weave_cli.router.datapath.forwarder.frame_switch import BroadcastMissing
 from weave_cli.router.datapath.forwarder.mac_table import MacFound, MacLost
 from weave_cli.router.datapath.forwarder.messages import (
@@ -35,23 +34,55 @@ from weave_cli.router.datapath.forwarder.messages import (
 )
 from weave_cli.router.datapath.forwarder.neighbour_link import Link
 from weave_cli.router.datapath.forwarder.neighbours import Neighbours
-from weave_cli.router.datapath.forwarder.network_port import HeldBroadcast, NetworkPort
-from weave_cli.router.datapath.forwarder.outbox import Outbox
-from weave_cli.router.datapath.forwarder.packet_socket import PacketSocket, Received
+from weave_cli.router.datapath.forwarder.network_port import (
+    SUMMARY_CHECK_S,
+    DropCounter,
+    HeldBroadcast,
+    NetworkPort,
+)
 from weave_cli.router.datapath.forwarder.sleeve_packets import (
     ETHERNET_HEADER_LEN,
     FRAME_HEADER_LEN,
     NAME_LEN,
     is_special,
 )
+from weave_cli.router.datapath.forwarder.sockets import Outbox, PacketSocket, Received
 from weave_cli.router.datapath.forwarder.tap import BATCH, Tap
 from weave_cli.router.datapath.overlay.vni_header import ETHERTYPE as VNI_ETHERTYPE
 from weave_cli.router.datapath.overlay.vni_header import mark_of, unmark_frame
 
 log = logging.getLogger(__name__)
 
-#: Peers, length, and a frame up to the sequence number of its TCP segment.
+#: The frame header, and the frame up to its TCP sequence number.
 _BULK_LEN: Final = FRAME_HEADER_LEN + 38
+
+#: How long a result is cached: the host's own addresses may change.
+_CACHE_LIFETIME_S: Final = 10.0
+_MAX_CACHED: Final = 1024
+
+
+class CleartextFilter:
+    """Decides whether to accept an unencrypted packet when a password is set.
+
+    Anyone can send such a packet with a peer's name. It is accepted from trusted subnets, but not from this
+    host, where any local user could send it.
+    """
+
+    def __init__(self, trusted_subnets: tuple[Cidr, ...], is_own: Callable[[str], bool]) -> None:
+        self._trusted_subnets = trusted_subnets
+        self._is_own = is_own
+        self._accepted: dict[str, bool] = {}
+        self._expires_at = 0.0
+
+    def accepts(self, ip: str, now: float) -> bool:
+        if now >= self._expires_at or len(self._accepted) >= _MAX_CACHED:
+            self._accepted.clear()
+            self._expires_at = now + _CACHE_LIFETIME_S
+        accepted = self._accepted.get(ip)
+        if accepted is None:
+            accepted = is_in_subnets(ip, self._trusted_subnets) and not self._is_own(ip)
+            self._accepted[ip] = accepted
+        return accepted
 
 
 class FrameForwarder:
@@ -64,13 +95,13 @@ class FrameForwarder:
         packets: PacketSocket,
         outbox: Outbox,
         open_port: Callable[[int], Tap],
-        clear_packets: ClearPackets | None = None,
+        cleartext_filter: CleartextFilter | None,
     ) -> None:
-        """open_port makes the port of an isolated network from the descriptor of its TAP device.
+        """`open_port` wraps the TAP descriptor of an isolated network.
 
-        clear_packets: decides about packets in clear; None: there is no password.
+        `cleartext_filter` is None if there is no password, so that all packets are unencrypted.
         """
-        self._clear_packets = clear_packets
+        self._clear_packets = cleartext_filter
         self._us = us
         self._packed_us = pack_peer_name(us)
         self._tap = tap
@@ -80,16 +111,16 @@ class FrameForwarder:
         self._neighbours = Neighbours(us, packets, outbox)
         self._routes = SetRoutes(unicast={}, broadcast=())
         self._has_offload = False
-        #: How packets begin that continue the TCP transfer of the last one, within a batch.
+        #: The prefix of packets that continue the TCP transfer of the previous packet in this batch.
         self._bulk = b""
         self._bulk_link: Link | None = None
         self._drops = DropCounter()
         self._next_summary: float | None = None
         self._automatic = NetworkPort(AUTOMATIC, us, tap, self._neighbours, self._drops)
         self._by_mark = {self._automatic.mark: self._automatic}
-        #: By the descriptor of their TAP device.
+        #: By TAP file descriptor.
         self.ports = {tap.fd: self._automatic}
-        #: Those that got frames in this batch.
+        #: Ports that were written to in this batch.
         self._written: set[NetworkPort] = set()
 
     def handle_message(self, message: Message, now: float, descriptor: int | None = None) -> None:
@@ -109,10 +140,10 @@ class FrameForwarder:
                     port.clear_plans()
             case SetNeighbour():
                 self._neighbours.change(message)
-                self._follow_neighbours()
+                self._apply_neighbours()
             case ForgetNeighbour(conn_id=conn_id):
                 self._neighbours.forget(conn_id)
-                self._follow_neighbours()
+                self._apply_neighbours()
             case SetRoutes(unicast=unicast, broadcast=broadcast):
                 self._routes = message
                 self._neighbours.set_routes(unicast)
@@ -127,41 +158,41 @@ class FrameForwarder:
             case SendSpecial():
                 self._neighbours.send_special(message)
             case _:
-                raise ValueError(f"the router may not say {message}")
+                raise ValueError(f"unexpected message from the router: {message}")
 
     def capture(self, descriptor: int, now: float) -> None:
-        """Read from a TAP device. Raises OSError if that of the automatic network is gone."""
+        """Read from a TAP device. Raises OSError if the automatic network's device is gone."""
         port = self.ports[descriptor]
         try:
             port.capture(now)
         except OSError as error:
             if port is self._automatic:
                 raise
-            # the router makes it again and sends the new one
+            # The router recreates the device and sends the new descriptor.
             log.warning("the TAP device of isolated network %06x is gone: %s", port.vni, error.strerror)
             self._forget_network(port.vni)
 
     def receive(self, now: float) -> None:
         """Read packets from the UDP socket, and deliver or relay their frames."""
-        taken, self._bulk = 0, b""
-        while taken < BATCH:
+        count, self._bulk = 0, b""
+        while count < BATCH:
             try:
                 received = self._packets.receive()
             except BlockingIOError:
                 break
             except OSError as error:
-                self._drops.count("an error of the network", now, error.strerror or "")
+                self._drops.count("a packet after a socket error", now, error.strerror or "")
                 break
             data, size = received.data, received.size or 1
-            taken += max(1, len(data) // size)
+            count += max(1, len(data) // size)
             for start in range(0, len(data), size):
-                self._take_packet(data[start : start + size], received, now)
+                self._handle_packet(data[start : start + size], received, now)
         self._written.add(self._automatic)
         while self._written:
             try:
                 self._written.pop().tap.flush()
             except OSError as error:
-                self._drops.count("a frame that the TAP device refused", now, error.strerror or "")
+                self._drops.count("a frame that the TAP device rejected", now, error.strerror or "")
 
     def flush(self, now: float) -> None:
         self._neighbours.flush(now)
@@ -184,7 +215,7 @@ class FrameForwarder:
         return min(filter(None, wakes), default=None)
 
     def on_wake(self, now: float) -> None:
-        """Drop cached decisions, forget old MAC addresses, and log what was dropped."""
+        """Expire cached plans and MAC addresses, and log drop counts."""
         for port in self.ports.values():
             port.on_wake(now)
         if self._next_summary is not None and now >= self._next_summary:
@@ -204,7 +235,7 @@ class FrameForwarder:
             del self.ports[port.tap.fd]
             port.tap.close()
 
-    def _follow_neighbours(self) -> None:
+    def _apply_neighbours(self) -> None:
         vxlan_mode, has_offload = self._neighbours.vxlan_mode, self._neighbours.complete_checksums
         for port in self.ports.values():
             port.switch.set_vxlan_mode(vxlan_mode)
@@ -213,31 +244,31 @@ class FrameForwarder:
                 port.tap.set_offload(has_offload)
         self._has_offload = has_offload
 
-    def _take_packet(self, payload: bytes, received: Received, now: float) -> None:
+    def _handle_packet(self, payload: bytes, received: Received, now: float) -> None:
         link, origin = self._neighbours.by_name.get(payload[:NAME_LEN]), received.address
         if link is None:
-            self._drops.count("a packet from no neighbour", now, f"from {origin[0]}")
+            self._drops.count("a packet from an unknown neighbour", now, f"from {origin[0]}")
             return
         if self._clear_packets and not link.is_sealed and not self._clear_packets.accepts(origin[0], now):
-            self._drops.count(
-                "an unencrypted packet that is not from a trusted host", now, f"from {origin[0]}"
-            )
+            self._drops.count("an unencrypted packet from an untrusted host", now, f"from {origin[0]}")
             return
         try:
             frames = link.open(payload)
             if frames is None:
-                self._drops.count("a packet that came twice", now, f"from {origin[0]}")
+                self._drops.count("a replayed packet", now, f"from {origin[0]}")
             elif (
                 frames[:_BULK_LEN] != self._bulk
                 or link is not self._bulk_link
                 or not self._tap.extend_latest(frames, FRAME_HEADER_LEN)
             ):
-                self._take_frames(link, frames, origin, received.is_checked or link.is_sealed, now)
+                self._handle_frames(link, frames, origin, received.is_checked or link.is_sealed, now)
         except RemoteProtocolError as error:
             self._drops.count("a malformed packet", now, f"{error} from {origin[0]}")
 
-    def _take_frames(self, link: Link, frames: bytes, address: UdpAddress, is_sure: bool, now: float) -> None:
-        """The frames of one packet; those before an error in the list count, as with Go routers."""
+    def _handle_frames(
+        self, link: Link, frames: bytes, address: UdpAddress, is_verified: bool, now: float
+    ) -> None:
+        """Handle the frames of one packet. As in Go routers, frames before a parse error are delivered."""
         at, end = 0, len(frames)
         self._bulk = b""
         while end - at >= FRAME_HEADER_LEN:
@@ -248,7 +279,7 @@ class FrameForwarder:
             port, peers, frame = self._automatic, frames[at : at + 12], frames[start:stop]
             is_alone, at = stop - at == end, stop
             if frame[12:14] == VNI_ETHERTYPE:
-                if (unmarked := self._take_marked(peers, frame, now)) is None:
+                if (unmarked := self._handle_marked(peers, frame, now)) is None:
                     continue
                 port, frame = unmarked
             plan = port.received_plans.get(link.packed_name + peers + frame[:12])
@@ -266,7 +297,7 @@ class FrameForwarder:
                 if plan.is_unfinished and is_alone and not verdict.is_flooded and not port.mark:
                     self._bulk, self._bulk_link = frames[:_BULK_LEN], link
                 if len(frame) <= port.bridge_mtu + ETHERNET_HEADER_LEN:
-                    port.inject(frame, now, is_sure, is_unfinished=plan.is_unfinished)
+                    port.inject(frame, now, is_verified, is_unfinished=plan.is_unfinished)
                 else:
                     port.inject_too_large(frame, peers, plan, now)
             if plan.is_unfinished and verdict.is_flooded and port.switch.relays:
@@ -275,37 +306,37 @@ class FrameForwarder:
                 port.send(plan.sends, (frame,), now, is_flooded=verdict.is_flooded)
             elif verdict.awaits is not None:
                 port.held.append(HeldBroadcast(verdict.awaits, link.name, frame, now))
-            elif verdict.why_dropped:
+            elif verdict.drop_reason:
                 port.count_drop(verdict, now)
         if at != end:
             raise RemoteProtocolError(f"{end - at} bytes of trailing garbage")
 
-    def _take_marked(self, peers: bytes, marked: bytes, now: float) -> tuple[NetworkPort, bytes] | None:
-        """The isolated network and the frame without its mark; None if it is not to be delivered here."""
-        found = unmark_frame(marked)
-        if found is None:
-            self._drops.count("a frame of an isolated network that is not whole", now)
+    def _handle_marked(self, peers: bytes, marked: bytes, now: float) -> tuple[NetworkPort, bytes] | None:
+        """Return the port and the unmarked frame; None if the frame was relayed or dropped."""
+        parsed = unmark_frame(marked)
+        if parsed is None:
+            self._drops.count("a truncated frame of an isolated network", now)
         elif peers[6:] != self._packed_us:
-            self._pass_on(peers, *found, now)
-        elif port := self._by_mark.get(found[0]):
+            self._relay_marked(peers, *parsed, now)
+        elif port := self._by_mark.get(parsed[0]):
             self._written.add(port)
-            return port, found[1]
+            return port, parsed[1]
         else:
             self._drops.count("a frame of an isolated network that this host does not have", now)
         return None
 
-    def _pass_on(self, peers: bytes, mark: bytes, frame: bytes, now: float) -> None:
-        """A frame for another peer on our route, whether or not this host has its network."""
+    def _relay_marked(self, peers: bytes, mark: bytes, frame: bytes, now: float) -> None:
+        """Relay a frame to another peer, whether or not this host has the frame's network."""
         source, destination = unpack_peer_name(peers[:6]), unpack_peer_name(peers[6:])
         link = self._neighbours.link_towards(destination)
         if link is None or link.name == source:
-            self._drops.count("a frame of an isolated network that nobody can be given", now)
+            self._drops.count("a frame of an isolated network with no route to its peer", now)
             return
         fitted = link.add(peers, frame, mark, is_flooded=False)
         self._neighbours.busy.add(link)
-        if fitted.answer is None:
-            if fitted.why_dropped:
-                self._drops.count(f"a frame {fitted.why_dropped}", now)
+        if fitted.icmp_reply is None:
+            if fitted.drop_reason:
+                self._drops.count(f"a frame {fitted.drop_reason}", now)
         elif (back := self._neighbours.link_towards(source)) is not None:
-            back.add(peers[6:] + peers[:6], fitted.answer, mark, is_flooded=True)
+            back.add(peers[6:] + peers[:6], fitted.icmp_reply, mark, is_flooded=True)
             self._neighbours.busy.add(back)

@@ -1,6 +1,6 @@
-"""Makes frames fit the path: fragments IPv4 packets, or answers with ICMP "fragmentation needed".
+"""Fits frames to the path MTU: fragments IPv4 packets, or replies with ICMP "fragmentation needed".
 
-IPv6 is answered with "packet too big". Frames with VLAN tags are not looked into. Offsets with IPv4:
+IPv6 gets "packet too big". Frames with VLAN tags are not inspected. Offsets in a frame with IPv4:
 
     12-13 ethertype | 14 version, header length in words | 16-17 total length | 18-19 identification
     20-21 flags (0x4000 don't fragment, 0x2000 more fragments), offset in units of 8 bytes | 24-25 checksum
@@ -16,7 +16,7 @@ from weave_cli.net.icmpv6 import ETHERTYPE_IPV6, ICMPV6, wrap_icmpv6
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN
 
 IPV4_ETHERTYPE: Final = b"\x08\x00"
-LEAST_IP_HEADER_LEN: Final = 20
+MIN_IP_HEADER_LEN: Final = 20
 
 _DF_BYTE: Final = 0x40
 _MORE_FRAGMENTS: Final = 0x2000
@@ -26,11 +26,11 @@ _UNIT: Final = 8
 
 def ip_header_length(frame: bytes) -> int | None:
     """Length of the IPv4 header in bytes; None if the frame has no complete IPv4 packet."""
-    if len(frame) < ETHERNET_HEADER_LEN + LEAST_IP_HEADER_LEN or frame[12:14] != IPV4_ETHERTYPE:
+    if len(frame) < ETHERNET_HEADER_LEN + MIN_IP_HEADER_LEN or frame[12:14] != IPV4_ETHERTYPE:
         return None
     header = (frame[14] & 0x0F) * 4
     total = int.from_bytes(frame[16:18], "big")
-    if frame[14] >> 4 != 4 or not LEAST_IP_HEADER_LEN <= header <= total <= len(frame) - ETHERNET_HEADER_LEN:
+    if frame[14] >> 4 != 4 or not MIN_IP_HEADER_LEN <= header <= total <= len(frame) - ETHERNET_HEADER_LEN:
         return None
     return header
 
@@ -42,8 +42,8 @@ def has_df(frame: bytes) -> bool:
 def fragment_frame(frame: bytes, header: int, mtu: int) -> list[bytes]:
     """Split the IPv4 packet of a frame into packets of at most `mtu` bytes.
 
-    `header` is what ip_header_length returned; `mtu` has to hold it and 8 bytes. Options are copied into each
-    fragment, as Go routers do.
+    `header` is the result of ip_header_length; `mtu` must be at least that plus 8. Options are copied into
+    each fragment, as Go routers do.
     """
     start = ETHERNET_HEADER_LEN + header
     end = ETHERNET_HEADER_LEN + int.from_bytes(frame[16:18], "big")
@@ -74,87 +74,92 @@ _PROTOCOL_ICMP: Final = 1
 _TTL: Final = 64
 _UNREACHABLE: Final = 3
 _FRAGMENTATION_NEEDED: Final = 4
-#: Echo, timestamp and similar requests. Other ICMP messages are errors, which are never answered with errors.
-_QUESTIONS: Final = frozenset({0, 8, 13, 14, 15, 16})
+#: Echo, timestamp and similar queries. Other ICMP messages are errors, which never get an error in reply.
+_ICMP_QUERIES: Final = frozenset({0, 8, 13, 14, 15, 16})
 
 
 def fragmentation_needed(frame: bytes, header: int, mtu: int) -> bytes | None:
-    """The frame that tells the sender of this one to send at most `mtu` bytes of IP.
+    """Build the ICMP reply that asks the frame's sender for IP packets of at most `mtu` bytes.
 
     `header` is the length of its IPv4 header. None where RFC 1122 (3.2.2) forbids a reply: to a multicast or
     broadcast, to a later fragment, to an ICMP error, to a source that is not a single host.
     """
     ip = frame[ETHERNET_HEADER_LEN:]
-    if not _may_be_answered(frame, ip, header):
+    if not _allows_icmp_error(frame, ip, header):
         return None
     quoted = ip[: header + 8]
     message = bytes((_UNREACHABLE, _FRAGMENTATION_NEEDED, 0, 0, 0, 0)) + mtu.to_bytes(2, "big") + quoted
     message = message[:2] + internet_checksum(message).to_bytes(2, "big") + message[4:]
-    answer = (
+    ip_header = (
         bytes((0x45, ip[1]))
         + (20 + len(message)).to_bytes(2, "big")
         + bytes((0, 0, 0, 0, _TTL, _PROTOCOL_ICMP, 0, 0))
         + ip[16:20]
         + ip[12:16]
     )
-    answer = answer[:10] + internet_checksum(answer).to_bytes(2, "big") + answer[12:]
-    return frame[6:12] + frame[0:6] + frame[12:14] + answer + message
+    ip_header = ip_header[:10] + internet_checksum(ip_header).to_bytes(2, "big") + ip_header[12:]
+    return frame[6:12] + frame[0:6] + frame[12:14] + ip_header + message
 
 
-def _may_be_answered(frame: bytes, ip: bytes, header: int) -> bool:
+def _allows_icmp_error(frame: bytes, ip: bytes, header: int) -> bool:
     if frame[0] & 1 or ip[16] >= 224:
         return False
     if ip[12] in (0, 127) or ip[12] >= 224:
         return False
     if int.from_bytes(ip[6:8], "big") & 0x1FFF:
         return False
-    return ip[9] != _PROTOCOL_ICMP or (len(ip) > header and ip[header] in _QUESTIONS)
+    return ip[9] != _PROTOCOL_ICMP or (len(ip) > header and ip[header] in _ICMP_QUERIES)
 
 
 _IPV6_HEADER_LEN: Final = 40
-_LEAST_IPV6_MTU: Final = 1280
+_MIN_IPV6_MTU: Final = 1280
 _PACKET_TOO_BIG: Final = 2
 _FIRST_INFORMATIONAL: Final = 128
 
+_TOO_BIG: Final = "that exceeds the path MTU and must not be fragmented"
+
 
 def packet_too_big(frame: bytes, mtu: int) -> bytes | None:
-    """The same for a frame with IPv6 (RFC 4443, 3.2); None where no reply can be given, or would help."""
+    """Build the ICMPv6 "packet too big" reply (RFC 4443, 3.2); None if it is forbidden or would not help."""
     ip = frame[ETHERNET_HEADER_LEN:]
-    if frame[0] & 1 or mtu < _LEAST_IPV6_MTU or len(ip) <= _IPV6_HEADER_LEN:
+    if frame[0] & 1 or mtu < _MIN_IPV6_MTU or len(ip) <= _IPV6_HEADER_LEN:
         return None
     source, target = int.from_bytes(ip[8:24], "big"), int.from_bytes(ip[24:40], "big")
     if not source or 0xFF in (ip[8], ip[24]) or (ip[6] == ICMPV6 and ip[40] < _FIRST_INFORMATIONAL):
         return None
-    body = mtu.to_bytes(4, "big") + ip[: _LEAST_IPV6_MTU - _IPV6_HEADER_LEN - 8]
+    body = mtu.to_bytes(4, "big") + ip[: _MIN_IPV6_MTU - _IPV6_HEADER_LEN - 8]
     return frame[6:12] + frame[0:6] + ETHERTYPE_IPV6 + wrap_icmpv6(target, source, _PACKET_TOO_BIG, body)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FittedFrame:
-    """The frames to send, and in which stream; or none with the reason, and possibly a reply to the
-    sender.
-    """
+    """The frames to send and their stream, or the reason for a drop with an optional ICMP reply."""
 
     frames: tuple[bytes, ...] = ()
     dont_fragment: bool = True
-    answer: bytes | None = None
-    why_dropped: str = ""
+    icmp_reply: bytes | None = None
+    drop_reason: str = ""
+
+    @property
+    def answer(self) -> bytes | None:
+        """Deprecated name of `icmp_reply`."""
+        return self.icmp_reply
 
 
 def fit_frame(frame: bytes, *, mtu: int, fragments_pass: bool, is_flooded: bool) -> FittedFrame:
-    """What to send for a frame on a path that carries IP packets of `mtu` bytes unfragmented."""
+    """Fit a frame to a path that carries unfragmented IP packets of up to `mtu` bytes."""
     header = ip_header_length(frame)
     fits = len(frame) <= mtu + ETHERNET_HEADER_LEN
     if header is not None and has_df(frame):
         if fits:
             return FittedFrame(frames=(frame,))
-        answer = None if is_flooded else fragmentation_needed(frame, header, mtu)
-        return FittedFrame(answer=answer, why_dropped="too big for the path, and must not be fragmented")
+        reply = None if is_flooded else fragmentation_needed(frame, header, mtu)
+        return FittedFrame(icmp_reply=reply, drop_reason=_TOO_BIG)
     if frame[12:14] == ETHERTYPE_IPV6:
         if fits:
             return FittedFrame(frames=(frame,))
-        if not is_flooded and (answer := packet_too_big(frame, mtu)):
-            return FittedFrame(answer=answer, why_dropped="too big for the path, and must not be fragmented")
+        if not is_flooded and (reply := packet_too_big(frame, mtu)):
+            return FittedFrame(icmp_reply=reply, drop_reason=_TOO_BIG)
     if fragments_pass or header is None:
         return FittedFrame(frames=(frame,), dont_fragment=False)
     if fits:

@@ -1,7 +1,6 @@
 """Which MAC address is at which peer, learned from frames. No I/O.
 
-An address is here if a frame from it was captured on our bridge, and at a peer if its frame came through the
-mesh.
+An address is local if a frame from it was captured on our bridge, and remote if one came through the mesh.
 """
 
 from __future__ import annotations
@@ -19,19 +18,19 @@ log = logging.getLogger(__name__)
 #: Longer than hosts keep ARP entries.
 MAC_LIFETIME_S: Final = 600.0
 EXPIRY_INTERVAL_S: Final = 60.0
-#: A captured frame from an address that was just seen at a peer is an echo of that frame: both hosts are
-#: connected by another layer 2 path. Later than this, the container has moved here.
+#: A captured frame from an address that was just seen at a peer is an echo: the two hosts are connected by
+#: another layer 2 path. After this time, it means that the container has moved here.
 ECHO_WINDOW_S: Final = 2.0
-#: The location of a container is reported again when it broadcasts, at most this often: the kernel may have
-#: learned another one from a frame that never passed here.
+#: A container's location is reported again when it broadcasts, at most this often: the kernel may have
+#: learned another location from a frame that this process never saw.
 REMINDER_INTERVAL_S: Final = 1.0
-#: Limits the memory that a peer can fill with frames from invented addresses.
-LARGEST_TABLE: Final = 65536
+#: Limits the memory that a peer can fill with forged source addresses.
+MAX_MACS: Final = 65536
 
 
 @dataclass(frozen=True, slots=True)
 class MacFound:
-    """The address is at this other peer. It was unknown or elsewhere before, or has broadcast again."""
+    """The address is at this remote peer: it is new, has moved, or has broadcast again."""
 
     mac: bytes
     peer: PeerName
@@ -48,11 +47,11 @@ class MacLost:
 class _Entry:
     peer: PeerName
     seen_at: float
-    told_at: float
+    reported_at: float
 
 
 class MacTable:
-    """MAC addresses (6 bytes) and their peers. Changes at other peers are returned as events."""
+    """Maps MAC addresses (6 bytes) to peers. Changes to remote addresses are returned as events."""
 
     def __init__(self, us: PeerName) -> None:
         self._us = us
@@ -67,7 +66,7 @@ class MacTable:
         return entry.peer if entry is not None else None
 
     def see_captured(self, mac: bytes, now: float) -> bool:
-        """A frame from this address was captured here; False if it is an echo of a frame that we injected."""
+        """Learn a local address. Returns False if the frame is an echo of one that we injected."""
         entry = self._entries.get(mac)
         if entry is not None and entry.peer != self._us:
             if now - entry.seen_at < ECHO_WINDOW_S:
@@ -77,19 +76,19 @@ class MacTable:
         return True
 
     def see_received(self, mac: bytes, peer: PeerName, now: float, *, is_broadcast: bool = False) -> None:
-        """A frame from this address arrived, captured by that peer."""
+        """Learn an address from a frame that `peer` captured."""
         entry = self._entries.get(mac)
         if entry is None or entry.peer != peer:
             if self._put(mac, peer, now):
                 self._events.append(MacFound(mac, peer))
             return
         entry.seen_at = now
-        if is_broadcast and now - entry.told_at >= REMINDER_INTERVAL_S:
-            entry.told_at = now
+        if is_broadcast and now - entry.reported_at >= REMINDER_INTERVAL_S:
+            entry.reported_at = now
             self._events.append(MacFound(mac, peer))
 
     def withdraw(self, mac: bytes, peer: PeerName) -> None:
-        """The address is no longer at that peer, who may be us; if it is elsewhere, nothing changes."""
+        """Forget the address if it is at `peer`, which may be the local peer."""
         if self.find(mac) == peer:
             self._forget([mac])
 
@@ -101,7 +100,6 @@ class MacTable:
         )
 
     def next_event(self) -> MacFound | MacLost | None:
-        """The next change, or None."""
         return self._events.popleft() if self._events else None
 
     def next_wake(self) -> float | None:
@@ -121,12 +119,12 @@ class MacTable:
         return len(self._entries)
 
     def _put(self, mac: bytes, peer: PeerName, now: float) -> bool:
-        """Whether the address is in the table now. Group addresses are no valid sources."""
+        """Store the address and return whether that succeeded. Group addresses are not valid sources."""
         if mac[0] & 1:
             return False
-        if len(self._entries) >= LARGEST_TABLE and mac not in self._entries:
+        if len(self._entries) >= MAX_MACS and mac not in self._entries:
             if not self._has_overflowed:
-                log.warning("%d MAC addresses are known: frames to others are flooded", LARGEST_TABLE)
+                log.warning("MAC table is full (%d entries): flooding frames to new addresses", MAX_MACS)
             self._has_overflowed = True
             return False
         self._entries[mac] = _Entry(peer, now, now)

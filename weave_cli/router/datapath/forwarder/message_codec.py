@@ -1,7 +1,7 @@
 """Encodes the messages of messages.py.
 
-A packet is the number of the message's type and its fields in the order of their declaration. The encoding of
-a field follows from its name.
+A packet is the index of the message type, followed by the fields in declaration order. A field's name selects
+its encoding.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any, Final, get_args
 
 from weave_cli.base.names import pack_peer_name, unpack_peer_name
 from weave_cli.router.datapath.forwarder.messages import (
-    LARGEST_MESSAGE,
+    MAX_MESSAGE_LEN,
     Message,
     ToProcess,
     ToRouter,
@@ -25,46 +25,46 @@ _KEY_LEN: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
-class _Form:
-    """How a value is encoded; `take` returns the value at the beginning of some bytes, and the rest."""
+class _Codec:
+    """A field's encoding. `take` decodes a value from the start of the data and also returns the rest."""
 
     pack: Callable[[Any], bytes]
     take: Callable[[bytes], tuple[Any, bytes]]
 
 
 def encode_message(message: Message) -> bytes:
-    number = _KINDS.index(type(message))
-    values = (_FORMS[name].pack(getattr(message, name)) for name in _NAMES[number])
+    number = _TYPES.index(type(message))
+    values = (_CODECS[name].pack(getattr(message, name)) for name in _FIELD_NAMES[number])
     return bytes((number,)) + b"".join(values)
 
 
 def decode_message(packet: bytes) -> Message:
-    """The message in a packet. Raises ValueError, which is a defect: both ends are of one installation."""
+    """Decode a packet. A ValueError indicates a bug, because both ends run the same code."""
     try:
         number, rest = packet[0], packet[1:]
         values = {}
-        for name in _NAMES[number]:
-            values[name], rest = _FORMS[name].take(rest)
-        message: Message = _KINDS[number](**values)
+        for name in _FIELD_NAMES[number]:
+            values[name], rest = _CODECS[name].take(rest)
+        message: Message = _TYPES[number](**values)
     except (ValueError, IndexError) as error:
-        raise ValueError(f"no message between router and sleeve process: {packet[:32].hex()}") from error
+        raise ValueError(f"invalid sleeve process message: {packet[:32].hex()}") from error
     if rest:
-        raise ValueError(f"no message between router and sleeve process ends with {rest[:32].hex()}")
+        raise ValueError(f"invalid sleeve process message: trailing bytes {rest[:32].hex()}")
     return message
 
 
-def _fixed(length: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], Any]) -> _Form:
-    return _Form(pack, lambda data: (unpack(_first(data, length)), data[length:]))
+def _fixed(length: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], Any]) -> _Codec:
+    return _Codec(pack, lambda data: (unpack(_first(data, length)), data[length:]))
 
 
-def _number(length: int) -> _Form:
+def _number(length: int) -> _Codec:
     return _fixed(
         length, lambda value: int.to_bytes(value, length, "big"), lambda data: int.from_bytes(data, "big")
     )
 
 
-def _counted(size: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], Any]) -> _Form:
-    """Any number of items of this size, preceded by their number."""
+def _counted(size: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], Any]) -> _Codec:
+    """A list of items of `size` bytes, preceded by their count."""
 
     def pack_all(value: Any) -> bytes:
         data = pack(value)
@@ -74,17 +74,17 @@ def _counted(size: int, pack: Callable[[Any], bytes], unpack: Callable[[bytes], 
         count, data = _LENGTH.take(data)
         return unpack(_first(data, count * size)), data[count * size :]
 
-    return _Form(pack_all, take)
+    return _Codec(pack_all, take)
 
 
 def _first(data: bytes, length: int) -> bytes:
     if len(data) < length:
-        raise ValueError(f"{len(data)} bytes instead of {length}")
+        raise ValueError(f"expected {length} bytes, got {len(data)}")
     return data[:length]
 
 
 def _pack_udp_address(address: UdpAddress | None) -> bytes:
-    """Port and IP address as text; nothing for None."""
+    """The port, then the IP address as text; empty for None."""
     return b"" if address is None else address[1].to_bytes(2, "big") + address[0].encode()
 
 
@@ -100,8 +100,8 @@ def _pack_frame(frame: bytes) -> bytes:
 
 def _take_frame(data: bytes) -> tuple[bytes, bytes]:
     length, data = _LENGTH.take(data)
-    if length > LARGEST_MESSAGE:
-        raise ValueError(f"a frame of {length} bytes")
+    if length > MAX_MESSAGE_LEN:
+        raise ValueError(f"frame too long: {length} bytes")
     frame, rest = _BYTES.take(data)
     return frame.ljust(length, b"\0"), rest
 
@@ -126,7 +126,7 @@ _PEER: Final = _fixed(_NAME_LEN, pack_peer_name, unpack_peer_name)
 _PEERS: Final = _counted(_NAME_LEN, _pack_names, lambda raw: tuple(_unpack_names(raw)))
 _ADDRESS: Final = _counted(1, _pack_udp_address, _unpack_udp_address)
 
-_FORMS: Final[dict[str, _Form]] = {
+_CODECS: Final[dict[str, _Codec]] = {
     "conn_id": _number(8),
     "name": _PEER,
     "source": _PEER,
@@ -153,9 +153,9 @@ _FORMS: Final[dict[str, _Form]] = {
     "broadcast": _PEERS,
     "next_hops": _PEERS,
     "members": _counted(_NAME_LEN, _pack_names, lambda raw: frozenset(_unpack_names(raw))),
-    "frame": _Form(_pack_frame, _take_frame),
+    "frame": _Codec(_pack_frame, _take_frame),
     "reason": _counted(1, str.encode, bytes.decode),
 }
 
-_KINDS: Final[tuple[type[Any], ...]] = (*get_args(ToProcess), *get_args(ToRouter))
-_NAMES: Final = tuple(tuple(field.name for field in fields(kind)) for kind in _KINDS)
+_TYPES: Final[tuple[type[Any], ...]] = (*get_args(ToProcess), *get_args(ToRouter))
+_FIELD_NAMES: Final = tuple(tuple(field.name for field in fields(kind)) for kind in _TYPES)

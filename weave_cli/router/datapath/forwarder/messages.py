@@ -1,7 +1,7 @@
-"""Messages between router and sleeve process; message_codec.py encodes them.
+"""Messages between the router and the sleeve process; message_codec.py encodes them.
 
-Both ends are of one installation, so there are no versions. They travel through a unix socketpair of type
-SOCK_SEQPACKET, one message a packet, in order. Only the router opens things. It starts
+Both ends run the same code, so messages have no version. They travel in order through a Unix socket pair of
+type SOCK_SEQPACKET, one per packet. The router opens all devices and sockets, and starts
 
     python -m weave_cli.router.datapath.forwarder --name PEER --tap FD --udp FD --control FD
         [--log-level LEVEL] [--trusted-subnets SUBNET,...]
@@ -9,17 +9,17 @@ SOCK_SEQPACKET, one message a packet, in order. Only the router opens things. It
 with three inherited descriptors:
 
     tap      /dev/net/tun attached with IFF_TAP | IFF_NO_PI | IFF_VNET_HDR
-    udp      a UDP socket of one or both families, bound to the mesh port, that nobody else reads
+    udp      a UDP socket of one or both families, bound to the mesh port and read by no other process
     control  the process's end of the socketpair
 
-The process needs no privileges; with CAP_NET_ADMIN the buffers of the UDP socket may exceed the system's
-limit. It exits with status 0 when the router closes its end, with another one when the TAP device is gone,
-and logs to stderr. When it ends by itself, the router starts another one and sends everything again, except
-for encrypted neighbours: their counters are lost, and a key must not be used from number 0 twice. Those
-connections end and come back with new keys.
+The process needs no privileges; with CAP_NET_ADMIN, its UDP buffers may exceed the system limit. It logs to
+stderr. It exits with status 0 when the router closes the control socket, and non-zero when the TAP device is
+gone. If it dies, the router restarts it and sends the state again, except for encrypted neighbours: their
+sequence numbers are lost, and a nonce must not be reused. Those connections are closed and come back with new
+keys.
 
-A packet of the socketpair holds about 200 kB, which is 17,000 routes. The router's end should be non-blocking
-and queue what does not fit.
+A packet holds about 200 kB, which is 17,000 routes. The router's end should be non-blocking and queue what
+does not fit.
 """
 
 from __future__ import annotations
@@ -32,25 +32,27 @@ from weave_cli.base.names import PeerName
 from weave_cli.net.networks import SHARED_VNI
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 
-#: IP address, and UDP port.
+#: IP address and UDP port.
 UdpAddress = tuple[str, int]
 
-#: Size of the buffer that receivers need.
-LARGEST_MESSAGE: Final = 1 << 18
+#: The size of the receive buffer.
+MAX_MESSAGE_LEN: Final = 1 << 18
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetNeighbour:
-    """How to send to a neighbour by sleeve: at the connection's start, and after each change.
+    """How to reach a neighbour by sleeve; sent when the connection starts and after each change.
 
-    Counters and replay windows belong to `conn_id`. Of two connections to one peer, the one that was sent
-    last is used.
+    Sequence numbers and replay windows belong to `conn_id`. Of two connections to one peer, the one that was
+    set last is used.
 
-    `address` is None until it is known. `session_key`: 32 bytes, None for packets in clear. `mtu`,
-    `max_payload` and `fragments_pass` are what SleeveConnection found. `vxlan_mode` is what the kernel
-    carries to the neighbour; `vxlan_address` is that of its VXLAN device, None if nothing is carried.
-    `vxlan_source` is the address of this host to send from, if only that leads there; its port is not used.
-    `completes_checksums`: frames of ours may go there unfinished (overlay/checksum_offload.py).
+    `address`: None until it is known.
+    `session_key`: 32 bytes; None for unencrypted packets.
+    `mtu`, `max_payload`, `fragments_pass`: as measured by SleeveConnection.
+    `vxlan_mode`: what the kernel carries to the neighbour.
+    `vxlan_address`: the neighbour's VXLAN device; None if the kernel carries nothing.
+    `vxlan_source`: the local address to send from, if a specific one is required; the port is unused.
+    `completes_checksums`: the neighbour accepts unfinished frames (checksum_offload.py).
     """
 
     conn_id: int
@@ -69,7 +71,7 @@ class SetNeighbour:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForgetNeighbour:
-    """The connection is over; unknown ones are ignored."""
+    """The connection has ended. An unknown `conn_id` is ignored."""
 
     conn_id: int
 
@@ -78,8 +80,8 @@ class ForgetNeighbour:
 class SetRoutes:
     """Next hops to all other reachable peers, and the neighbours that get our own broadcasts.
 
-    Earlier answers to BroadcastWanted are void. Peers without a route are unknown: frames from or for them
-    are dropped, their MAC addresses forgotten.
+    Invalidates earlier SetBroadcast messages. Frames from or to peers without a route are dropped, and the
+    MAC addresses of those peers are forgotten.
     """
 
     unicast: Mapping[PeerName, PeerName]
@@ -88,7 +90,7 @@ class SetRoutes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetBroadcast:
-    """The answer to BroadcastWanted: the neighbours to which broadcasts of `source` are relayed."""
+    """The reply to BroadcastWanted: the neighbours to which broadcasts from `source` are relayed."""
 
     source: PeerName
     next_hops: tuple[PeerName, ...]
@@ -96,7 +98,7 @@ class SetBroadcast:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SendSpecial:
-    """A special frame to send in the DF stream or the other one."""
+    """Send a special frame, with or without DF."""
 
     conn_id: int
     frame: bytes
@@ -105,10 +107,10 @@ class SendSpecial:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetIsolatedNetwork:
-    """An isolated network of this host by its number, and the other peers that have it.
+    """An isolated network of this host, and the other peers that have it.
 
-    The first time the packet carries the descriptor of its TAP device, of the same kind as `tap`; a later
-    descriptor replaces it.
+    The first message carries the descriptor of its TAP device, opened like `tap`. A later descriptor replaces
+    it.
     """
 
     vni: int
@@ -117,14 +119,14 @@ class SetIsolatedNetwork:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForgetIsolatedNetwork:
-    """This host no longer has the isolated network; unknown ones are ignored."""
+    """This host no longer has the isolated network. An unknown `vni` is ignored."""
 
     vni: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MacWithdrawn:
-    """A MAC address (6 bytes) is no longer at that peer, who may be us."""
+    """A MAC address (6 bytes) is no longer at `peer`, which may be the local peer."""
 
     mac: bytes
     peer: PeerName
@@ -133,7 +135,7 @@ class MacWithdrawn:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecialReceived:
-    """A special frame arrived from this UDP address; checked for repetition and for its peers."""
+    """A special frame arrived from this UDP address, and passed the replay and peer name checks."""
 
     conn_id: int
     address: UdpAddress
@@ -152,7 +154,7 @@ class PathMtuFound:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SendRefused:
+class SendFailed:
     """The kernel's error for a packet that it did not send, such as "no route to host"."""
 
     conn_id: int
@@ -161,14 +163,14 @@ class SendRefused:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BroadcastWanted:
-    """Broadcasts of `source` wait for its next hops; asked once until the next SetRoutes."""
+    """A request for the next hops of broadcasts from `source`, made once until the next SetRoutes."""
 
     source: PeerName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MacLearned:
-    """A MAC address (6 bytes) and the peer that it is at; again when it moves."""
+    """A MAC address (6 bytes) is at `peer`; sent again when it moves."""
 
     mac: bytes
     peer: PeerName
@@ -193,5 +195,5 @@ ToProcess = (
     | ForgetIsolatedNetwork
     | MacWithdrawn
 )
-ToRouter = SpecialReceived | PathMtuFound | SendRefused | BroadcastWanted | MacLearned | MacForgotten
+ToRouter = SpecialReceived | PathMtuFound | SendFailed | BroadcastWanted | MacLearned | MacForgotten
 Message = ToProcess | ToRouter

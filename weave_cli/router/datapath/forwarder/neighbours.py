@@ -1,4 +1,4 @@
-"""The links to all neighbours, the routes that lead over them, and what waits to be sent."""
+"""The links to all neighbours, the routes over them, and their queued packets."""
 
 from __future__ import annotations
 
@@ -6,13 +6,12 @@ from collections.abc import Mapping
 from typing import Final
 
 from weave_cli.base.names import PeerName, pack_peer_name
-from weave_cli.router.datapath.forwarder.messages import PathMtuFound, SendRefused, SendSpecial, SetNeighbour
+from weave_cli.router.datapath.forwarder.messages import PathMtuFound, SendFailed, SendSpecial, SetNeighbour
 from weave_cli.router.datapath.forwarder.neighbour_link import Link
-from weave_cli.router.datapath.forwarder.outbox import Outbox
-from weave_cli.router.datapath.forwarder.packet_socket import PacketSocket
+from weave_cli.router.datapath.forwarder.sockets import Outbox, PacketSocket
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 
-_REFUSAL_INTERVAL_S: Final = 1.0
+_ERROR_INTERVAL_S: Final = 1.0
 
 
 class Neighbours:
@@ -26,28 +25,28 @@ class Neighbours:
         #: By packed peer name.
         self.by_name: dict[bytes, Link] = {}
         self._unicast: Mapping[PeerName, PeerName] = {}
-        #: Peers to which a route leads.
+        #: Peers that have a route.
         self.reachable: frozenset[PeerName] = frozenset()
-        #: Links on which something waits.
+        #: Links with queued frames.
         self.busy: set[Link] = set()
-        self._refused_at: dict[int, float] = {}
+        self._next_error_report: dict[int, float] = {}
 
-    def change(self, told: SetNeighbour) -> None:
-        """A connection began, or is to be used in another way."""
-        link = self._links.get(told.conn_id)
+    def change(self, message: SetNeighbour) -> None:
+        """Add a connection, or update its settings."""
+        link = self._links.get(message.conn_id)
         if link is None:
-            link = self._links[told.conn_id] = Link(self._packed_us, told)
+            link = self._links[message.conn_id] = Link(self._packed_us, message)
         else:
-            link.change(told)
+            link.change(message)
         self.by_name[link.packed_name] = link
 
     def forget(self, conn_id: int) -> None:
-        """A connection ended; unknown ones are ignored."""
+        """Remove a connection. An unknown `conn_id` is ignored."""
         link = self._links.pop(conn_id, None)
         if link is None:
             return
         self.busy.discard(link)
-        self._refused_at.pop(conn_id, None)
+        self._next_error_report.pop(conn_id, None)
         if self.by_name.get(link.packed_name) is link:
             del self.by_name[link.packed_name]
 
@@ -62,11 +61,11 @@ class Neighbours:
 
     @property
     def complete_checksums(self) -> bool:
-        """Whether some of them take unfinished frames."""
+        """Whether any neighbour accepts unfinished frames."""
         return any(link.completes_checksums for link in self.by_name.values())
 
     def link_to(self, neighbour: PeerName) -> Link | None:
-        """None while the address is not known."""
+        """The link to a neighbour; None until its address is known."""
         link = self.by_name.get(pack_peer_name(neighbour))
         return link if link is not None and link.address is not None else None
 
@@ -74,11 +73,11 @@ class Neighbours:
         hop = self._unicast.get(peer)
         return None if hop is None else self.link_to(hop)
 
-    def send_special(self, told: SendSpecial) -> None:
-        """Queue a frame of the router for a neighbour; ignored if the connection has ended."""
-        if (link := self._links.get(told.conn_id)) is not None:
-            stream = link.with_df if told.dont_fragment else link.without_df
-            stream.add_special(link.special_peers, told.frame)
+    def send_special(self, message: SendSpecial) -> None:
+        """Queue a special frame from the router; ignored if the connection has ended."""
+        if (link := self._links.get(message.conn_id)) is not None:
+            stream = link.with_df if message.dont_fragment else link.without_df
+            stream.add_special(link.special_peers, message.frame)
             self.busy.add(link)
 
     def flush(self, now: float) -> None:
@@ -94,15 +93,15 @@ class Neighbours:
                 packets = stream.take()
                 if not packets or link.address is None:
                     continue
-                refusal = self._packets.send(packets, link.address, dont_fragment=dont_fragment)
-                if refusal is not None:
-                    self._tell_refusal(link, refusal.reason, refusal.path_mtu, now)
+                send_error = self._packets.send(packets, link.address, dont_fragment=dont_fragment)
+                if send_error is not None:
+                    self._report_send_error(link, send_error.reason, send_error.path_mtu, now)
 
-    def _tell_refusal(self, link: Link, reason: str, path_mtu: int | None, now: float) -> None:
+    def _report_send_error(self, link: Link, reason: str, path_mtu: int | None, now: float) -> None:
         if path_mtu is not None:
-            if path_mtu != link.told_path_mtu:
-                link.told_path_mtu = path_mtu
+            if path_mtu != link.reported_path_mtu:
+                link.reported_path_mtu = path_mtu
                 self._outbox.put(PathMtuFound(conn_id=link.conn_id, path_mtu=path_mtu))
-        elif now >= self._refused_at.get(link.conn_id, now):
-            self._refused_at[link.conn_id] = now + _REFUSAL_INTERVAL_S
-            self._outbox.put(SendRefused(conn_id=link.conn_id, reason=reason))
+        elif now >= self._next_error_report.get(link.conn_id, now):
+            self._next_error_report[link.conn_id] = now + _ERROR_INTERVAL_S
+            self._outbox.put(SendFailed(conn_id=link.conn_id, reason=reason))

@@ -1,12 +1,13 @@
-"""One network in the sleeve process: its TAP device, its frame switch, and the frames between them.
+"""One network in the sleeve process: its TAP device, its frame switch, and the frames that pass them.
 
-Frames of an isolated network travel with its mark (overlay/vni_header.py), so none reaches another network's
-device. Decisions of the switch are cached for a second as plans, so most frames cost one dictionary lookup.
+Frames of an isolated network carry its mark (overlay/vni_header.py), so they cannot reach another network's
+device. Verdicts of the switch are cached for a second as plans, so most frames cost one dictionary lookup.
 """
 
 from __future__ import annotations
 
-from collections import deque
+import logging
+from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -15,7 +16,6 @@ from typing import Final
 from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.networks import Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
-from weave_cli.router.datapath.forwarder.drops import DropCounter
 from weave_cli.router.datapath.forwarder.fragmentation import fit_frame
 from weave_cli.router.datapath.forwarder.frame_switch import FrameSwitch, Verdict
 from weave_cli.router.datapath.forwarder.neighbour_link import Link
@@ -25,21 +25,29 @@ from weave_cli.router.datapath.forwarder.tap import BATCH, Tap
 from weave_cli.router.datapath.overlay.vni_header import ETHERTYPE as VNI_ETHERTYPE
 from weave_cli.router.datapath.overlay.vni_header import mark_of
 
-#: Older decisions would hide that an address is still in use, or has moved.
+log = logging.getLogger(__name__)
+
+#: A longer lifetime would hide that an address is still in use, or has moved.
 PLAN_LIFETIME_S: Final = 1.0
 _MAX_PLANS: Final = 16384
-#: After this time, the sender of a broadcast has repeated it.
+#: How long a broadcast is held. After that, its sender has repeated it anyway.
 HOLD_S: Final = 2.0
 _MAX_HELD: Final = 256
-_EXPECTED: Final = frozenset({"carried by vxlan", "for a container of this host", "for the next bridge only"})
+#: The kernel floods frames to the TAP device that need no forwarding. Those drops are not logged.
+_EXPECTED_DROPS: Final = frozenset({"carried by vxlan", "local destination", "link-local destination"})
+
+SUMMARY_INTERVAL_S: Final = 30.0
+#: How often to call `summarise` while there is something to log.
+SUMMARY_CHECK_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What happens to a frame. `sends`: links, and the packed source and destination peer.
+    """A verdict resolved to links.
 
-    `to_neighbour`: the only link, if it leads to the peer that delivers the frame. `is_unfinished`: received
-    frames lack their checksum.
+    `sends`: each link with the packed source and destination peer.
+    `to_neighbour`: the only link, if its neighbour is the destination peer.
+    `is_unfinished`: received frames lack their checksum.
     """
 
     verdict: Verdict
@@ -50,16 +58,14 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class HeldBroadcast:
-    """A broadcast of the last moments, kept for peers to which no route led when it was sent.
+    """A recent broadcast, kept for peers that had no route when it was sent.
 
-    Routes follow a moment after a connection is established, up to a second in a large mesh, and not at both
-    ends at once. A lost ARP request is repeated after a second, and for so long a new container would be
-    unreachable.
+    Routes appear up to a second after a connection is established, and not at both ends at once. A lost ARP
+    request is repeated only after a second, during which a new container would be unreachable.
 
-    `source` captured it, `came_from` is the neighbour that sent it; both are us for our own.
-
-    `reached`: peers that had a route when we sent our own one. `is_delivered`: it has reached our bridge, and
-    only waits to be relayed.
+    `source` captured the frame and `came_from` sent it here; both are the local peer for local broadcasts.
+    `reached`: the peers that had a route when a local broadcast was sent.
+    `is_delivered`: the frame was written to our bridge and only needs to be relayed.
     """
 
     source: PeerName
@@ -70,8 +76,37 @@ class HeldBroadcast:
     is_delivered: bool = True
 
 
+class DropCounter:
+    """Logs the first dropped frame for each reason in detail, and later ones as a count."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[str] = Counter()
+        self._quiet_until: dict[str, float] = {}
+
+    def count(self, reason: str, now: float, detail: str = "") -> None:
+        """Count a drop. `reason` must come from a small set of texts; `detail` may be any text."""
+        if now >= self._quiet_until.get(reason, now):
+            log.info("dropped %s%s", reason, f": {detail}" if detail else "")
+            self._quiet_until[reason] = now + SUMMARY_INTERVAL_S
+        else:
+            self._counts[reason] += 1
+
+    def summarise(self, now: float) -> None:
+        """Log the counts of the reasons whose interval has ended."""
+        for reason, until in list(self._quiet_until.items()):
+            if now >= until:
+                del self._quiet_until[reason]
+                if more := self._counts.pop(reason, 0):
+                    log.info("dropped %d more in %.0f s: %s", more, SUMMARY_INTERVAL_S, reason)
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether there is nothing left to log."""
+        return not self._quiet_until
+
+
 class NetworkPort:
-    """Frames come by `capture`, and leave by `send` and `inject`. Call `clear_plans` after any change."""
+    """Frames enter by `capture` and leave by `send` and `inject`. Call `clear_plans` after any change."""
 
     def __init__(
         self, network: Network, us: PeerName, tap: Tap, neighbours: Neighbours, drops: DropCounter
@@ -80,7 +115,7 @@ class NetworkPort:
         self.mark = mark_of(network.vni)
         self.tap = tap
         self.switch = FrameSwitch(us, relays=network.relays)
-        #: What the bridge passes on; read again when plans expire, as the router can change it.
+        #: Read again when plans expire, because the router can change it.
         self.bridge_mtu = tap.read_mtu()
         self.held: deque[HeldBroadcast] = deque(maxlen=_MAX_HELD)
         #: By neighbour, source and destination peer, and MAC addresses.
@@ -100,22 +135,22 @@ class NetworkPort:
     def on_wake(self, now: float) -> None:
         if self.plans_expire_at is not None and now >= self.plans_expire_at:
             self.clear_plans()
-            with suppress(OSError):  # the device is gone, which `capture` finds out
+            with suppress(OSError):  # the device is gone, which `capture` detects
                 self.bridge_mtu = self.tap.read_mtu()
         self.switch.macs.on_wake(now)
 
     def capture(self, now: float) -> None:
-        """Send what the bridge has for other hosts. Raises OSError if the TAP device is gone."""
-        taken, mark_len = 0, len(self.mark)
-        while taken < BATCH:
+        """Forward frames from the bridge to other hosts. Raises OSError if the TAP device is gone."""
+        count, mark_len = 0, len(self.mark)
+        while count < BATCH:
             try:
                 frames, is_unfinished = self.tap.read()
             except BlockingIOError:
                 break
-            taken += len(frames)
+            count += len(frames)
             frame = frames[0]
             if frame[12:14] == VNI_ETHERTYPE and not mark_len:
-                self._drops.count("a frame that a container marked as one of an isolated network", now)
+                self._drops.count("a frame with a forged isolated network mark", now)
                 continue
             plan = self._captured_plans.get(frame[:12]) or self._plan_captured(frame, now)
             if not plan.sends and not plan.verdict.is_flooded:
@@ -129,7 +164,7 @@ class NetworkPort:
                     else:
                         self.send(((link, link.unfinished_peers),), frames, now)
                     continue
-                frames = [complete_checksum(one) for one in frames]
+                frames = [complete_checksum(segment) for segment in frames]
             if plan.verdict.by_vxlan:
                 for link, _ in plan.sends:
                     link.add_for_vxlan(frames)
@@ -142,12 +177,12 @@ class NetworkPort:
 
     def _plan_captured(self, frame: bytes, now: float) -> Plan:
         if len(frame) < ETHERNET_HEADER_LEN:
-            return Plan(Verdict(why_dropped="a frame without a header"))
+            return Plan(Verdict(drop_reason="a frame without a header"))
         plan = self._make_plan(self.switch.captured(frame[:6], frame[6:12], now))
-        return self._keep(self._captured_plans, frame[:12], plan, now)
+        return self._cache_plan(self._captured_plans, frame[:12], plan, now)
 
     def plan_received(self, link: Link, peers: bytes, frame: bytes, now: float) -> Plan | None:
-        """None for a broadcast that has to wait for a route to its source."""
+        """Plan a received frame; None for a broadcast that is held until its source has a route."""
         source, destination = unpack_peer_name(peers[:6]), unpack_peer_name(peers[6:])
         if is_unfinished := peers[:6] == UNFINISHED and destination == self._us:
             source = link.name
@@ -167,7 +202,7 @@ class NetworkPort:
         if verdict.awaits is not None or frame[:12] == bytes(12):
             # Not cached: special frames have the same addresses, and replies change the decision.
             return plan
-        return self._keep(self.received_plans, link.packed_name + peers + frame[:12], plan, now)
+        return self._cache_plan(self.received_plans, link.packed_name + peers + frame[:12], plan, now)
 
     def _make_plan(self, verdict: Verdict, *, is_unfinished: bool = False) -> Plan:
         """The plan for a verdict; copies to neighbours without a known address are omitted."""
@@ -181,7 +216,7 @@ class NetworkPort:
             to_neighbour = sends[0][0]
         return Plan(verdict, sends, to_neighbour, is_unfinished)
 
-    def _keep(self, plans: dict[bytes, Plan], key: bytes, plan: Plan, now: float) -> Plan:
+    def _cache_plan(self, plans: dict[bytes, Plan], key: bytes, plan: Plan, now: float) -> Plan:
         if len(plans) >= _MAX_PLANS:
             plans.clear()
         plans[key] = plan
@@ -197,36 +232,36 @@ class NetworkPort:
         *,
         is_flooded: bool = False,
     ) -> None:
-        """Send frames with the same addresses by these links; with each link its packed peers."""
+        """Send frames that have the same MAC addresses over each link, with that link's packed peers."""
         for link, peers in sends:
             self._neighbours.busy.add(link)
             for frame in frames:
                 fitted = link.add(peers, frame, self.mark, is_flooded=is_flooded)
-                if fitted.answer is not None:
-                    # the next ones are as large, and one answer is enough
-                    self._answer(peers, fitted.answer, now)
+                if fitted.icmp_reply is not None:
+                    # The remaining frames are as large, and one reply is enough.
+                    self._send_icmp_reply(peers, fitted.icmp_reply, now)
                     break
-                if fitted.why_dropped:
-                    self._drops.count(f"a frame {fitted.why_dropped}", now)
+                if fitted.drop_reason:
+                    self._drops.count(f"a frame {fitted.drop_reason}", now)
 
     def _forward(self, verdict: Verdict, frame: bytes, now: float) -> None:
-        """Send a frame whose addresses need no cached plan."""
+        """Send a frame without caching a plan."""
         sends = self._make_plan(verdict).sends
         self.send(sends, (frame,), now, is_flooded=verdict.is_flooded)
 
-    def _answer(self, peers: bytes, answer: bytes, now: float) -> None:
-        """Deliver a reply as if it came from the peer that the frame was for."""
+    def _send_icmp_reply(self, peers: bytes, reply: bytes, now: float) -> None:
+        """Deliver an ICMP reply as if it came from the frame's destination peer."""
         source, destination = unpack_peer_name(peers[6:]), unpack_peer_name(peers[:6])
         if destination == self._us:
-            self.inject(answer, now)
+            self.inject(reply, now)
         elif source == self._us:
-            self._forward(self.switch.captured(answer[:6], answer[6:12], now), answer, now)
+            self._forward(self.switch.captured(reply[:6], reply[6:12], now), reply, now)
         else:
-            verdict = self.switch.received(source, source, destination, answer[:12], now)
-            self._forward(verdict, answer, now)
+            verdict = self.switch.received(source, source, destination, reply[:12], now)
+            self._forward(verdict, reply, now)
 
     def release_held(self, now: float) -> None:
-        """Routes have changed: try broadcasts again that lacked one."""
+        """Retry the held broadcasts after the routes have changed."""
         recent = [held for held in self.held if now - held.since < HOLD_S]
         self.held.clear()
         for held in recent:
@@ -244,7 +279,7 @@ class NetworkPort:
                 self.held.append(held)
 
     def _repeat(self, held: HeldBroadcast, now: float) -> None:
-        """Send a broadcast of ours to neighbours that it could not reach before."""
+        """Send a local broadcast to the neighbours that it could not reach before."""
         reachable = self._neighbours.reachable
         if not reachable <= held.reached:
             verdict = self.switch.captured(held.frame[:6], held.frame[6:12], now)
@@ -258,18 +293,20 @@ class NetworkPort:
         else:
             self._forward(verdict, held.frame, now)
 
-    def inject(self, frame: bytes, now: float, is_sure: bool = False, *, is_unfinished: bool = False) -> None:
-        """Write a frame to the bridge; `is_sure`: its content was verified."""
+    def inject(
+        self, frame: bytes, now: float, is_verified: bool = False, *, is_unfinished: bool = False
+    ) -> None:
+        """Write a frame to the bridge. `is_verified`: its packet was authenticated or had a checksum."""
         try:
-            if is_sure or is_unfinished:
+            if is_verified or is_unfinished:
                 self.tap.write_joined(frame, is_unfinished=is_unfinished)
             else:
                 self.tap.write(frame)
         except OSError as error:
-            self._drops.count("a frame that the TAP device refused", now, error.strerror or "")
+            self._drops.count("a frame that the TAP device rejected", now, error.strerror or "")
 
     def inject_too_large(self, frame: bytes, peers: bytes, plan: Plan, now: float) -> None:
-        """Do what the bridge does not: it drops frames above its MTU without a word.
+        """Fragment or reject a frame above the bridge's MTU, which the bridge would silently drop.
 
         Containers of Go routers can have a larger MTU than ours.
         """
@@ -277,14 +314,13 @@ class NetworkPort:
             frame = complete_checksum(frame)
         is_flooded = plan.verdict.is_flooded
         fitted = fit_frame(frame, mtu=self.bridge_mtu, fragments_pass=False, is_flooded=is_flooded)
-        for one in fitted.frames:
-            self.inject(one, now)
-        if fitted.answer is not None:
-            self._answer(peers, fitted.answer, now)
-        elif fitted.why_dropped:  # nobody can be told, and a guest with a larger MTU may take it
+        for fragment in fitted.frames:
+            self.inject(fragment, now)
+        if fitted.icmp_reply is not None:
+            self._send_icmp_reply(peers, fitted.icmp_reply, now)
+        elif fitted.drop_reason:  # no ICMP reply is allowed, and a guest with a larger MTU may accept it
             self.inject(frame, now)
 
     def count_drop(self, verdict: Verdict, now: float) -> None:
-        """The kernel floods frames to us that are not for us: those are not worth a log line."""
-        if verdict.why_dropped and verdict.why_dropped not in _EXPECTED:
-            self._drops.count(f"a frame: {verdict.why_dropped}", now)
+        if verdict.drop_reason and verdict.drop_reason not in _EXPECTED_DROPS:
+            self._drops.count(f"a frame: {verdict.drop_reason}", now)

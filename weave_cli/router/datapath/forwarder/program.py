@@ -1,4 +1,4 @@
-"""The sleeve process: waits for the TAP device, the UDP socket and the router, and calls FrameForwarder."""
+"""The main loop of the sleeve process: polls the TAP devices and sockets, and calls FrameForwarder."""
 
 from __future__ import annotations
 
@@ -17,13 +17,12 @@ from typing import Final
 
 from weave_cli.base.logs import LEVELS, start_logging
 from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets
-from weave_cli.router.datapath.forwarder.clear_packets import ClearPackets
-from weave_cli.router.datapath.forwarder.forwarder import FrameForwarder
+from weave_cli.router.datapath.forwarder.forwarder import CleartextFilter, FrameForwarder
 from weave_cli.router.datapath.forwarder.message_codec import decode_message
-from weave_cli.router.datapath.forwarder.messages import LARGEST_MESSAGE
-from weave_cli.router.datapath.forwarder.outbox import Outbox
-from weave_cli.router.datapath.forwarder.packet_socket import PacketSocket
+from weave_cli.router.datapath.forwarder.messages import MAX_MESSAGE_LEN
+from weave_cli.router.datapath.forwarder.sockets import Outbox, PacketSocket
 from weave_cli.router.datapath.forwarder.tap import Tap
 
 log = logging.getLogger(__name__)
@@ -31,7 +30,7 @@ log = logging.getLogger(__name__)
 _DESCRIPTOR: Final = struct.Struct("=i")
 _ANCILLARY_BYTES: Final = socket.CMSG_SPACE(_DESCRIPTOR.size)
 
-#: An ID that neither Debian nor systemd gives out. Other programs run as `nobody`, and could signal us.
+#: An ID that neither Debian nor systemd allocates. Not `nobody`: other programs of that user could signal us.
 _USER: Final = 65528
 
 _TAP_GONE: Final = (errno.EBADFD, errno.ENODEV)
@@ -39,9 +38,9 @@ _TAP_GONE: Final = (errno.EBADFD, errno.ENODEV)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Arguments:
-    """What the router passes at the start; see messages.py.
+    """The command line; see messages.py.
 
-    trusted_subnets: where packets may come from in clear; None without a password, as all are in clear then.
+    `trusted_subnets`: the allowed sources of unencrypted packets; None if there is no password.
     """
 
     name: PeerName
@@ -49,21 +48,21 @@ class Arguments:
     udp: int
     control: int
     log_level: str
-    trusted_subnets: tuple[Cidr, ...] | None = None
+    trusted_subnets: tuple[Cidr, ...] | None
 
 
 def parse_arguments(arguments: Sequence[str]) -> Arguments:
     """Parse the command line; raises ValueError. Only the router writes it, so there is no help."""
-    told = dict(zip(arguments[::2], arguments[1::2], strict=True))
-    level = told.pop("--log-level", "info")
-    subnets = told.pop("--trusted-subnets", None)
-    if told.keys() != {"--name", "--tap", "--udp", "--control"} or level not in LEVELS:
-        raise ValueError(f"arguments that a router does not give: {' '.join(arguments)}")
+    options = dict(zip(arguments[::2], arguments[1::2], strict=True))
+    level = options.pop("--log-level", "info")
+    subnets = options.pop("--trusted-subnets", None)
+    if options.keys() != {"--name", "--tap", "--udp", "--control"} or level not in LEVELS:
+        raise ValueError(f"invalid arguments: {' '.join(arguments)}")
     return Arguments(
-        name=parse_peer_name(told["--name"]),
-        tap=int(told["--tap"]),
-        udp=int(told["--udp"]),
-        control=int(told["--control"]),
+        name=parse_peer_name(options["--name"]),
+        tap=int(options["--tap"]),
+        udp=int(options["--udp"]),
+        control=int(options["--control"]),
         log_level=level,
         trusted_subnets=None if subnets is None else parse_trusted_subnets(subnets),
     )
@@ -71,38 +70,39 @@ def parse_arguments(arguments: Sequence[str]) -> Arguments:
 
 def main(arguments: Sequence[str]) -> int:
     """Run until the router closes its end of the control socket."""
-    told = parse_arguments(arguments)
-    start_logging(told.log_level)
+    options = parse_arguments(arguments)
+    start_logging(options.log_level)
     # Ctrl-C at a terminal reaches this process too, but the router decides when it ends.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    control = socket.socket(fileno=told.control)
+    control = socket.socket(fileno=options.control)
     control.setblocking(False)
-    packets = PacketSocket(socket.socket(fileno=told.udp))
+    packets = PacketSocket(socket.socket(fileno=options.udp))
     outbox = Outbox(control)
-    clear_packets = ClearPackets(told.trusted_subnets) if told.trusted_subnets is not None else None
-    forwarder = FrameForwarder(told.name, Tap(told.tap), packets, outbox, Tap, clear_packets)
-    if clear_packets:
-        # Now, as the installation may be readable for root only.
+    subnets = options.trusted_subnets
+    cleartext_filter = None if subnets is None else CleartextFilter(subnets, is_own_address)
+    forwarder = FrameForwarder(options.name, Tap(options.tap), packets, outbox, Tap, cleartext_filter)
+    if cleartext_filter:
+        # Import it before dropping privileges: the installation may be readable only by root.
         import weave_cli.router.datapath.forwarder.encryption  # noqa: F401
-    _give_up_root()
-    # What exists now lives until the end: the garbage collector need not look at it again.
+    _drop_privileges()
+    # These objects live until the process exits, so the garbage collector can skip them.
     gc.freeze()
     try:
         _run(forwarder, control=control, outbox=outbox, udp=packets.fileno())
     except (BrokenPipeError, ConnectionResetError):
-        log.debug("the router closed its end")
+        log.debug("the router closed the control socket")
     except OSError as error:
         if error.errno not in _TAP_GONE:
             raise
-        log.warning("the TAP device is gone (%s): the sleeve process ends", error.strerror)
+        log.warning("the TAP device is gone (%s): the sleeve process is exiting", error.strerror)
         return 1
     return 0
 
 
-def _give_up_root() -> None:
+def _drop_privileges() -> None:
     """This process parses packets from the network, and needs no privileges from here on.
 
-    Dropping capabilities alone is not enough: root's files and the router's control socket would stay open.
+    Dropping capabilities is not enough: root's files and the router's control socket would stay accessible.
     """
     if os.getuid() != 0:
         return
@@ -111,15 +111,15 @@ def _give_up_root() -> None:
         os.setresgid(_USER, _USER, _USER)
         os.setresuid(_USER, _USER, _USER)
     except OSError as error:
-        log.warning("the sleeve process goes on as root: %s", error.strerror)
+        log.warning("the sleeve process cannot drop root privileges: %s", error.strerror)
 
 
 def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, udp: int) -> None:
-    """Returns when the router is gone."""
+    """Run until the router closes the control socket."""
     poll = select.poll()
     for fd in (control.fileno(), udp):
         poll.register(fd, select.POLLIN)
-    buffer = memoryview(bytearray(LARGEST_MESSAGE))
+    buffer = memoryview(bytearray(MAX_MESSAGE_LEN))
     watched: set[int] = set()
     while True:
         if forwarder.ports.keys() != watched:
@@ -129,8 +129,8 @@ def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, u
             for fd in watched:
                 poll.register(fd, select.POLLIN)
         wake = forwarder.next_wake()
-        patience_ms = None if wake is None else max(0.0, wake - time.monotonic()) * 1000
-        ready = {fd for fd, _ in poll.poll(patience_ms)}
+        timeout_ms = None if wake is None else max(0.0, wake - time.monotonic()) * 1000
+        ready = {fd for fd, _ in poll.poll(timeout_ms)}
         now = time.monotonic()
         if control.fileno() in ready and not _handle_messages(forwarder, control, buffer, now):
             return
@@ -140,14 +140,14 @@ def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, u
             forwarder.capture(fd, now)
         forwarder.flush(now)
         forwarder.on_wake(now)
-        all_told = outbox.flush()
-        poll.modify(control.fileno(), select.POLLIN if all_told else select.POLLIN | select.POLLOUT)
+        is_flushed = outbox.flush()
+        poll.modify(control.fileno(), select.POLLIN if is_flushed else select.POLLIN | select.POLLOUT)
 
 
 def _handle_messages(
     forwarder: FrameForwarder, control: socket.socket, buffer: memoryview, now: float
 ) -> bool:
-    """False if the router closed its end."""
+    """Handle all pending messages. Returns False if the router closed the control socket."""
     while True:
         try:
             length, ancillary, _, _ = control.recvmsg_into([buffer], _ANCILLARY_BYTES)

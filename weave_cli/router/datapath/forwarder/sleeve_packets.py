@@ -15,20 +15,20 @@ FRAME_HEADER_LEN: Final = 14
 ETHERNET_HEADER_LEN: Final = 14
 #: IPv4 header without options, and UDP header.
 UDP_OVERHEAD: Final = 28
-LARGEST_IP_PACKET: Final = 65535
-LARGEST_PAYLOAD: Final = LARGEST_IP_PACKET - UDP_OVERHEAD
+MAX_IP_PACKET: Final = 65535
+MAX_PAYLOAD: Final = MAX_IP_PACKET - UDP_OVERHEAD
 
 PLAIN_PACKET_OVERHEAD: Final = NAME_LEN
 #: Name, sequence number, tag of the secretbox.
 SEALED_PACKET_OVERHEAD: Final = NAME_LEN + 8 + 16
 
-#: Instead of the source peer: the frame is of the sender itself, for the neighbour itself, and lacks its
-#: checksum (checksum_offload.py). Only for routers that announced that they complete it.
+#: In place of the source peer: the frame is from the sender to the neighbour itself, and lacks its checksum
+#: (checksum_offload.py). Sent only to routers that announce support for it.
 UNFINISHED: Final = bytes(NAME_LEN)
 
 HEARTBEAT_LEN: Final = ETHERNET_HEADER_LEN + 8
 FRAGMENTATION_TEST_LEN: Final = 60001
-#: A frame of this size is sent only to learn from the kernel what the path carries.
+#: A frame of this size is sent only to make the kernel report the path MTU.
 PATH_PROBE_LEN: Final = 60000
 
 _SPECIAL_HEADER: Final = bytes(ETHERNET_HEADER_LEN)
@@ -46,10 +46,10 @@ def is_special(frame: bytes) -> bool:
 
 
 def encode_heartbeat(connection_uid: int) -> bytes:
-    """The special frame that identifies the other end of this connection."""
+    """The special frame that proves that the sender is the other end of this connection."""
     return _SPECIAL_HEADER + connection_uid.to_bytes(8, "big")
 
 
 def zero_frame(length: int) -> bytes:
-    """A special frame whose length is its meaning."""
+    """A special frame of zeros; the receiver looks only at its length."""
     return bytes(length)

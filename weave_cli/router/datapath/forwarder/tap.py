@@ -23,10 +23,10 @@ from weave_cli.router.datapath.forwarder.tcp_segments import SegmentJoiner
 
 log = logging.getLogger(__name__)
 
-#: Frames or packets read from one source before another one has its turn; more if the kernel joined some.
+#: Frames or packets to read from one source before polling again; exceeded if the kernel joined some.
 BATCH: Final = 256
 #: The longest IP packet, with its headers.
-_LARGEST_READ: Final = 65536 + 64
+_MAX_READ: Final = 65536 + 64
 
 # linux/if_tun.h
 _TUNGETIFF: Final = 0x800454D2
@@ -40,58 +40,56 @@ _FLAGS_AT: Final = 16
 
 
 class Tap:
-    """Consecutive frames may be joined when they are written."""
+    """A TAP device with virtio headers. Consecutive TCP segments can be joined when they are written."""
 
     def __init__(self, fd: int) -> None:
-        """`fd` is attached to its device already, with a virtio header. Raises OSError if it is no TAP
-        device.
-        """
+        """`fd` must be attached with IFF_VNET_HDR. Raises OSError if it is not such a TAP device."""
         self.fd = fd
         os.set_blocking(fd, False)
-        answer = fcntl.ioctl(fd, _TUNGETIFF, bytes(_IFREQ_LEN))
-        (flags,) = struct.unpack_from("=H", answer, _FLAGS_AT)
+        ifreq = fcntl.ioctl(fd, _TUNGETIFF, bytes(_IFREQ_LEN))
+        (flags,) = struct.unpack_from("=H", ifreq, _FLAGS_AT)
         if not flags & _IFF_VNET_HDR:
             raise OSError(errno.EINVAL, "the TAP device has no virtio header")
         fcntl.ioctl(fd, _TUNSETVNETHDRSZ, struct.pack("=i", VIRTIO_HEADER_LEN))
         self._joiner = SegmentJoiner()
 
     def set_offload(self, is_on: bool) -> None:
-        """Whether the kernel leaves checksums, and the cutting of large TCP segments, to us."""
+        """Turn checksum offload and TCP segmentation offload on or off."""
         try:
             fcntl.ioctl(self.fd, _TUNSETOFFLOAD, _TUN_F_CSUM | _TUN_F_TSO4 if is_on else 0)
         except OSError as error:
-            log.info("the TAP device goes on without offloads: %s", error.strerror)
+            log.info("cannot set offloads on the TAP device: %s", error.strerror)
 
     def read_mtu(self) -> int:
-        """The MTU of the bridge: the device may take larger packets. Raises OSError if the device is gone."""
+        """The bridge's MTU, which may be below the device's own. Raises OSError if the device is gone."""
         name = fcntl.ioctl(self.fd, _TUNGETIFF, bytes(_IFREQ_LEN))[:_FLAGS_AT].rstrip(b"\0")
         own = read_mtu(name.decode())
-        with suppress(OSError):  # the router makes a missing bridge again
+        with suppress(OSError):  # the router recreates a missing bridge
             return min(own, read_mtu(BRIDGE))
         return own
 
     def read(self) -> Captured:
         """The next frames from the bridge. Raises BlockingIOError if there are none."""
-        return parse_captured(os.read(self.fd, _LARGEST_READ))
+        return parse_captured(os.read(self.fd, _MAX_READ))
 
     def write(self, frame: bytes) -> None:
         """Write a frame to the bridge. Raises OSError if the device refuses it."""
         os.write(self.fd, NO_OFFLOAD + frame)
 
     def write_joined(self, frame: bytes, *, is_unfinished: bool = False) -> None:
-        """The same for a frame whose content was verified; it may wait for others until `flush`."""
+        """Write a verified frame. It may be buffered until `flush`, to be joined with later segments."""
         if joined := self._joiner.add(frame, is_unfinished=is_unfinished):
             self._write_all(joined)
 
     def extend_latest(self, data: bytes, at: int) -> bool:
-        """Whether the frame at this place continues the last one, and was joined to it."""
+        """Join the frame at offset `at` to the previous one. Returns False if it does not continue it."""
         return self._joiner.extend_latest(data, at)
 
     def close(self) -> None:
         os.close(self.fd)
 
     def flush(self) -> None:
-        """Write everything that waits. Raises OSError if the device refuses it."""
+        """Write all buffered frames. Raises OSError if the device rejects one."""
         self._write_all(self._joiner.flush())
 
     def _write_all(self, joined: Sequence[list[bytes]]) -> None:

@@ -4,9 +4,9 @@ Bridge, veth and TCP stack cost the same for one segment as for forty. The kerne
 from a network card (GRO); frames from a TAP device are joined here instead. They are written with a
 virtio-net header (checksum_offload.py), which says how to split the frame again.
 
-The rules are the kernel's: same addresses, ports, acknowledgement, window, flags and options; the next in
-sequence; all of one size but the last; nothing after PSH. Checksums are not verified, so join only segments
-from packets that were authenticated or had a checksum themselves.
+The rules are the kernel's: same addresses, ports, acknowledgement, window, flags and options; consecutive
+sequence numbers; equal sizes except for the last; nothing after PSH. TCP checksums are not verified, so only
+segments from authenticated or checksummed packets may be joined.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from weave_cli.router.datapath.forwarder.checksum_offload import (
     pseudo_header_sum,
     unfinished_header,
 )
-from weave_cli.router.datapath.forwarder.sleeve_packets import LARGEST_IP_PACKET
+from weave_cli.router.datapath.forwarder.sleeve_packets import MAX_IP_PACKET
 
 _CHECKSUM_OFFSET: Final = 16
 
 # Offsets in a frame with an IPv4 header of 20 bytes
 _IP: Final = 14
 _TCP: Final = 34
-_LEAST_HEADER_LEN: Final = 54
-#: Ethertype, version and header length; the protocol is TCP.
+_MIN_HEADER_LEN: Final = 54
+#: Ethertype, IP version and header length.
 _IPV4_WITHOUT_OPTIONS: Final = b"\x08\x00\x45"
-_WHOLE: Final = (b"\x40\x00", b"\x00\x00")
+_UNFRAGMENTED: Final = (b"\x40\x00", b"\x00\x00")
 _ACK: Final = 0x10
 _PSH: Final = 0x08
 
-#: Input of os.writev: virtio header, headers, payloads.
+#: The buffers for os.writev: virtio header, headers, payloads.
 Joined = list[bytes]
 
 
@@ -64,7 +64,7 @@ class SegmentJoiner:
         self._latest: _Run | None = None
 
     def add(self, frame: bytes, *, is_unfinished: bool = False) -> list[Joined]:
-        """What to write now; the frame may be part of it, or wait for others."""
+        """Add a frame and return what to write now. The frame itself may stay buffered."""
         self._latest = None
         if frame[12:15] != _IPV4_WITHOUT_OPTIONS or frame[23:24] != b"\x06":
             return [_single(frame, is_unfinished)]
@@ -72,7 +72,7 @@ class SegmentJoiner:
         run = self._latest = self._runs.get(flow)
         if run is not None:
             if self._extend(run, frame):
-                is_full = run.size + run.segment_len > LARGEST_IP_PACKET
+                is_full = run.size + run.segment_len > MAX_IP_PACKET
                 if run.is_pushed or is_full or len(frame) < run.segment_len:
                     self._latest = None
                     del self._runs[flow]
@@ -84,10 +84,10 @@ class SegmentJoiner:
         return self._begin(flow, frame, is_unfinished)
 
     def extend_latest(self, data: bytes, at: int) -> bool:
-        """Add the frame that begins at this place, if it continues the frame that was added last.
+        """Add the frame at offset `at` if it continues the frame that was added last.
 
-        That is for the bulk of a large transfer; False if `add` has to look at the frame. Its first 38 bytes
-        are known to be those of the last one.
+        This is the fast path of bulk transfers. The caller has checked that the first 38 bytes equal those of
+        the previous frame. Returns False if the frame must go through `add`.
         """
         run = self._latest
         if run is None:
@@ -97,7 +97,7 @@ class SegmentJoiner:
             int.from_bytes(data[at + 38 : at + 42], "big") != run.next_sequence
             or len(data) - at != run.segment_len
             or data[at + 42 : header_end] != run.first[42 : run.header_len]
-            or run.size + 2 * run.segment_len > LARGEST_IP_PACKET
+            or run.size + 2 * run.segment_len > MAX_IP_PACKET
         ):
             return False
         run.payloads.append(data[header_end:])
@@ -114,11 +114,11 @@ class SegmentJoiner:
         return [_join(run) for run in runs.values()]
 
     def _extend(self, run: _Run, frame: bytes) -> bool:
-        """Whether the frame is the next one of the run, and was added to it."""
+        """Append the frame if it continues the run, and return whether it did."""
         first, header_len = run.first, run.header_len
         if int.from_bytes(frame[38:42], "big") != run.next_sequence:
             return False
-        # Segments that one of our routers cut differ in their sequence number only, unless they are the last.
+        # Segments that our sleeve process split differ only in their sequence number, except for the last.
         is_alike = (
             frame[42:header_len] == first[42:header_len]
             and frame[:38] == first[:38]
@@ -145,10 +145,10 @@ class SegmentJoiner:
 
     def _begin(self, flow: bytes, frame: bytes, is_unfinished: bool) -> list[Joined]:
         """Start a run with this segment, if others may follow it."""
-        if len(frame) > _LEAST_HEADER_LEN and frame[47] == _ACK and frame[20:22] in _WHOLE:
+        if len(frame) > _MIN_HEADER_LEN and frame[47] == _ACK and frame[20:22] in _UNFRAGMENTED:
             header_len = _TCP + (frame[46] >> 4) * 4
             if (
-                _LEAST_HEADER_LEN <= header_len < len(frame)
+                _MIN_HEADER_LEN <= header_len < len(frame)
                 and (frame[16] << 8 | frame[17]) == len(frame) - _IP
             ):
                 payload = frame[header_len:]
@@ -166,7 +166,7 @@ def _single(frame: bytes, is_unfinished: bool) -> Joined:
 
 
 def _join(run: _Run) -> Joined:
-    """One frame for the kernel; a single segment stays as it is."""
+    """Join a run into one frame. A single segment is left unchanged."""
     if len(run.payloads) == 1:
         return _single(run.first, run.is_unfinished)
     header = bytearray(run.first[: run.header_len])
@@ -176,7 +176,7 @@ def _join(run: _Run) -> Joined:
     header[24:26] = internet_checksum(bytes(header[_IP:_TCP])).to_bytes(2, "big")
     if run.is_pushed:
         header[47] |= _PSH
-    # the kernel completes the sum of the pseudo header
+    # The kernel completes the checksum.
     header[50:52] = pseudo_header_sum(bytes(header[26:34]), PROTOCOL_TCP, tcp_len)
     virtio = VIRTIO.pack(
         NEEDS_CHECKSUM,

@@ -12,7 +12,7 @@ _GROUP_BIT: Final = 1 << 40
 
 
 def bridge_mac(name: PeerName) -> str:
-    """MAC address of the weave bridge: the peer's name, unless that is no valid device address."""
+    """MAC address of the weave bridge: the peer name, unless that is not a valid device address."""
     if name == UNKNOWN_PEER or name & _GROUP_BIT:
         return _derive(b"weave bridge ", name)
     return format_peer_name(name)
@@ -26,14 +26,14 @@ def overlay_mac(name: PeerName) -> str:
 def heartbeat_mac(name: PeerName) -> str:
     """Source address of the peer's heartbeats, which no device has.
 
-    Kernels learn it from heartbeats, whichever way they arrive. While the peer's other frames take another
-    way, they must not learn anything else from this one.
+    Kernels learn this address from heartbeats, which use VXLAN even while the peer's other frames use another
+    overlay. They must not learn a real address that way.
     """
     return _derive(b"weave heartbeat ", name)
 
 
 def isolated_device_macs(name: PeerName, vni: int) -> tuple[str, str]:
-    """MAC addresses of an isolated network's bridge and VXLAN device; nobody sends to them."""
+    """MAC addresses of an isolated network's bridge and VXLAN device. No frames are sent to them."""
     number = vni.to_bytes(3, "big")
     return _derive(b"weave realm bridge " + number, name), _derive(b"weave realm vxlan " + number, name)
 

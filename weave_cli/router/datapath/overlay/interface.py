@@ -1,21 +1,28 @@
-"""What all overlays have in common, and which ones two peers can use.
+"""The types that all overlays share, and their negotiation between two peers. No I/O.
 
-A connection tries every overlay that both ends know; each proves by itself that it works and reports that as
-events. No I/O: the runtime does what the events ask for.
+A connection tries every overlay that both ends support. Each overlay tests its own path and reports events,
+which the caller acts on.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from weave_cli.base.names import PeerName
 
-#: All overlay names that we may have in common with a peer, best first. Both ends use this order, so that
-#: indexes in control messages agree; the names that Go routers know are in their order.
-OVERLAY_ORDER: Final = ("vxlan", "wireguard", "fastdp", "sleeve")
+VXLAN: Final = "vxlan"
+WIREGUARD: Final = "wireguard"
+SLEEVE: Final = "sleeve"
+
+#: All overlay names, best first. Both ends use this order, so that indexes in control messages agree. The
+#: names that Go routers know are in the order that they use.
+OVERLAY_ORDER: Final = (VXLAN, WIREGUARD, "fastdp", SLEEVE)
+
+#: The feature that announces the UDP port of our VXLAN device.
+PORT_FEATURE: Final = "VxlanPort"
 
 
 def negotiate(ours: Iterable[str], theirs: Iterable[str]) -> tuple[str, ...]:
@@ -24,12 +31,31 @@ def negotiate(ours: Iterable[str], theirs: Iterable[str]) -> tuple[str, ...]:
     return tuple(name for name in OVERLAY_ORDER if name in known and name in offered)
 
 
+def remote_port(features: Mapping[str, str], *, dialled_port: int | None, own_port: int) -> int:
+    """The UDP port of a neighbour's VXLAN device.
+
+    If the neighbour announces none, it is the dialled TCP port plus one, or ours for an inbound connection.
+    """
+    announced = features.get(PORT_FEATURE, "")
+    if announced.isascii() and announced.isdigit() and 0 < int(announced) < 65536:
+        return int(announced)
+    return dialled_port + 1 if dialled_port is not None else own_port
+
+
+def choose_frame_key(session_key: bytes | None, *, we_trust: bool, peer_trusts: bool) -> bytes | None:
+    """The key for a connection's frames; None if each end has the other in `--trusted-subnets`.
+
+    Messages between routers are always encrypted when there is a password.
+    """
+    return None if we_trust and peer_trusts else session_key
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Neighbour:
-    """The other end of a connection as an overlay needs to know it.
+    """The remote end of a connection, as an overlay sees it.
 
-    `uid` is the connection UID, `address` the IP address of the TCP connection's other end, `udp_port`
-    where its overlay listens.
+    `uid` is the connection UID, `address` the remote IP address of the TCP connection, and `udp_port` the
+    port on which the neighbour's overlay listens.
     """
 
     conn_id: int
@@ -39,12 +65,17 @@ class Neighbour:
     address: str
     udp_port: int
 
+    @property
+    def label(self) -> str:
+        """How messages refer to the neighbour."""
+        return self.nickname or self.address
+
 
 class VxlanMode(IntEnum):
     """What the kernel's VXLAN device carries to a neighbour; the sleeve process carries the rest.
 
-    UNICAST is for a neighbour that passes our broadcasts on to others. Only sleeve tells it whose they are,
-    so broadcasts go there by sleeve, and so do frames for unknown addresses.
+    UNICAST is for a neighbour that relays our broadcasts. Only sleeve identifies their source peer, so
+    broadcasts and frames for unknown addresses go to that neighbour by sleeve.
     """
 
     NOTHING = 0
@@ -59,21 +90,21 @@ class Established:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """Frames do not get through now; the overlay keeps trying. The reason is for operators."""
+    """The path is suspended: frames do not get through, but the overlay keeps trying."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class BlackHole:
-    """A path MTU black hole: large frames are lost silently. Established is reported when that is over."""
+    """A path MTU black hole: large frames are silently dropped. Established is reported when it ends."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """The overlay does not work, for good. The reason is for operators."""
+    """The overlay has failed permanently on this connection."""
 
     reason: str
 
@@ -88,7 +119,7 @@ class ControlReady:
 
 @dataclass(frozen=True, slots=True)
 class PathMtuChanged:
-    """The path carries less than the overlay's MTU, or all of it again; `text` is for the log."""
+    """The path MTU fell below the overlay's MTU, or recovered. `text` is for the log."""
 
     text: str
     has_lower_mtu: bool
@@ -96,6 +127,6 @@ class PathMtuChanged:
 
 @dataclass(frozen=True, slots=True)
 class IntervalChanged:
-    """Both ends send heartbeats this many times less often from now on than they do at first."""
+    """The heartbeat interval of both ends is now `factor` times the initial one."""
 
     factor: float

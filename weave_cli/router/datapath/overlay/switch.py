@@ -1,9 +1,8 @@
 """Selects the overlay that carries a connection's frames. No I/O.
 
-All overlays that both ends know run side by side. The best one that works is used. One that is held keeps
-trying and may come back; one that failed does not. One with a path MTU black hole loses large frames, and is
-used only if no other works. The connection is established with its first working overlay, and over when none
-works or may still work.
+All overlays that both ends support run side by side, and the best working one is used. A held overlay keeps
+trying and may recover; a failed one does not. One with a path MTU black hole is used only if no other works.
+The connection is established when the first overlay works, and ends when none is working or pending.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ class _State(Enum):
 
 
 #: States in which frames get through, best first.
-_CARRYING: Final = (_State.WORKING, _State.BLACK_HOLE)
+_USABLE: Final = (_State.WORKING, _State.BLACK_HOLE)
 
 
 @dataclass(frozen=True, slots=True)
 class BestChanged:
-    """Frames go by overlay `now` instead of `before`; None means by none."""
+    """The overlay in use changed from `before` to `now`; None means no overlay."""
 
     before: str | None
     now: str | None
@@ -36,7 +35,7 @@ class BestChanged:
 
 @dataclass(frozen=True, slots=True)
 class NoneWorks:
-    """The connection is over; `reason` says what happened to each overlay."""
+    """The connection must be closed. `reason` says what happened to each overlay."""
 
     reason: str
 
@@ -59,7 +58,7 @@ class OverlaySwitch:
         return self._change(name, _State.WORKING, None)
 
     def found_black_hole(self, name: str, reason: str) -> SwitchEvent | None:
-        """The overlay works, but large frames get lost."""
+        """The overlay works, but drops large frames."""
         return self._change(name, _State.BLACK_HOLE, reason)
 
     def held(self, name: str, reason: str) -> SwitchEvent | None:
@@ -70,8 +69,8 @@ class OverlaySwitch:
         """The overlay will not work again on this connection."""
         return self._change(name, _State.FAILED, reason)
 
-    def why_not_better(self) -> dict[str, str]:
-        """Why each overlay that would be better than the current one is not used, as far as known."""
+    def fallback_reasons(self) -> dict[str, str]:
+        """The known reasons why better overlays than the current one are not used, by overlay."""
         better = {name for name in self._reasons if name not in self._states}
         for name in self._states:
             if name == self.best:
@@ -80,18 +79,18 @@ class OverlaySwitch:
         return {name: reason for name, reason in self._reasons.items() if name in better}
 
     def works(self, name: str) -> bool:
-        return self._states.get(name) in _CARRYING
+        return self._states.get(name) in _USABLE
 
     def has_black_hole(self, name: str) -> bool:
         return self._states.get(name) is _State.BLACK_HOLE
 
     def is_tried(self, name: str) -> bool:
-        """Whether it works or may work later."""
+        """Whether the overlay is being tried and has not failed permanently."""
         return self._states.get(name, _State.FAILED) is not _State.FAILED
 
     def may_yet_work(self, name: str) -> bool:
-        """Whether it has been neither held nor given up."""
-        return self._states.get(name) in (_State.PENDING, *_CARRYING)
+        """Whether the overlay is pending or working."""
+        return self._states.get(name) in (_State.PENDING, *_USABLE)
 
     def _change(self, name: str, state: _State, reason: str | None) -> SwitchEvent | None:
         if self._is_over or self._states[name] is _State.FAILED:
@@ -101,11 +100,13 @@ class OverlaySwitch:
             self._reasons.pop(name, None)
         else:
             self._reasons[name] = reason
-        if not any(self.may_yet_work(one) for one in self._states):
+        if not any(self.may_yet_work(overlay) for overlay in self._states):
             self._is_over = True
             self.best = None
-            return NoneWorks("; ".join(f"{one}: {why}" for one, why in self._reasons.items()))
+            return NoneWorks("; ".join(f"{overlay}: {why}" for overlay, why in self._reasons.items()))
         before = self.best
-        by_worth = (one for worth in _CARRYING for one, its in self._states.items() if its is worth)
-        self.best = next(by_worth, None)
+        ranked = (
+            overlay for wanted in _USABLE for overlay, actual in self._states.items() if actual is wanted
+        )
+        self.best = next(ranked, None)
         return BestChanged(before, self.best) if self.best != before else None

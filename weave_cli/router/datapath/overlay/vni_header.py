@@ -1,13 +1,13 @@
-"""How frames tell their network: in the VXLAN header, or by sleeve in 6 additional bytes.
+"""How a frame's network is identified: by the VXLAN header, or in sleeve by a mark of 6 bytes.
 
     bytes 0-11    destination and source MAC address, as in the frame itself
           12-13   88 b6, the second ethertype for local experiments
           14      version, 01
-          15-17   number of the network
+          15-17   VNI of the network
           18-     the frame from its ethertype on
 
-Such a frame of an isolated network is always for one peer, which announced that it has the network. Other
-routers relay it, Go routers included, but never deliver it.
+A marked frame is always addressed to one peer that announced the isolated network. Other routers, including
+Go routers, relay it but never deliver it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final
 
 from weave_cli.net.networks import SHARED_VNI
 
-#: Of the automatic network: flag "VNI is valid", then the VNI (RFC 7348, section 5).
+#: The header for the automatic network: the "VNI is valid" flag, then the VNI (RFC 7348, section 5).
 VXLAN_HEADER: Final = struct.pack(">II", 0x08 << 24, SHARED_VNI << 8)
 
 ETHERTYPE: Final = b"\x88\xb6"
@@ -27,7 +27,7 @@ _VERSION: Final = 1
 
 
 def mark_of(vni: int) -> bytes:
-    """The bytes between MAC addresses and ethertype; none for the automatic network."""
+    """The mark to insert between the MAC addresses and the ethertype; empty for the automatic network."""
     return b"" if vni == SHARED_VNI else ETHERTYPE + bytes((_VERSION,)) + vni.to_bytes(3, "big")
 
 
@@ -36,7 +36,7 @@ def mark_frame(frame: bytes, mark: bytes) -> bytes:
 
 
 def unmark_frame(marked: bytes) -> tuple[bytes, bytes] | None:
-    """The mark and the frame without it; None if it is incomplete or of another version."""
+    """Split a marked frame into mark and frame; None if it is truncated or has an unknown version."""
     if len(marked) < _MACS_LEN + MARK_LEN + 2 or marked[14] != _VERSION:
         return None
     return marked[_MACS_LEN : _MACS_LEN + MARK_LEN], marked[:_MACS_LEN] + marked[_MACS_LEN + MARK_LEN :]

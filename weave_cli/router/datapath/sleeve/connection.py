@@ -1,16 +1,17 @@
-"""Overlay `sleeve`: whether a path works, and how large its packets may be. No I/O.
+"""Overlay `sleeve`: tests whether a path works, and how large its packets may be. No I/O.
 
-How it works. Each network has a TAP device. The sleeve process reads frames there, and sends them in UDP
-packets to port 6783 of the next hop. Frames of all peers come in by it, so the router learns for the bridge:
+Each network has a TAP device. The sleeve process reads frames from it and sends them in UDP packets to port
+6783 of the next hop. Frames from all peers enter through that device, so the router does the bridge's
+learning:
 
     ip tuntap add weave-tap mode tap vnet_hdr
     ip link set weave-tap master weave up
     bridge link set dev weave-tap isolated on learning off flood on
     bridge fdb replace CONTAINER_MAC dev weave-tap master extern_learn
 
-This module is driven by special frames and control messages of the neighbour, by the kernel's path MTU,
-and by time. Frames of containers do not pass here: the sleeve process sends them as SleeveLink says. A side
-is established when its own heartbeats were acknowledged. See docs/protocol/overlay.md#sleeve.
+The inputs of this module are the neighbour's special frames and control messages, the kernel's path MTU, and
+time. Container frames do not pass through it: the sleeve process sends them according to SleeveLink. An end
+is established when its own heartbeats are acknowledged. See docs/protocol/overlay.md#sleeve.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
     ETHERNET_HEADER_LEN,
     FRAGMENTATION_TEST_LEN,
     HEARTBEAT_LEN,
-    LARGEST_IP_PACKET,
-    LARGEST_PAYLOAD,
+    MAX_IP_PACKET,
+    MAX_PAYLOAD,
     PATH_PROBE_LEN,
     UDP_OVERHEAD,
     encode_heartbeat,
@@ -37,12 +38,10 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
     zero_frame,
 )
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
-from weave_cli.router.datapath.overlay.interface import ControlReady, Established, Failed, Neighbour
+from weave_cli.router.datapath.overlay.interface import SLEEVE, ControlReady, Established, Failed, Neighbour
 from weave_cli.router.datapath.sleeve.path_mtu import PathMtuSearch
 
 log = logging.getLogger(__name__)
-
-SLEEVE: Final = "sleeve"
 
 _CHECKSUM_FEATURE: Final = "SleeveChecksums"
 _RECEIVER: Final = "receiver"
@@ -58,21 +57,22 @@ FRAGMENTATION_TEST_INTERVAL_S: Final = 300.0
 
 
 def sleeve_features() -> Mapping[str, str]:
-    """Features to announce: frames may come unfinished (checksum_offload.py). Others ignore it."""
+    """Announce that we accept unfinished frames (forwarder/checksum_offload.py). Go routers ignore it."""
     return {_CHECKSUM_FEATURE: _RECEIVER}
 
 
 def completes_checksums(features: Mapping[str, str]) -> bool:
-    """Whether a peer with these features takes unfinished frames."""
+    """Whether a peer with these features accepts unfinished frames."""
     return features.get(_CHECKSUM_FEATURE) == _RECEIVER
 
 
 class SleeveLink(NamedTuple):
     """How to send frames to the neighbour.
 
-    `address`: IP address and UDP port, None until the neighbour has been heard. `mtu`: largest IP packet
-    that goes unfragmented. `max_payload`: largest UDP payload in the DF stream. `fragments_pass`: whether the
-    kernel may fragment large datagrams.
+    `address`: IP address and UDP port; None until the neighbour's first heartbeat.
+    `mtu`: the largest IP packet that is sent unfragmented.
+    `max_payload`: the largest UDP payload in the DF stream.
+    `fragments_pass`: whether the kernel may fragment large datagrams.
     """
 
     address: tuple[str, int] | None
@@ -83,7 +83,7 @@ class SleeveLink(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SpecialReady:
-    """A special frame to send to the neighbour now, in the DF stream or the other one."""
+    """A special frame to send to the neighbour now, with or without DF."""
 
     frame: bytes
     dont_fragment: bool
@@ -91,7 +91,7 @@ class SpecialReady:
 
 @dataclass(frozen=True, slots=True)
 class LinkChanged:
-    """Frames are to be sent in another way from now on; precedes special frames that rely on it."""
+    """The link parameters changed. Reported before any special frame that depends on them."""
 
     link: SleeveLink
 
@@ -120,48 +120,46 @@ class SleeveConnection:
         self._us = us
         self._overhead = path_overhead(is_sealed)
         self._events: deque[SleeveEvent] = deque()
-        self._search = PathMtuSearch(overhead=self._overhead, mtu=LARGEST_IP_PACKET)
+        self._search = PathMtuSearch(overhead=self._overhead, mtu=MAX_IP_PACKET)
         self.link = SleeveLink(
             address=(neighbour.address, neighbour.udp_port) if is_initiator else None,
-            mtu=LARGEST_IP_PACKET,
-            max_payload=LARGEST_PAYLOAD,
+            mtu=MAX_IP_PACKET,
+            max_payload=MAX_PAYLOAD,
             fragments_pass=False,
         )
         self._slowdown = 1.0
-        self._beat_at = 0.0
+        self._sent_at = 0.0
         self._has_started = False
-        self._next_beat: float | None = None
+        self._next_heartbeat: float | None = None
         self._next_fragmentation_test: float | None = None
         self._deadline = 0.0
         self._has_heard = False
         self._is_established = False
         self._has_failed = False
-        self._refusal: str | None = None
+        self._send_error: str | None = None
 
     def start(self, now: float) -> None:
-        """The neighbour knows of the connection: start heartbeats if we know its address, and expect its
-        own.
-        """
+        """Start sending heartbeats if the neighbour's address is known, and start waiting for its own."""
         self._has_started = True
         self._deadline = now + SILENCE_TIMEOUT_S
         self._events.append(LinkChanged(self.link))
-        self._beat(now)
+        self._send_heartbeat(now)
 
     def slow_down(self, factor: float, now: float) -> None:
-        """Both ends have agreed on intervals and time-outs that are this many times the usual ones."""
+        """Scale intervals and timeouts by a factor that both ends have agreed on."""
         before, self._slowdown = self._slowdown, factor
         if self._has_heard:
             deadline = now + SILENCE_TIMEOUT_S * factor
             self._deadline = deadline if factor > before else min(self._deadline, deadline)
         if factor < before and self.is_working:
-            self._beat(now)
+            self._send_heartbeat(now)
 
     def receive_special(self, frame: bytes, address: tuple[str, int], now: float) -> None:
-        """A special frame from the neighbour to us."""
+        """Handle a special frame from the neighbour."""
         if not self._has_started or self._has_failed:
             return
         if len(frame) == HEARTBEAT_LEN:
-            self._hear(int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big"), address, now)
+            self._receive_heartbeat(int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big"), address, now)
         elif len(frame) == FRAGMENTATION_TEST_LEN:
             if frame == zero_frame(FRAGMENTATION_TEST_LEN):
                 self._events.append(ControlReady(SUB_TAG_FRAGMENTS_PASS, b""))
@@ -170,41 +168,43 @@ class SleeveConnection:
             self._events.append(ControlReady(SUB_TAG_MTU_VERIFIED, mtu.to_bytes(2, "big")))
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
-        """A control message of the neighbour; unknown ones are ignored."""
+        """Handle a control message from the neighbour; unknown ones are ignored."""
         if not self._has_started or self._has_failed:
             return
         if sub_tag == SUB_TAG_ESTABLISHED:
-            self._settle(now)
+            self._establish(now)
         elif sub_tag == SUB_TAG_FRAGMENTS_PASS:
-            self._change(self.link._replace(fragments_pass=True))
+            self._set_link(self.link._replace(fragments_pass=True))
         elif sub_tag == SUB_TAG_MTU_VERIFIED and len(body) >= 2:
             self._search.on_verified(int.from_bytes(body[:2], "big"), now)
-            self._follow_search()
+            self._apply_search()
         else:
-            log.info("ignored sleeve control %d of %d bytes from %s", sub_tag, len(body), self._who)
+            log.info(
+                "ignored sleeve control %d of %d bytes from %s", sub_tag, len(body), self.neighbour.label
+            )
 
     def on_path_mtu(self, path_mtu: int, now: float) -> None:
-        """The kernel refused a packet in the DF stream: the path carries IP packets of this size."""
+        """Handle the path MTU that the kernel reported when it rejected a DF packet."""
         if self._has_started and not self._has_failed:
             self._search.on_path_mtu(path_mtu - IPV6_OVERHEAD * is_ipv6(self.neighbour.address), now)
-            self._follow_search()
+            self._apply_search()
 
     def verify(self, now: float) -> None:
-        """Large packets seem to get lost: test again whether what we know of the path still holds."""
+        """Verify the current MTU and fragment delivery, because large packets seem to be lost."""
         if self.is_working:
             self._test_fragmentation(now)
             self._search.verify(now)
-            self._follow_search()
+            self._apply_search()
 
     def measure(self, now: float) -> None:
-        """The path may carry more than we found: ask the kernel again."""
+        """Query the kernel's path MTU again, because it may have grown."""
         if self.is_working:
             self._test_fragmentation(now)
             self._events.append(SpecialReady(zero_frame(PATH_PROBE_LEN), True))
 
-    def on_refusal(self, text: str) -> None:
-        """The kernel refused to send for this reason, which is reported if the path fails."""
-        self._refusal = text
+    def on_send_error(self, text: str) -> None:
+        """Record a send error, to be reported if the path fails."""
+        self._send_error = text
 
     def next_event(self) -> SleeveEvent | None:
         return self._events.popleft() if self._events else None
@@ -213,7 +213,7 @@ class SleeveConnection:
         """When to call on_wake; None before the start and after a failure."""
         if not self._has_started or self._has_failed:
             return None
-        wakes = (self._deadline, self._next_beat, self._next_fragmentation_test, self._search.next_wake)
+        wakes = (self._deadline, self._next_heartbeat, self._next_fragmentation_test, self._search.next_wake)
         return min(wake for wake in wakes if wake is not None)
 
     def on_wake(self, now: float) -> None:
@@ -223,12 +223,12 @@ class SleeveConnection:
             self._has_failed = True
             self._events.append(Failed(self._reason()))
             return
-        if self._next_beat is not None and now >= self._next_beat:
-            self._beat(now)
+        if self._next_heartbeat is not None and now >= self._next_heartbeat:
+            self._send_heartbeat(now)
         if self._next_fragmentation_test is not None and now >= self._next_fragmentation_test:
             self._test_fragmentation(now)
         self._search.on_wake(now)
-        self._follow_search()
+        self._apply_search()
 
     def attributes(self) -> dict[str, str | int | bool]:
         """Overlay and MTU, as Go routers report them."""
@@ -236,20 +236,16 @@ class SleeveConnection:
 
     @property
     def waits_for(self) -> str:
-        """What is missing until it works, for operators; empty if nothing is."""
+        """What the path is waiting for, for status output; empty once it is established or has failed."""
         if self._is_established or self._has_failed:
             return ""
         if self._has_heard:
-            return f"{self._who} does not say that it hears our UDP heartbeats"
+            return f"{self.neighbour.label} has not acknowledged our UDP heartbeats"
         return f"waiting for {self._awaited()}"
 
     @property
     def is_working(self) -> bool:
         return self._is_established and not self._has_failed
-
-    @property
-    def _who(self) -> str:
-        return self.neighbour.nickname or self.neighbour.address
 
     @property
     def _interval_s(self) -> float:
@@ -259,71 +255,74 @@ class SleeveConnection:
             else self._latency.stretch(FAST_INTERVAL_S)
         )
 
-    def _beat(self, now: float) -> None:
+    def _send_heartbeat(self, now: float) -> None:
         if self.link.address is None:
             return
-        self._beat_at = now
-        self._next_beat = now + self._interval_s
+        self._sent_at = now
+        self._next_heartbeat = now + self._interval_s
         self._events.append(SpecialReady(encode_heartbeat(self.neighbour.uid), True))
 
-    def _hear(self, uid: int, address: tuple[str, int], now: float) -> None:
+    def _receive_heartbeat(self, uid: int, address: tuple[str, int], now: float) -> None:
         if uid != self.neighbour.uid:
             return
         if self.link.address is None:
-            self._change(self.link._replace(address=address))
-            self._beat(now)
+            self._set_link(self.link._replace(address=address))
+            self._send_heartbeat(now)
         elif address != self.link.address:
-            # a NAT on the path lost its mapping, or the neighbour uses another path
+            # A NAT on the path lost its mapping, or the neighbour uses another route.
             log.info(
-                "the UDP address of %s changed from %s:%d to %s:%d", self._who, *self.link.address, *address
+                "the UDP address of %s changed from %s:%d to %s:%d",
+                self.neighbour.label,
+                *self.link.address,
+                *address,
             )
-            self._change(self.link._replace(address=address))
+            self._set_link(self.link._replace(address=address))
         if not self._has_heard:
             self._has_heard = True
             self._events.append(ControlReady(SUB_TAG_ESTABLISHED, b""))
         self._deadline = now + SILENCE_TIMEOUT_S * self._slowdown
-        if self._slowdown > 1 and now - self._beat_at > SLOW_INTERVAL_S:
-            # A NAT forgets a flow between rare heartbeats, but lets an answer through.
-            self._beat(now)
+        if self._slowdown > 1 and now - self._sent_at > SLOW_INTERVAL_S:
+            # A NAT may expire the flow between infrequent heartbeats, but lets a reply through.
+            self._send_heartbeat(now)
 
-    def _settle(self, now: float) -> None:
-        """Our heartbeats arrive. Only the first time starts the tests, which are 60 kB each."""
+    def _establish(self, now: float) -> None:
+        """Our heartbeats were acknowledged. Only the first time starts the probes, which are 60 kB each."""
         if self._is_established:
             return
         self._is_established = True
         self._search.round_trip_s = self._latency.seconds
-        self._next_beat = now + self._interval_s
+        self._next_heartbeat = now + self._interval_s
         self._events.append(Established())
         self.measure(now)
 
     def _test_fragmentation(self, now: float) -> None:
         self._next_fragmentation_test = now + FRAGMENTATION_TEST_INTERVAL_S * self._slowdown
-        self._change(self.link._replace(fragments_pass=False))
+        self._set_link(self.link._replace(fragments_pass=False))
         self._events.append(SpecialReady(zero_frame(FRAGMENTATION_TEST_LEN), False))
 
-    def _follow_search(self) -> None:
+    def _apply_search(self) -> None:
         search = self._search
         if search.mtu != self.link.mtu:
             payload = search.mtu + self._overhead - UDP_OVERHEAD
-            self._change(self.link._replace(mtu=search.mtu, max_payload=payload))
+            self._set_link(self.link._replace(mtu=search.mtu, max_payload=payload))
         if search.test_mtu is not None:
             test = zero_frame(search.test_mtu + ETHERNET_HEADER_LEN)
             search.test_mtu = None
             self._events.append(SpecialReady(test, True))
 
-    def _change(self, link: SleeveLink) -> None:
+    def _set_link(self, link: SleeveLink) -> None:
         if link != self.link:
             self.link = link
             self._events.append(LinkChanged(link))
 
     def _reason(self) -> str:
-        """Why it failed: the words of Go routers, then what an operator may check."""
+        """The failure reason: the text of Go routers, followed by a hint."""
         return f"timed out waiting for {self._awaited()}: is UDP blocked?"
 
     def _awaited(self) -> str:
-        refusal = f" ({self._refusal})" if self._refusal else ""
+        send_error = f" ({self._send_error})" if self._send_error else ""
         if self.link.address is None:
-            place = f"{self.neighbour.address}, any port"
+            endpoint = f"{self.neighbour.address}, any port"
         else:
-            place = join_host_port(*self.link.address)
-        return f"UDP heartbeat from {self._who} at {place}{refusal}"
+            endpoint = join_host_port(*self.link.address)
+        return f"UDP heartbeat from {self.neighbour.label} at {endpoint}{send_error}"

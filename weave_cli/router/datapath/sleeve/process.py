@@ -1,7 +1,7 @@
-"""Starts the sleeve process, talks to it, and restarts it when it dies.
+"""Starts the sleeve process, exchanges messages with it, and restarts it when it dies.
 
-It is a child that inherits the TAP device, the UDP socket and one end of a socketpair, and exits when the
-other end closes. So it never outlives the router.
+The child inherits the TAP device, the UDP socket and one end of a socket pair. It exits when the other end
+closes, so it never outlives the router.
 """
 
 from __future__ import annotations
@@ -19,38 +19,37 @@ from typing import Final
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
-from weave_cli.router.datapath.forwarder.messages import LARGEST_MESSAGE, Message, ToProcess
+from weave_cli.router.datapath.forwarder.messages import MAX_MESSAGE_LEN, Message, ToProcess
 
 log = logging.getLogger(__name__)
 
-#: Pause before a restart; doubled, up to the longest one, while it keeps dying early.
-_FIRST_PAUSE_S: Final = 0.1
-_LONGEST_PAUSE_S: Final = 10.0
-_OLD_AGE_S: Final = 60.0
-#: How long it may take to exit.
+#: The delay before a restart doubles up to the maximum, and is reset after _STABLE_S of uptime.
+_MIN_BACKOFF_S: Final = 0.1
+_MAX_BACKOFF_S: Final = 10.0
+_STABLE_S: Final = 60.0
+#: How long the process may take to exit.
 _GRACE_S: Final = 2.0
-#: Messages read before other work gets its turn.
+#: Messages to read before yielding to other tasks.
 _BATCH: Final = 64
-#: Most queued messages; if there are more, the process hangs.
-_MAX_WAITING: Final = 20_000
+#: With more queued messages than this, the process is considered hung.
+_MAX_QUEUED: Final = 20_000
 
 
 class SleeveProcess:
-    """The process and its socket. Messages sent while it does not run are lost: `on_start` sends them
-    again.
-    """
+    """The child process and its control socket. Messages sent while it is not running are dropped."""
 
     def __init__(
         self,
         name: PeerName,
         *,
-        trusted_subnets: tuple[Cidr, ...] | None = None,
+        trusted_subnets: tuple[Cidr, ...] | None,
         on_start: Callable[[], None],
         on_message: Callable[[Message], None],
         on_end: Callable[[str], None],
     ) -> None:
-        """`trusted_subnets`: where packets may come from in clear; None without a password. `on_start`: a
-        process was started and knows nothing yet. `on_end`: it died, for this reason.
+        """`trusted_subnets`: the allowed sources of unencrypted packets; None if there is no password.
+
+        `on_start` must send the full state to each new process. `on_end` gets the reason when one dies.
         """
         self._name = name
         self._trusted_subnets = trusted_subnets
@@ -59,26 +58,26 @@ class SleeveProcess:
         self._on_end = on_end
         self._process: asyncio.subprocess.Process | None = None
         self._control: socket.socket | None = None
-        self._waiting: deque[tuple[bytes, int | None]] = deque()
-        self._keeper: asyncio.Task[None] | None = None
+        self._queue: deque[tuple[bytes, int | None]] = deque()
+        self._supervisor: asyncio.Task[None] | None = None
 
     @property
     def pid(self) -> int | None:
-        """Its process id; None if it does not run."""
+        """The PID; None if the process is not running."""
         return self._process.pid if self._process is not None else None
 
     async def start(self, tap: int, udp: socket.socket) -> None:
-        """Start it with these descriptors, and again whenever it dies."""
+        """Start the process with these descriptors, and restart it whenever it dies."""
         await self._spawn(tap, udp)
-        self._keeper = asyncio.get_running_loop().create_task(self._keep(tap, udp))
+        self._supervisor = asyncio.get_running_loop().create_task(self._supervise(tap, udp))
 
     async def stop(self) -> None:
-        """End it; kill it if it does not exit."""
-        if self._keeper is not None:
-            self._keeper.cancel()
-            await asyncio.gather(self._keeper, return_exceptions=True)
-            self._keeper = None
-        self._hang_up()
+        """Stop the process, and kill it if it does not exit in time."""
+        if self._supervisor is not None:
+            self._supervisor.cancel()
+            await asyncio.gather(self._supervisor, return_exceptions=True)
+            self._supervisor = None
+        self._close_control()
         process, self._process = self._process, None
         if process is None:
             return
@@ -86,7 +85,7 @@ class SleeveProcess:
             async with asyncio.timeout(_GRACE_S):
                 await process.wait()
         except TimeoutError:
-            log.warning("the sleeve process does not end by itself: killing it")
+            log.warning("the sleeve process did not exit: killing it")
             with suppress(ProcessLookupError):
                 process.kill()
             await process.wait()
@@ -96,15 +95,15 @@ class SleeveProcess:
         if self._control is None:
             return
         packet = encode_message(message)
-        if not self._waiting and self._try_send(packet, descriptor):
+        if not self._queue and self._try_send(packet, descriptor):
             return
-        # the caller may close it before it is sent
-        self._waiting.append((packet, None if descriptor is None else os.dup(descriptor)))
-        if len(self._waiting) == 1:
+        # Duplicate the descriptor: the caller may close it before it is sent.
+        self._queue.append((packet, None if descriptor is None else os.dup(descriptor)))
+        if len(self._queue) == 1:
             asyncio.get_running_loop().add_writer(self._control, self._on_writable)
-        elif len(self._waiting) > _MAX_WAITING and self._process is not None:
-            log.error("the sleeve process does not read what it is told: killing it")
-            self._hang_up()
+        elif len(self._queue) > _MAX_QUEUED and self._process is not None:
+            log.error("the sleeve process is not reading its messages: killing it")
+            self._close_control()
             with suppress(ProcessLookupError):
                 self._process.kill()
 
@@ -114,19 +113,14 @@ class SleeveProcess:
             subnets = self._trusted_subnets
             level = logging.getLevelName(logging.getLogger().getEffectiveLevel()).lower()
             self._process = await asyncio.create_subprocess_exec(
-                *(
-                    sys.executable,
-                    "-m",
-                    "weave_cli.router.datapath.forwarder",
-                    "--name",
-                    format_peer_name(self._name),
-                ),
+                *(sys.executable, "-m", "weave_cli.router.datapath.forwarder"),
+                *("--name", format_peer_name(self._name)),
                 *("--tap", str(tap), "--udp", str(udp.fileno()), "--control", str(theirs.fileno())),
                 *("--log-level", level),
                 *(() if subnets is None else ("--trusted-subnets", ",".join(map(str, subnets)))),
                 stdin=asyncio.subprocess.DEVNULL,
                 pass_fds=(tap, udp.fileno(), theirs.fileno()),
-                # Ctrl-C at a terminal is for the router, which then ends the process in order
+                # Ctrl-C at a terminal must reach only the router, which then stops the process cleanly.
                 start_new_session=True,
             )
         except BaseException:
@@ -139,21 +133,21 @@ class SleeveProcess:
         asyncio.get_running_loop().add_reader(ours, self._on_readable)
         self._on_start()
 
-    async def _keep(self, tap: int, udp: socket.socket) -> None:
+    async def _supervise(self, tap: int, udp: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        pause_s, born_at = _FIRST_PAUSE_S, loop.time()
+        backoff_s, started_at = _MIN_BACKOFF_S, loop.time()
         while True:
             if self._process is not None:
                 status = await self._process.wait()
                 self._process = None
-                self._hang_up()
+                self._close_control()
                 reason = f"the sleeve process ended with status {status}"
-                log.error("%s: starting another one", reason)
+                log.error("%s: restarting it", reason)
                 self._on_end(reason)
-            if loop.time() - born_at > _OLD_AGE_S:
-                pause_s = _FIRST_PAUSE_S
-            await asyncio.sleep(pause_s)
-            pause_s, born_at = min(2 * pause_s, _LONGEST_PAUSE_S), loop.time()
+            if loop.time() - started_at > _STABLE_S:
+                backoff_s = _MIN_BACKOFF_S
+            await asyncio.sleep(backoff_s)
+            backoff_s, started_at = min(2 * backoff_s, _MAX_BACKOFF_S), loop.time()
             try:
                 await self._spawn(tap, udp)
             except OSError as error:
@@ -164,13 +158,13 @@ class SleeveProcess:
             if self._control is None:
                 return
             try:
-                packet = self._control.recv(LARGEST_MESSAGE)
+                packet = self._control.recv(MAX_MESSAGE_LEN)
             except BlockingIOError:
                 return
             except OSError:
                 packet = b""
             if not packet:
-                # it has exited; whoever waits for that does the rest
+                # The process has exited; `_supervise` cleans up.
                 asyncio.get_running_loop().remove_reader(self._control)
                 return
             try:
@@ -180,15 +174,15 @@ class SleeveProcess:
 
     def _on_writable(self) -> None:
         assert self._control is not None
-        while self._waiting and self._try_send(*self._waiting[0]):
-            _, descriptor = self._waiting.popleft()
+        while self._queue and self._try_send(*self._queue[0]):
+            _, descriptor = self._queue.popleft()
             if descriptor is not None:
                 os.close(descriptor)
-        if not self._waiting:
+        if not self._queue:
             asyncio.get_running_loop().remove_writer(self._control)
 
     def _try_send(self, packet: bytes, descriptor: int | None) -> bool:
-        """False if it has to wait."""
+        """Returns False if the socket is full."""
         assert self._control is not None
         try:
             if descriptor is None:
@@ -198,18 +192,18 @@ class SleeveProcess:
         except BlockingIOError:
             return False
         except OSError as error:
-            # It has exited, and its successor gets everything; or the message is too large for one packet.
-            log.warning("the sleeve process was not told %d bytes: %s", len(packet), error)
+            # Either the process has exited and the next one gets the full state, or the message is too large.
+            log.warning("cannot send %d bytes to the sleeve process: %s", len(packet), error)
         return True
 
-    def _hang_up(self) -> None:
+    def _close_control(self) -> None:
         if self._control is not None:
             loop = asyncio.get_running_loop()
             loop.remove_reader(self._control)
             loop.remove_writer(self._control)
             self._control.close()
             self._control = None
-        for _, descriptor in self._waiting:
+        for _, descriptor in self._queue:
             if descriptor is not None:
                 os.close(descriptor)
-        self._waiting.clear()
+        self._queue.clear()

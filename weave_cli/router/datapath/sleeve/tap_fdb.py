@@ -1,7 +1,7 @@
-"""Which MAC addresses the bridge should find behind its TAP port.
+"""Plans the bridge's forwarding entries for its TAP port. No I/O.
 
-The sleeve process reports at which peer an address is. Addresses at peers that VXLAN reaches do not belong
-there, as the kernel finds them by itself.
+The sleeve process reports the peer of each MAC address. Addresses at peers that VXLAN reaches get no entry,
+because the kernel learns them itself.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class MacChange:
 
 
 class TapFdb:
-    """What the sleeve process reported, and the resulting entries. Each call returns what has to change."""
+    """The reported addresses and the resulting entries. Each update returns the changes to apply."""
 
     def __init__(self) -> None:
         self._peer_by_mac: dict[bytes, PeerName] = {}
@@ -29,12 +29,12 @@ class TapFdb:
         self._by_vxlan: set[PeerName] = set()
 
     def learned(self, mac: bytes, peer: PeerName, now: float) -> MacChange:
-        """The address is at that peer; `now` is for status pages."""
+        """Record that the address is at `peer`. `now` is only for status output."""
         before = self._peer_by_mac.get(mac)
         self._peer_by_mac[mac] = peer
         self._seen[mac] = now
         if peer not in self._by_vxlan:
-            # Even if it was there before: another port may have taken over the entry.
+            # Even if the entry existed: another port may have taken it over.
             return MacChange(put=(mac,))
         was_ours = before is not None and before not in self._by_vxlan
         return MacChange(drop=(mac,)) if was_ours else MacChange()
@@ -57,7 +57,7 @@ class TapFdb:
         return MacChange(put=macs)
 
     def clear(self) -> MacChange:
-        """The sleeve process restarted and knows nothing."""
+        """Forget all addresses, after the sleeve process has exited."""
         drop = self.wanted()
         self._peer_by_mac.clear()
         self._seen.clear()

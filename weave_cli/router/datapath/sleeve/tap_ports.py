@@ -1,4 +1,4 @@
-"""The TAP device of each network, by which the sleeve process reaches its bridge."""
+"""The TAP device of each network, through which the sleeve process reaches the network's bridge."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 
 
 class TapPort:
-    """A device: its file descriptor, of which the sleeve process gets a copy, and its forwarding entries."""
+    """A TAP device: its file descriptor, shared with the sleeve process, and its forwarding entries."""
 
     def __init__(self, network: Network) -> None:
         self.network = network
@@ -39,12 +39,12 @@ class TapPort:
         self._entries: TapEntries | None = None
 
     async def open(self) -> None:
-        """Make the device, again if somebody removed it. Raises HostError."""
+        """Create the device, or recreate it after it was removed. Raises HostError."""
         self.close()
         self.descriptor = await asyncio.to_thread(open_tap, name=self.network.tap)
 
     async def attach(self, mtu: int) -> None:
-        """Add it to the bridge; entries of an earlier port are gone. Raises HostError."""
+        """Add the device to the bridge and restore its forwarding entries. Raises HostError."""
         index = await asyncio.to_thread(self._ensure_port, mtu)
         if self._entries is not None:
             self._entries.close()
@@ -60,14 +60,14 @@ class TapPort:
         return port.index
 
     def apply(self, change: MacChange) -> None:
-        """There are no entries to change before `attach`."""
+        """Apply the change to the bridge. Does nothing before `attach`."""
         if self._entries is None:
             return
         try:
             self._entries.drop(change.drop)
             self._entries.put(change.put)
         except (HostError, OSError) as error:
-            # The bridge or the device is gone; when it is made again, so are all entries.
+            # The bridge or the device is gone. All entries are restored when it is recreated.
             log.warning("%s", error)
 
     def close(self) -> None:
@@ -80,7 +80,7 @@ class TapPort:
 
 
 class TapPorts:
-    """All of them, and what the sleeve process has to know about their networks."""
+    """The TAP ports of all networks, and the sleeve process's view of those networks."""
 
     def __init__(self, process: SleeveProcess) -> None:
         self._process = process
@@ -102,18 +102,18 @@ class TapPorts:
                 await self._open(network, mtu)
 
     def set_members(self, members: Mapping[int, frozenset[PeerName]]) -> None:
-        """Which other peers have which isolated networks, by number."""
+        """Set which other peers have each isolated network, by VNI."""
         before, self._members = self._members, members
         for vni in self._ports:
             if members.get(vni) != before.get(vni):
-                self._tell(vni)
+                self._send_network(vni)
 
     def set_reached_by_vxlan(self, name: PeerName, is_reached: bool) -> None:
         (self._by_vxlan.add if is_reached else self._by_vxlan.discard)(name)
         for port in self._ports.values():
             port.apply(port.fdb.set_reached_by_vxlan(name, is_reached))
 
-    def hear(self, message: MacLearned | MacForgotten) -> None:
+    def on_message(self, message: MacLearned | MacForgotten) -> None:
         if port := self._ports.get(message.vni):
             if isinstance(message, MacLearned):
                 port.apply(port.fdb.learned(message.mac, message.peer, time.time()))
@@ -121,7 +121,7 @@ class TapPorts:
                 port.apply(port.fdb.forgotten(message.mac))
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
-        """These MAC addresses, by network number, are no longer at that peer, who may be us."""
+        """Forget these MAC addresses, by VNI, at `peer`, which may be the local peer."""
         for vni, withdrawn in macs.items():
             for mac in withdrawn:
                 self._process.send(MacWithdrawn(mac=mac, peer=peer, vni=vni))
@@ -132,13 +132,13 @@ class TapPorts:
             for mac, peer in port.fdb.find_at(peers).items():
                 self._process.send(MacWithdrawn(mac=mac, peer=peer, vni=vni))
 
-    def tell_everything(self) -> None:
-        """Send everything to a new process."""
+    def send_state(self) -> None:
+        """Send all networks to a new process."""
         for vni, port in self._ports.items():
-            self._tell(vni, port.descriptor)
+            self._send_network(vni, port.descriptor)
 
-    def lose_process(self) -> None:
-        """The process died with everything that it had learned."""
+    def on_process_exit(self) -> None:
+        """Remove the entries that the dead process had learned."""
         for port in self._ports.values():
             port.apply(port.fdb.clear())
 
@@ -156,12 +156,12 @@ class TapPorts:
         except HostError:
             port.close()
             raise
-        for name in self._by_vxlan:  # a port that is being opened was not told
+        for name in self._by_vxlan:  # the port missed any updates while it was being opened
             port.fdb.set_reached_by_vxlan(name, True)
         self._ports[network.vni] = port
-        self._tell(network.vni, port.descriptor)
+        self._send_network(network.vni, port.descriptor)
 
-    def _tell(self, vni: int, descriptor: int | None = None) -> None:
+    def _send_network(self, vni: int, descriptor: int | None = None) -> None:
         if vni != AUTOMATIC.vni:
             members = self._members.get(vni, frozenset())
             self._process.send(SetIsolatedNetwork(vni=vni, members=members), descriptor)

@@ -1,8 +1,6 @@
-"""Keeps the forwarding entries of the VXLAN devices, and the peers of the WireGuard device, in line with the
-plan.
+"""Applies the forwarding plan to the VXLAN devices and to the peers of the WireGuard device.
 
-`tell(conn_id, vxlan_mode)` reports what the kernel carries to each neighbour. Netlink is called in one
-thread.
+Netlink is called in a single thread.
 """
 
 from __future__ import annotations
@@ -28,49 +26,51 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: Check again after these seconds what the kernel learned: a neighbour switches overlays a moment after us,
-#: and what it sends meanwhile teaches our kernel a path that does not work.
-_SECOND_LOOKS_S: Final = (1.0, 4.0)
-#: The same after a connection ended: the other end, or its restarted router, may go on for a minute.
-_LAST_LOOKS_S: Final = (*_SECOND_LOOKS_S, 15.0, 75.0)
-#: How long a peer without a connection is not reached through others: it may be coming back.
-_RETURN_S: Final = 5.0
-#: For so long after reading the kernel's entries, those of new connections are simply added.
+#: Delays for rechecking what the kernel learned. A neighbour switches overlays a moment after us, and the
+#: frames that it sends meanwhile teach our kernel a path that does not work.
+_RECHECK_DELAYS_S: Final = (1.0, 4.0)
+#: Recheck delays after a connection has ended: the neighbour, even if restarted, may keep sending for a
+#: minute.
+_FINAL_RECHECK_DELAYS_S: Final = (*_RECHECK_DELAYS_S, 15.0, 75.0)
+#: How long a disconnected peer keeps its entries before it is reached through others: it may reconnect.
+_RECONNECT_GRACE_S: Final = 5.0
+#: For this long after reading the kernel's entries, new ones are added without reading them again.
 _TRUSTED_S: Final = 30.0
 
 
 class VxlanFdb:
-    """Methods raise HostError or OSError if the kernel refuses; failures of later steps are logged."""
+    """Coroutines raise HostError or OSError if the kernel rejects a change; deferred failures are logged."""
 
     def __init__(
         self,
         *,
         linger_s: float,
         may_inherit: Callable[[str], bool],
-        tell: Callable[[int, VxlanMode], None],
+        on_mode_change: Callable[[int, VxlanMode], None],
     ) -> None:
-        """`linger_s`: how long frames still go to a neighbour whose connection ended.
+        """`linger_s`: how long frames are still sent to a neighbour whose connection has ended.
 
-        `may_inherit`: whether an earlier run's entry for that IP address is still valid.
+        `may_inherit(ip)`: whether the previous run's entry for that address is still valid.
+        `on_mode_change(conn_id, mode)`: reports what the kernel carries to each neighbour.
         """
         self._linger_s = linger_s
         self._may_inherit = may_inherit
-        self._tell = tell
+        self._on_mode_change = on_mode_change
         self._plan = ForwardingPlan()
         self._neighbours: dict[int, Neighbour] = {}
-        self._told: dict[int, VxlanMode] = {}
+        self._reported: dict[int, VxlanMode] = {}
         self._networks: tuple[Network, ...] = (AUTOMATIC,)
-        self._tasks = Tasks("cannot change what the VXLAN device carries")
+        self._tasks = Tasks("cannot update the VXLAN forwarding entries")
         self._delayed: set[asyncio.Task[None]] = set()
         #: Held by the current update; at most one more waits for it.
-        self._speaking = asyncio.Lock()
-        self._turn: asyncio.Task[None] | None = None
-        self._rests_until = 0.0
-        #: What the devices were told last, and until when we rely on their having it.
+        self._updating = asyncio.Lock()
+        self._next_update: asyncio.Task[None] | None = None
+        self._paused_until = 0.0
+        #: The entries last applied to each device, which are assumed to be there until `_trusted_until`.
         self._applied: dict[str, Forwarding] = {}
         self._trusted_until = 0.0
         self._has_tunnel = self._has_vxlan6 = False
-        #: What the WireGuard device was told last.
+        #: The peers last applied to the WireGuard device.
         self._admitted: dict[str, TunnelPeer | None] = {}
         self._indirect: frozenset[PeerName] = frozenset()
         self._is_leaving = False
@@ -78,79 +78,79 @@ class VxlanFdb:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="entries")
 
     async def open(self, *, has_tunnel: bool, has_vxlan6: bool = False) -> None:
-        """Take over the entries of an earlier run for a while."""
+        """Adopt the entries of the previous run for `linger_s`."""
         self._has_tunnel, self._has_vxlan6 = has_tunnel, has_vxlan6
         devices = self._list_devices(AUTOMATIC)
         present = [entry for device in devices for entry in await self._in_thread(read_fdb, device)]
         hosts = await self._in_thread(read_endpoints) if has_tunnel else {}
-        ours = (one.entry for one in present if one.is_ours)
+        ours = (row.entry for row in present if row.is_ours)
         self._plan.inherit((entry for entry in ours if self._may_inherit(entry.address)), hosts)
         await self.apply()
-        self._later(self._linger_s, lambda: self._plan.inherit(()))
-        self._look_after(self._linger_s)
+        self._apply_later(self._linger_s, lambda: self._plan.inherit(()))
+        self._schedule_rechecks(self._linger_s)
 
     async def close(self) -> None:
-        """Entries stay, so containers keep talking, and the next run takes them over."""
+        """Leave the entries in place, so that containers stay connected and the next run can adopt them."""
         for task in self._delayed:
             task.cancel()
-        # remove the entries of connections that ended just now
+        # Finish removing the entries of connections that have just ended.
         await self._tasks.ended()
-        if self._turn is not None:
-            await asyncio.gather(self._turn, return_exceptions=True)
+        if self._next_update is not None:
+            await asyncio.gather(self._next_update, return_exceptions=True)
         self._thread.shutdown()
 
     async def begin(self, neighbour: Neighbour) -> None:
-        """A connection began; heartbeats can be sent when this returns."""
+        """Add a connection. Heartbeats can be sent when this returns."""
         self._neighbours[neighbour.conn_id] = neighbour
         self._plan.add(neighbour)
         await self._update()
 
     async def admit(self, conn_id: int, peer: TunnelPeer) -> None:
-        """The neighbour may use the tunnel."""
+        """Allow the neighbour to use the tunnel."""
         self._plan.admit(conn_id, peer)
         await self._update()
 
     def expel(self, host: str) -> None:
-        """Remove from the tunnel what ended connections left to the host at this IP address."""
+        """Remove the WireGuard peers that ended connections left for the host at this IP address."""
         before = self._plan.wanted_peers()
         self._plan.expel(host)
         if self._plan.wanted_peers() != before:
-            log.info("%s may not use the tunnel any more", host)
-            self._soon()
+            log.info("revoked the tunnel access of %s", host)
+            self._apply_soon()
 
     async def carry(self, conn_id: int) -> None:
-        """VXLAN works on this connection."""
+        """Start forwarding over VXLAN on this connection."""
         self._plan.carry(conn_id)
         await self._update()
 
     def hold(self, conn_id: int) -> None:
-        """VXLAN is silent on this connection."""
+        """Stop forwarding over VXLAN on this connection."""
         self._plan.hold(conn_id)
-        self._soon()
-        for delay_s in _SECOND_LOOKS_S:
-            self._later(delay_s)
+        self._apply_soon()
+        for delay_s in _RECHECK_DELAYS_S:
+            self._apply_later(delay_s)
 
     def end(self, conn_id: int, *, lingers: bool) -> None:
-        """The connection ended; with `lingers`, frames still get through."""
+        """End a connection. With `lingers`, its entries stay for `linger_s`."""
         self._neighbours.pop(conn_id, None)
-        self._told.pop(conn_id, None)
+        self._reported.pop(conn_id, None)
         if lingers:
             self._plan.end(conn_id)
-            self._later(self._linger_s, lambda: self._plan.remove(conn_id))
-            self._look_after(self._linger_s)
+            self._apply_later(self._linger_s, lambda: self._plan.remove(conn_id))
+            self._schedule_rechecks(self._linger_s)
             self.set_indirect(self._indirect)
         else:
             self._plan.remove(conn_id)
-            self._soon()
-            self._look_after(0)
+            self._apply_soon()
+            self._schedule_rechecks(0)
 
     def set_indirect(self, names: frozenset[PeerName]) -> None:
-        """These peers are reachable through others, so they need no entries without a connection."""
+        """Set the peers that are reachable through others, whose lingering entries can be removed."""
         self._indirect = names
         if not self._is_leaving and self._plan.lingers(names):
             self._is_leaving = True
-            self._later(_RETURN_S, self._leave)
-            self._look_after(_RETURN_S)
+            self._apply_later(_RECONNECT_GRACE_S, self._leave)
+            self._schedule_rechecks(_RECONNECT_GRACE_S)
 
     def set_relays(self, names: frozenset[PeerName]) -> None:
         if names == self._plan.relays:
@@ -158,21 +158,21 @@ class VxlanFdb:
         before = self._plan.wanted()
         self._plan.set_relays(names)
         if self._plan.wanted() != before:
-            self._soon()
+            self._apply_soon()
 
     async def resume(self, *, has_tunnel: bool, has_vxlan6: bool = False) -> None:
-        """Devices were made anew: what the old ones were told is gone."""
+        """Apply everything again after the devices were recreated."""
         self._has_tunnel, self._has_vxlan6 = has_tunnel, has_vxlan6
         self._admitted = {}
         await self.apply()
 
     async def set_networks(self, isolated: Iterable[Network]) -> None:
-        """The VXLAN devices of all networks carry to the same neighbours."""
+        """Set the isolated networks. The VXLAN devices of all networks forward to the same neighbours."""
         self._networks = (AUTOMATIC, *isolated)
         await self.apply()
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
-        """These MAC addresses, by network number, are no longer at that peer."""
+        """Forget these MAC addresses, by VNI, at `peer`."""
         for address, network in itertools.product(self._find_addresses((peer,)), self._networks):
             if withdrawn := macs.get(network.vni):
                 device = network.vxlan_to(address)
@@ -181,52 +181,54 @@ class VxlanFdb:
     def forget_all_macs(self, peers: Container[PeerName]) -> None:
         """Forget which MAC addresses are at these peers, until frames from them arrive."""
         if addresses := self._find_addresses(peers):
-            # one task each, as a device that somebody removed must not block the others
-            for device in {network.vxlan_to(one) for network in self._networks for one in addresses}:
+            # One task per device, so that a removed device does not block the others.
+            for device in {network.vxlan_to(ip) for network in self._networks for ip in addresses}:
                 self._tasks.begin(self._in_thread(forget_hosts, addresses, device))
 
     def modes(self) -> dict[int, VxlanMode]:
-        """What the kernel is to carry, by connection."""
+        """What the kernel should carry, by connection ID."""
         modes, nothing = self._plan.vxlan_modes(), VxlanMode.NOTHING
-        return {conn_id: modes.get(one.address, nothing) for conn_id, one in self._neighbours.items()}
+        return {
+            conn_id: modes.get(neighbour.address, nothing) for conn_id, neighbour in self._neighbours.items()
+        }
 
     async def apply(self) -> None:
-        """Read the kernel's entries, and make them the planned ones."""
+        """Read the kernel's entries and reconcile them with the plan."""
         self._trusted_until = 0.0
         await self._update()
 
     async def _update(self) -> None:
-        """Update the kernel, and tell the sleeve process what is left for it.
+        """Update the kernel, and report what is left for the sleeve process to carry.
 
-        The sleeve process takes over before an entry is removed, and stops after one was added: for a moment
-        a broadcast may arrive twice, but none is lost. Changes that come in during an update are applied
-        together after it, as many cost no more than one.
+        The sleeve process takes over before an entry is removed, and stops after one was added: a broadcast
+        may briefly arrive twice, but none is lost. Changes made during an update are batched into the next
+        one, because many cost no more than one.
         """
-        if self._turn is None:
-            self._turn = asyncio.get_running_loop().create_task(self._take_turn())
-        await asyncio.shield(self._turn)
+        if self._next_update is None:
+            self._next_update = asyncio.get_running_loop().create_task(self._run_update())
+        await asyncio.shield(self._next_update)
 
-    async def _take_turn(self) -> None:
+    async def _run_update(self) -> None:
         clock = asyncio.get_running_loop().time
-        async with self._speaking:
-            # pause for as long as the last update took, so that a busy host does more in one go
-            await asyncio.sleep(self._rests_until - clock())
-            self._turn = None
-            began = clock()
+        async with self._updating:
+            # Pause for as long as the last update took, so that a busy host makes larger batches.
+            await asyncio.sleep(self._paused_until - clock())
+            self._next_update = None
+            started_at = clock()
             await self._apply_now()
-            self._rests_until = 2 * clock() - began
+            self._paused_until = 2 * clock() - started_at
 
     async def _apply_now(self) -> None:
         now = asyncio.get_running_loop().time()
         if now >= self._trusted_until:
             self._applied.clear()
             self._trusted_until = now + _TRUSTED_S
-        aim = self.modes()
-        for conn_id, vxlan_mode in aim.items() - self._told.items():
-            self._tell_if_new(conn_id, min(vxlan_mode, self._told.get(conn_id, VxlanMode.NOTHING)))
+        target = self.modes()
+        for conn_id, vxlan_mode in target.items() - self._reported.items():
+            self._report_mode(conn_id, min(vxlan_mode, self._reported.get(conn_id, VxlanMode.NOTHING)))
         peers = self._plan.wanted_peers()
         if self._has_tunnel and peers != self._admitted:
-            # WireGuard may have followed a host to another address: leave alone whom it has been told of
+            # Leave unchanged peers alone: WireGuard may have followed a host to another address.
             changes = {
                 address: None if self._admitted.get(address) == peer else peer
                 for address, peer in peers.items()
@@ -241,17 +243,17 @@ class VxlanFdb:
             except (HostError, OSError) as error:
                 if network.is_automatic:  # without its entries there are no heartbeats
                     raise
-                # A device that somebody removed must not block the others; it is made again elsewhere.
+                # A removed device must not block the others. IsolatedNetworkManager recreates it.
                 log.warning("%s", error)
-        for conn_id, vxlan_mode in self.modes().items() - self._told.items():
-            # later changes have an update of their own
-            self._tell_if_new(conn_id, min(vxlan_mode, aim.get(conn_id, VxlanMode.NOTHING)))
+        for conn_id, vxlan_mode in self.modes().items() - self._reported.items():
+            # Later changes get their own update.
+            self._report_mode(conn_id, min(vxlan_mode, target.get(conn_id, VxlanMode.NOTHING)))
 
     def _list_devices(self, network: Network) -> tuple[str, ...]:
         return (network.vxlan, network.vxlan6) if self._has_vxlan6 else (network.vxlan,)
 
     async def _update_device(self, device: str, wanted: Forwarding) -> None:
-        """Removals depend on what the kernel has learned, so they read its entries; as after a failure."""
+        """Add new entries. For removals, or after a failure, read what the kernel has and reconcile."""
         before = self._applied.pop(device, None)
         if before is None or not before.entries <= wanted.entries:
             await self._in_thread(reconcile_fdb, wanted, device)
@@ -263,31 +265,35 @@ class VxlanFdb:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def _find_addresses(self, peers: Container[PeerName]) -> frozenset[str]:
-        return frozenset(one.address for one in self._neighbours.values() if one.name in peers)
+        return frozenset(
+            neighbour.address for neighbour in self._neighbours.values() if neighbour.name in peers
+        )
 
-    def _tell_if_new(self, conn_id: int, vxlan_mode: VxlanMode) -> None:
-        before = self._told.get(conn_id, VxlanMode.NOTHING)
-        self._told[conn_id] = vxlan_mode
+    def _report_mode(self, conn_id: int, vxlan_mode: VxlanMode) -> None:
+        before = self._reported.get(conn_id, VxlanMode.NOTHING)
+        self._reported[conn_id] = vxlan_mode
         if before is not vxlan_mode:
-            self._tell(conn_id, vxlan_mode)
+            self._on_mode_change(conn_id, vxlan_mode)
 
     def _leave(self) -> None:
         self._is_leaving = False
         self._plan.leave(self._indirect)
 
-    def _look_after(self, delay_s: float) -> None:
-        for look_s in _LAST_LOOKS_S:
-            self._later(delay_s + look_s)
+    def _schedule_rechecks(self, delay_s: float) -> None:
+        for recheck_s in _FINAL_RECHECK_DELAYS_S:
+            self._apply_later(delay_s + recheck_s)
 
-    def _soon(self) -> None:
+    def _apply_soon(self) -> None:
         self._tasks.begin(self.apply())
 
-    def _later(self, delay_s: float, change: Callable[[], None] = lambda: None) -> None:
+    def _apply_later(self, delay_s: float, change: Callable[[], None] | None = None) -> None:
+        """After the delay, make the optional change to the plan and reconcile the kernel's entries."""
         task = self._tasks.begin(self._change_later(delay_s, change))
         self._delayed.add(task)
         task.add_done_callback(self._delayed.discard)
 
-    async def _change_later(self, delay_s: float, change: Callable[[], None]) -> None:
+    async def _change_later(self, delay_s: float, change: Callable[[], None] | None) -> None:
         await asyncio.sleep(delay_s)
-        change()
+        if change is not None:
+            change()
         await self.apply()

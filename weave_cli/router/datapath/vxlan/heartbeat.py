@@ -1,6 +1,6 @@
-"""Heartbeats of overlay `vxlan`: Ethernet frames that travel like frames of containers.
+"""The wire format of overlay `vxlan`: heartbeat frames and control messages.
 
-The layout is in docs/protocol/overlay.md#vxlan.
+Heartbeats take the same path as container frames. The layout is in docs/protocol/overlay.md#vxlan.
 """
 
 from __future__ import annotations
@@ -16,13 +16,18 @@ from weave_cli.router.datapath.overlay.device_macs import heartbeat_mac, overlay
 ETHERTYPE: Final = 0x88B5
 ETHERNET_HEADER_LEN: Final = 14
 
+SUB_TAG_ACKNOWLEDGED: Final = 0
+SUB_TAG_LOSES_LARGE: Final = 1
+#: Sub tag 2 is SUB_TAG_KEY in wireguard.py.
+SUB_TAG_INTERVAL: Final = 3
+
 _VERSION: Final = 1
 _BODY: Final = struct.Struct(">BBQ6s6sI")
 _ACKNOWLEDGEMENT: Final = struct.Struct(">BI")
 
 
 class HeartbeatKind(IntEnum):
-    """How a heartbeat travels, and so what its arrival proves."""
+    """How a heartbeat is sent, which determines what its arrival proves (see path_mtu.py)."""
 
     PLAIN = 0
     FULL_SIZE = 1

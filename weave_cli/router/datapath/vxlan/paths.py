@@ -24,12 +24,7 @@ from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.router.datapath.connection import Connection
-from weave_cli.router.datapath.overlay.heartbeat_pace import (
-    CHECK_S,
-    SHORTEST_INTERVAL_S,
-    HeartbeatPace,
-    Latency,
-)
+from weave_cli.router.datapath.overlay.heartbeat_pace import CHECK_S, MIN_INTERVAL_S, HeartbeatPace, Latency
 from weave_cli.router.datapath.overlay.interface import Held
 from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
 from weave_cli.router.datapath.paths import Paths
@@ -42,41 +37,41 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     decode_heartbeat,
 )
 
-#: Heartbeats to so many neighbours go out together. With more, they are spread over time.
-_SENT_TOGETHER: Final = 10
-#: Relays get so many times the heartbeats of others. Not more: while a mesh forms, one is the relay of all.
+#: With up to this many neighbours, heartbeats are sent together. With more, they are spread over time.
+_MAX_SENT_TOGETHER: Final = 10
+#: Relays get this many times more heartbeats. Kept low: while a mesh forms, one peer is everyone's relay.
 _RELAY_RATE_FACTOR: Final = 4
 
 
 class VxlanPaths(Paths[VxlanConnection]):
-    """The vxlan side of all connections. `act(conn_id, event)` gets events other than heartbeats."""
+    """The VXLAN side of all connections. `on_event(conn_id, event)` gets all events except heartbeats."""
 
     def __init__(
         self,
         us: PeerName,
         *,
         rng: random.Random,
-        act: Callable[[int, Any], None],
-        latency: Latency | None = None,
+        on_event: Callable[[int, Any], None],
+        latency: Latency,
     ) -> None:
-        super().__init__(self._do, latency)
+        super().__init__(self._handle_event, latency)
         self._us = us
         self._rng = rng
-        self._act = act
+        self._report = on_event
         self._probes: dict[int, PathProbe] = {}
         self._socket: HeartbeatSocket | None = None
         self._by_uid: dict[int, int] = {}
         self._pace = HeartbeatPace()
-        self._interval_s = SHORTEST_INTERVAL_S
+        self._interval_s = MIN_INTERVAL_S
         self._relays: Collection[PeerName] = ()
         self._mtu = 0
-        #: Whether some hosts are connected by IPv6, so that the MTU has gone down.
+        #: Whether some hosts are connected by IPv6, which lowers the MTU.
         self.uses_ipv6 = False
-        #: The address that VXLAN devices send from outside the tunnel; empty if the route decides.
+        #: The source address of VXLAN packets outside the tunnel; empty to let routing choose.
         self.source = ""
 
     def open(self) -> None:
-        """Listen for heartbeats, on new devices if they were made anew. Raises HostError."""
+        """Listen for heartbeats; call it again after devices were recreated. Raises HostError."""
         self._close_socket()
         self._socket = HeartbeatSocket()
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
@@ -87,7 +82,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._close_socket()
 
     def connect(self, connection: Connection, mtu: int) -> None:
-        """Prepare a connection, which starts later. Raises HostError if there is no route."""
+        """Prepare a connection for `start`. Raises HostError if there is no route."""
         end, source = connection.vxlan_end, connection.tunnel.address if connection.tunnel else self.source
         self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
@@ -101,7 +96,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         )
         self._by_uid[end.uid] = end.conn_id
         self._ask_for_interval(end.conn_id)
-        self._follow_pace()
+        self._update_interval()
 
     def set_mtu(self, mtu: int) -> None:
         self._mtu = mtu
@@ -109,16 +104,17 @@ class VxlanPaths(Paths[VxlanConnection]):
             overlay.set_mtu(mtu)
 
     def set_relays(self, names: frozenset[PeerName]) -> None:
-        """Sleeve carries frames for others to these neighbours, so it is not only in reserve there."""
+        """Set the relays, which need faster heartbeats because sleeve is in active use on their paths."""
         changed, self._relays = names.symmetric_difference(self._relays), names
-        for conn_id in [one for one, overlay in self.overlays.items() if overlay.neighbour.name in changed]:
-            self._ask_for_interval(conn_id)
+        for conn_id, overlay in list(self.overlays.items()):
+            if overlay.neighbour.name in changed:
+                self._ask_for_interval(conn_id)
 
     def release(self, conn_id: int) -> None:
         if (overlay := self.overlays.get(conn_id)) and self._by_uid.get(overlay.neighbour.uid) == conn_id:
             del self._by_uid[overlay.neighbour.uid]
         super().release(conn_id)
-        asyncio.get_running_loop().call_soon(self._follow_pace)
+        asyncio.get_running_loop().call_soon(self._update_interval)
         if probe := self._probes.pop(conn_id, None):
             probe.close()
 
@@ -128,25 +124,25 @@ class VxlanPaths(Paths[VxlanConnection]):
     def carries_large_frames(self, conn_id: int) -> bool:
         return self.is_working(conn_id) and not self.overlays[conn_id].has_black_hole
 
-    def _do(self, conn_id: int, event: Any) -> None:
-        refusal = None
+    def _handle_event(self, conn_id: int, event: Any) -> None:
+        send_error = None
         if isinstance(event, Held) and self.overlays[conn_id].has_worked:
             loop = asyncio.get_running_loop()
             if self._pace.on_silence(loop.time(), self._latency.seconds):
-                loop.call_soon(self._follow_pace)
-                loop.call_later(CHECK_S + 1, self._follow_pace)
+                loop.call_soon(self._update_interval)
+                loop.call_later(CHECK_S + 1, self._update_interval)
         if not isinstance(event, HeartbeatReady):
-            self._act(conn_id, event)
+            self._report(conn_id, event)
         elif event.kind is HeartbeatKind.FULL_SIZE:
-            path_mtu, refusal = self._probes[conn_id].send(event.frame)
+            path_mtu, send_error = self._probes[conn_id].send(event.frame)
             if path_mtu is not None:
                 self.overlays[conn_id].on_path_mtu(path_mtu, asyncio.get_running_loop().time())
         elif self._socket is not None:
-            refusal = self._socket.send(event.frame, self._probes[conn_id].device)
-        if refusal is not None:
-            self.overlays[conn_id].on_refusal(refusal)
+            send_error = self._socket.send(event.frame, self._probes[conn_id].device)
+        if send_error is not None:
+            self.overlays[conn_id].on_send_error(send_error)
 
-    def _follow_pace(self) -> None:
+    def _update_interval(self) -> None:
         interval_s = self._pace.interval_s(len(self.overlays), asyncio.get_running_loop().time())
         if interval_s != self._interval_s:
             self._interval_s = interval_s
@@ -156,7 +152,7 @@ class VxlanPaths(Paths[VxlanConnection]):
     def _ask_for_interval(self, conn_id: int) -> None:
         def ask(overlay: VxlanConnection, now: float) -> None:
             divisor = _RELAY_RATE_FACTOR if overlay.neighbour.name in self._relays else 1
-            overlay.want_interval(max(self._interval_s // divisor, SHORTEST_INTERVAL_S), now)
+            overlay.request_interval(max(self._interval_s // divisor, MIN_INTERVAL_S), now)
 
         self.drive(conn_id, ask)
 
@@ -165,8 +161,8 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._send_heartbeats_together()
 
     def _send_heartbeats_together(self) -> None:
-        """The router is awake: send those that are due soon, too."""
-        if len(self.overlays) <= _SENT_TOGETHER:
+        """Send the heartbeats that are due soon, since the router is awake anyway."""
+        if len(self.overlays) <= _MAX_SENT_TOGETHER:
             for conn_id, overlay in list(self.overlays.items()):
                 if overlay.send_heartbeat_early(asyncio.get_running_loop().time()):
                     self.drive(conn_id, lambda overlay, now: None)
@@ -175,17 +171,18 @@ class VxlanPaths(Paths[VxlanConnection]):
         assert self._socket is not None
         for frame in self._socket.receive():
             if not self._has_former_mtu(frame) and (heartbeat := decode_heartbeat(frame)):
-                self._hear(heartbeat)
+                self._receive_heartbeat(heartbeat)
         self._send_heartbeats_together()
 
     def _has_former_mtu(self, frame: bytes) -> bool:
-        """Earlier releases do not lower theirs for IPv6, and the bridge drops such frames for containers.
+        """Whether the sender kept its IPv4 MTU, as releases up to commit aa0c403 (0.2.0) do in an IPv6 mesh.
 
-        Left unanswered, they make the neighbour change to `sleeve`, which fragments them.
+        The bridge drops container frames of that size. Ignoring the heartbeat makes the neighbour switch to
+        `sleeve`, which fragments them.
         """
         return self.uses_ipv6 and 0 < len(frame) - ETHERNET_HEADER_LEN - self._mtu <= IPV6_OVERHEAD
 
-    def _hear(self, heartbeat: Heartbeat) -> None:
+    def _receive_heartbeat(self, heartbeat: Heartbeat) -> None:
         if (conn_id := self._by_uid.get(heartbeat.uid)) is not None:
             self.drive(conn_id, lambda overlay, now: overlay.receive_heartbeat(heartbeat, now))
 
@@ -199,17 +196,17 @@ class VxlanPaths(Paths[VxlanConnection]):
 # From asm/socket.h; the socket module does not have it.
 _SO_RCVBUFFORCE: Final = 33
 
-#: Room for large heartbeats of hundreds of neighbours while the router is busy; the default holds about 80.
+#: Holds the large heartbeats of hundreds of neighbours while the router is busy; the default holds about 80.
 _BUFFER_BYTES: Final = 2 << 20
-_LARGEST_FRAME: Final = 65_600
-#: Frames read before other work gets its turn.
+_MAX_FRAME_LEN: Final = 65_600
+#: Frames to read before yielding to other tasks.
 _BATCH: Final = 64
 
 
 class HeartbeatSocket:
     """Sends small heartbeats through the VXLAN device, and receives all heartbeats on the bridge.
 
-    The kernel delivers what is addressed to a port of the bridge to the bridge itself, and floods it nowhere.
+    The kernel delivers a frame that is addressed to a bridge port to the bridge itself, without flooding it.
     """
 
     def __init__(self) -> None:
@@ -232,7 +229,7 @@ class HeartbeatSocket:
         return self._receiver.fileno()
 
     def send(self, frame: bytes, device: str = AUTOMATIC.vxlan) -> str | None:
-        """Send a frame through a VXLAN device; returns the reason if the kernel refused."""
+        """Send a frame through a VXLAN device. Returns the error text on failure."""
         try:
             self._sender.sendto(frame, (device, 0))
         except OSError as error:
@@ -240,15 +237,15 @@ class HeartbeatSocket:
         return None
 
     def receive(self) -> list[bytes]:
-        """The waiting frames, or some of them if there are many."""
+        """Read up to _BATCH pending frames."""
         frames: list[bytes] = []
         try:
             while len(frames) < _BATCH:
-                frames.append(self._receiver.recv(_LARGEST_FRAME))
+                frames.append(self._receiver.recv(_MAX_FRAME_LEN))
         except BlockingIOError:
             pass
         except OSError as error:
-            # the bridge is down or gone, and will be made again
+            # The bridge is down or gone, and will be recreated.
             if error.errno not in (errno.ENETDOWN, errno.ENODEV, errno.ENXIO):
                 raise
         return frames
@@ -258,22 +255,22 @@ class HeartbeatSocket:
         self._receiver.close()
 
 
-class ProbeOutcome(NamedTuple):
-    """What the kernel reported: the path MTU that it knows, and an error that came back, if any.
+class ProbeResult(NamedTuple):
+    """The kernel's path MTU, and the text of a socket error, if any.
 
-    The MTU counts the header of IPv4, also on a path of IPv6. It is None while the kernel has no route.
+    The MTU assumes an IPv4 header, even on an IPv6 path. It is None while the kernel has no route.
     """
 
     path_mtu: int | None
-    refusal: str | None
+    send_error: str | None
 
 
 class PathProbe:
-    """Sends frames to a neighbour's VXLAN port that must not be fragmented, and reports the path MTU."""
+    """Sends DF packets to a neighbour's VXLAN port, and reports the path MTU."""
 
     def __init__(self, address: str, udp_port: int, *, source: str = "") -> None:
-        """`source`: the address of this host to send from. Raises HostError if there is no route."""
-        #: The VXLAN device that sends there.
+        """`source` is the local address to send from. Raises HostError if there is no route."""
+        #: The VXLAN device for this address family.
         self.device = AUTOMATIC.vxlan_to(address)
         self._overhead = IPV6_OVERHEAD * is_ipv6(address)
         self._socket = socket.socket(family_of(address), socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
@@ -285,16 +282,16 @@ class PathProbe:
             self._socket.close()
             raise HostError(f"cannot reach {address}: {error.strerror}") from error
 
-    def send(self, frame: bytes) -> ProbeOutcome:
-        """Send a frame; reports errors that came back for earlier ones, or from this host."""
-        refusal = self._pending_error()
+    def send(self, frame: bytes) -> ProbeResult:
+        """Send a frame. The outcome includes local errors, and ICMP errors for earlier frames."""
+        send_error = self._pending_error()
         try:
             self._socket.send(VXLAN_HEADER + frame)
         except OSError as error:
-            # too large for the device is no refusal: the MTU says it
+            # EMSGSIZE is reported through the path MTU.
             if error.errno != errno.EMSGSIZE:
-                refusal = error.strerror
-        return ProbeOutcome(self._path_mtu(), refusal)
+                send_error = error.strerror
+        return ProbeResult(self._path_mtu(), send_error)
 
     def close(self) -> None:
         self._socket.close()
@@ -306,7 +303,7 @@ class PathProbe:
     def _path_mtu(self) -> int | None:
         try:
             return read_path_mtu(self._socket) - self._overhead
-        except OSError:  # ENOTCONN: the route that it was connected by is gone
+        except OSError:  # ENOTCONN: the socket's route is gone
             return None
 
 

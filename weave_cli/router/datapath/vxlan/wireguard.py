@@ -1,7 +1,7 @@
-"""Overlay `wireguard`: VXLAN through the kernel's WireGuard, for connections with a password. No I/O.
+"""Overlay `wireguard`: VXLAN inside the kernel's WireGuard, for connections with a password. No I/O.
 
-How it works. Each host has one device, whose address OURS in 240.0.0.0/4 follows from the peer name. What
-comes from that address leaves by the device or not at all:
+Each host has one device, whose address OURS in 240.0.0.0/4 is derived from the peer name. Packets from that
+address leave through the device or are rejected:
 
     ip link add weave-wg type wireguard
     ip address add OURS/32 dev weave-wg
@@ -9,7 +9,7 @@ comes from that address leaves by the device or not at all:
     ip route add default dev weave-wg table 0x776576
     ip route add unreachable default metric 65535 table 0x776576
 
-Routers tell each other their public keys over the control connection, which has proved the password:
+Routers exchange their public keys over the control connection, which is authenticated by the password:
 
     wg set weave-wg peer KEY preshared-key FILE endpoint HOST:6784 allowed-ips THEIRS/32
 
@@ -29,10 +29,7 @@ from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.net.addresses import format_address, is_ipv6, parse_address
 from weave_cli.net.overlays import TUNNEL_SUBNET
 
-WIREGUARD: Final = "wireguard"
-
-
-#: The control message with our public key. Lower ones are those of overlay `vxlan`.
+#: The control message with our public key. The other sub tags are in heartbeat.py.
 SUB_TAG_KEY: Final = 2
 
 
@@ -56,12 +53,12 @@ def tunnel_address(name: PeerName) -> str:
 
 
 def is_tunnel_address(address: str) -> bool:
-    """Whether an IP address can only be one inside the tunnel."""
+    """Whether an IP address is in the range reserved for the tunnel."""
     return not is_ipv6(address) and parse_address(address) in TUNNEL_SUBNET.usable
 
 
 def derive_preshared_key(session_key: bytes) -> bytes:
-    """WireGuard's additional key, from that of the control connection, which only the two ends know.
+    """Derive WireGuard's preshared key from the control connection's key, which only the two ends know.
 
     This is the expansion step of HKDF (RFC 5869).
     """

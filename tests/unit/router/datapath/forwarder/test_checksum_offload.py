@@ -1,4 +1,4 @@
-"""What the kernel leaves to the reader of a TAP device: segments to cut, checksums to complete."""
+"""Checksum and segmentation offload for frames read from a TAP device."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TCP, UDP = 6, 17
 def unfinished(
     protocol: int, payload: bytes, *, flags: int = 0x18, df: bool = True, tag: bytes = b""
 ) -> bytes:
-    """A frame as the kernel gives it to a device with offloads."""
+    """A frame as the kernel passes it to a device with offloads."""
     if protocol == TCP:
         transport = bytes((0x9C, 0x40, 0, 80)) + (0xFFFFFF00).to_bytes(4, "big") + bytes(4)
         transport += bytes((0x80, flags, 1, 0, 0, 0, 0, 0)) + bytes(range(12))
@@ -44,8 +44,8 @@ def unfinished(
     return MACS + tag + b"\x08\0" + ip + transport + payload
 
 
-def is_sound(frame: bytes, ip: int = 14) -> bool:
-    """Lengths and both checksums are right."""
+def is_valid(frame: bytes, ip: int = 14) -> bool:
+    """Whether the length and both checksums are correct."""
     packet = frame[ip:]
     pseudo = packet[12:20] + bytes((0, packet[9])) + (len(packet) - 20).to_bytes(2, "big")
     return (
@@ -60,17 +60,17 @@ def test_checksums_are_completed(protocol: int, payload: bytes) -> None:
     frame = unfinished(protocol, payload)
     captured = parse_captured(VIRTIO.pack(NEEDS_CHECKSUM, 0, 0, 0, 34, {TCP: 16, UDP: 6}[protocol]) + frame)
     assert captured == ((frame,), True)
-    assert not is_sound(frame) and is_sound(complete_checksum(frame))
+    assert not is_valid(frame) and is_valid(complete_checksum(frame))
 
 
-def test_frames_with_checksum_stay_as_they_are() -> None:
+def test_complete_frames_are_unchanged() -> None:
     assert parse_captured(NO_OFFLOAD + MACS) == ((MACS,), False)
 
 
 @pytest.mark.parametrize("df", [True, False])
 @pytest.mark.parametrize("tag", [b"", b"\x81\0\0\x07"], ids=["plain", "vlan"])
 @pytest.mark.parametrize("size", [1, 100, 101, 300, 350])
-def test_large_segments_are_cut(df: bool, tag: bytes, size: int) -> None:
+def test_large_segments_are_split(df: bool, tag: bytes, size: int) -> None:
     payload = bytes(number & 0xFF for number in range(size))
     start = 34 + len(tag)
     large = unfinished(TCP, payload, df=df, tag=tag)
@@ -78,7 +78,7 @@ def test_large_segments_are_cut(df: bool, tag: bytes, size: int) -> None:
     frames, is_unfinished = parse_captured(header + large)
     assert is_unfinished == (not tag)
     whole = [complete_checksum(frame) for frame in frames]
-    assert all(is_sound(frame, start - 20) for frame in whole)
+    assert all(is_valid(frame, start - 20) for frame in whole)
     assert b"".join(frame[start + 32 :] for frame in frames) == payload
     assert [len(frame) - start - 32 for frame in frames] == [100] * (size // 100) + [size % 100] * (
         size % 100 > 0
@@ -90,7 +90,7 @@ def test_large_segments_are_cut(df: bool, tag: bytes, size: int) -> None:
     assert len(identifications) == (1 if df else len(frames))
 
 
-def test_what_was_cut_is_joined_again() -> None:
+def test_split_segments_are_joined_again() -> None:
     large = unfinished(TCP, bytes(350))
     frames, _ = parse_captured(VIRTIO.pack(NEEDS_CHECKSUM, GSO_TCPV4, 66, 100, 34, 16) + large)
     joiner = SegmentJoiner()
@@ -100,33 +100,33 @@ def test_what_was_cut_is_joined_again() -> None:
     ]
 
 
-@pytest.mark.parametrize("disturbed", [None, 1, 2, 3], ids=str)
-def test_the_short_way_joins_as_the_long_one_does(disturbed: int | None) -> None:
+@pytest.mark.parametrize("corrupted", [None, 1, 2, 3], ids=str)
+def test_fast_path_joins_like_the_slow_path(corrupted: int | None) -> None:
     large = unfinished(TCP, bytes(range(250)) * 2)
     frames = list(parse_captured(VIRTIO.pack(NEEDS_CHECKSUM, GSO_TCPV4, 66, 100, 34, 16) + large).frames)
-    if disturbed is not None:
-        changed = bytearray(frames[disturbed])
-        changed[40 + disturbed * 4] ^= 1  # sequence number, window, or options
-        frames[disturbed] = bytes(changed)
-    long, short = SegmentJoiner(), SegmentJoiner()
+    if corrupted is not None:
+        changed = bytearray(frames[corrupted])
+        changed[40 + corrupted * 4] ^= 1  # sequence number, window, or options
+        frames[corrupted] = bytes(changed)
+    slow, fast = SegmentJoiner(), SegmentJoiner()
     expected, written = [], []
     for frame in frames:
-        expected += long.add(frame, is_unfinished=True)
-        if not short.extend_latest(b"before" + frame, 6):
-            written += short.add(frame, is_unfinished=True)
-    assert written + short.flush() == expected + long.flush()
+        expected += slow.add(frame, is_unfinished=True)
+        if not fast.extend_latest(b"before" + frame, 6):
+            written += fast.add(frame, is_unfinished=True)
+    assert written + fast.flush() == expected + slow.flush()
 
 
-def test_an_unfinished_frame_that_stays_alone_is_finished_by_the_kernel() -> None:
-    for protocol, place in ((TCP, (34, 16)), (UDP, (34, 6))):
+def test_kernel_completes_a_single_unfinished_frame() -> None:
+    for protocol, location in ((TCP, (34, 16)), (UDP, (34, 6))):
         frame = unfinished(protocol, b"alone")
         joiner = SegmentJoiner()
         written = [*joiner.add(frame, is_unfinished=True), *joiner.flush()]
-        assert written == [[VIRTIO.pack(NEEDS_CHECKSUM, 0, 0, 0, *place), frame]]
+        assert written == [[VIRTIO.pack(NEEDS_CHECKSUM, 0, 0, 0, *location), frame]]
 
 
 @given(st.binary(max_size=200), st.binary(min_size=10, max_size=10))
-def test_no_input_does_harm(frame: bytes, header: bytes) -> None:
+def test_arbitrary_input_does_not_crash(frame: bytes, header: bytes) -> None:
     for start in (header, VIRTIO.pack(NEEDS_CHECKSUM, GSO_TCPV4, 0, 1, 34, 16)):
         frames, _ = parse_captured(start + frame)
         assert frames

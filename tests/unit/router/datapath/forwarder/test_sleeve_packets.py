@@ -1,4 +1,4 @@
-"""Sleeve packets: bytes recorded from Go routers, round trips, replays, and bytes that are no packets."""
+"""Sleeve packets: bytes recorded from Go routers, round trips, replays and invalid input."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
 )
 
 PACKETS: list[dict[str, Any]] = load("sleeve-packets")["vectors"]
-PLAIN = [one for one in PACKETS if not one["encrypted"]]
-SEALED = [one for one in PACKETS if one["encrypted"]]
+PLAIN = [vector for vector in PACKETS if not vector["encrypted"]]
+SEALED = [vector for vector in PACKETS if vector["encrypted"]]
 KEY = bytes(range(32))
 SENDER = bytes.fromhex("7a0000000001")
 
@@ -36,16 +36,16 @@ FRAMES = st.lists(st.builds(PeerFrame, PEERS, PEERS, st.binary(max_size=300)), m
 def frames_of(vector: dict[str, Any]) -> list[PeerFrame]:
     return [
         PeerFrame(
-            PeerName(int(one["src_peer"], 16)),
-            PeerName(int(one["dst_peer"], 16)),
-            bytes.fromhex(one["frame"]),
+            PeerName(int(frame["src_peer"], 16)),
+            PeerName(int(frame["dst_peer"], 16)),
+            bytes.fromhex(frame["frame"]),
         )
-        for one in vector["frames"]
+        for frame in vector["frames"]
     ]
 
 
-@pytest.mark.parametrize("vector", PLAIN, ids=lambda one: one["name"])
-def test_plain_packets_are_those_of_go(vector: dict[str, Any]) -> None:
+@pytest.mark.parametrize("vector", PLAIN, ids=lambda vector: vector["name"])
+def test_plain_packets_match_go(vector: dict[str, Any]) -> None:
     payload = bytes.fromhex(vector["udp_payload"])
     assert bytes.fromhex(vector["sender"]) + encode_frames(frames_of(vector)) == payload
     assert decode_frames(payload[PLAIN_PACKET_OVERHEAD:]) == frames_of(vector)
@@ -54,11 +54,13 @@ def test_plain_packets_are_those_of_go(vector: dict[str, Any]) -> None:
 
 @pytest.mark.parametrize("is_initiator", [True, False], ids=["initiator", "acceptor"])
 @pytest.mark.parametrize("dont_fragment", [True, False], ids=["DF", "fragmentable"])
-def test_sealed_packets_are_those_of_go(is_initiator: bool, dont_fragment: bool) -> None:
+def test_encrypted_packets_match_go(is_initiator: bool, dont_fragment: bool) -> None:
     stream = [
-        one for one in SEALED if (one["sender_is_tcp_initiator"], one["df"]) == (is_initiator, dont_fragment)
+        vector
+        for vector in SEALED
+        if (vector["sender_is_tcp_initiator"], vector["df"]) == (is_initiator, dont_fragment)
     ]
-    assert [one["seq"] for one in stream] == list(range(6))
+    assert [vector["seq"] for vector in stream] == list(range(6))
     key = bytes.fromhex(stream[0]["session_key"])
     sealer = PacketSealer(key, is_initiator=is_initiator, sender=bytes.fromhex(stream[0]["sender"]))
     opener = PacketOpener(key, is_initiator=not is_initiator)
@@ -72,7 +74,7 @@ def test_sealed_packets_are_those_of_go(is_initiator: bool, dont_fragment: bool)
 
 def test_replays_are_dropped_as_go_drops_them() -> None:
     numbers = load("sleeve-replay")["vectors"]
-    highest = max(one["seq"] for one in numbers)
+    highest = max(vector["seq"] for vector in numbers)
     sealer = PacketSealer(KEY, is_initiator=True, sender=SENDER)
     packets = [sealer.seal(b"", dont_fragment=False) for _ in range(highest + 1)]
     opener = PacketOpener(KEY, is_initiator=False)
@@ -93,18 +95,20 @@ def test_a_forged_number_does_not_move_the_window() -> None:
     assert opener.open(sealer.seal(b"", dont_fragment=False)) == b""
 
 
-def test_streams_and_directions_do_not_see_each_others_numbers() -> None:
+def test_streams_and_directions_have_separate_sequence_numbers() -> None:
     ours = PacketSealer(KEY, is_initiator=True, sender=SENDER)
     theirs = PacketSealer(KEY, is_initiator=False, sender=SENDER)
     opener = PacketOpener(KEY, is_initiator=False)
     assert opener.open(ours.seal(b"", dont_fragment=False)) == b""
     assert opener.open(ours.seal(b"", dont_fragment=True)) == b""
-    with pytest.raises(RemoteProtocolError, match="does not open"):
+    with pytest.raises(RemoteProtocolError, match="cannot decrypt"):
         opener.open(theirs.seal(b"", dont_fragment=True))
 
 
 @given(FRAMES, st.booleans(), st.booleans())
-def test_frames_survive_the_seal(frames: list[PeerFrame], is_initiator: bool, dont_fragment: bool) -> None:
+def test_frames_round_trip_through_encryption(
+    frames: list[PeerFrame], is_initiator: bool, dont_fragment: bool
+) -> None:
     sealer = PacketSealer(KEY, is_initiator=is_initiator, sender=SENDER)
     opener = PacketOpener(KEY, is_initiator=not is_initiator)
     payload = sealer.seal(encode_frames(frames), dont_fragment=dont_fragment)
@@ -113,13 +117,13 @@ def test_frames_survive_the_seal(frames: list[PeerFrame], is_initiator: bool, do
 
 
 @given(st.binary(max_size=200))
-def test_no_bytes_do_harm(data: bytes) -> None:
+def test_arbitrary_input_does_not_crash(data: bytes) -> None:
     with suppress(RemoteProtocolError):
         PacketOpener(KEY, is_initiator=True).open(data)
 
 
 class SetOfNumbers:
-    """What a replay window means, said with a set of all numbers."""
+    """A reference model of ReplayWindow that keeps all numbers in a set."""
 
     def __init__(self) -> None:
         self._seen: set[int] = set()
@@ -137,23 +141,23 @@ _EDGES = st.integers(0, 5).flatmap(lambda window: st.integers(-3, 3).map(lambda 
 
 
 @given(st.lists(st.one_of(_EDGES.filter(lambda number: number >= 0), st.integers(0, 2**63 - 1)), max_size=60))
-def test_replay_windows_are_a_set_with_two_windows_of_memory(numbers: list[int]) -> None:
+def test_replay_window_matches_the_reference_model(numbers: list[int]) -> None:
     window, naive = ReplayWindow(), SetOfNumbers()
-    assert [window.admit(one) for one in numbers] == [naive.admit(one) for one in numbers]
+    assert [window.admit(number) for number in numbers] == [naive.admit(number) for number in numbers]
 
 
-def test_overheads_are_those_of_the_specification() -> None:
+def test_overheads_match_the_specification() -> None:
     assert (path_overhead(False), path_overhead(True)) == (62, 86)
 
 
-def test_special_frames_are_told_by_their_header() -> None:
+def test_special_frames_are_recognised_by_their_header() -> None:
     assert is_special(encode_heartbeat(7)) and is_special(zero_frame(14))
     assert not is_special(zero_frame(13))
     assert not is_special(bytes(12) + b"\x08\x00" + bytes(40))
     assert encode_heartbeat(0x1122334455667788)[14:].hex() == "1122334455667788"
 
 
-def test_the_sender_stands_in_clear() -> None:
+def test_sender_name_is_not_encrypted() -> None:
     payload = PacketSealer(KEY, is_initiator=True, sender=SENDER).seal(b"", dont_fragment=True)
     assert payload[:6] == pack_peer_name(0x7A0000000001) and payload[6] == 0x80
 
@@ -167,7 +171,7 @@ def test_packets_of_any_length_are_sealed_and_opened() -> None:
         assert packet[: len(SENDER)] == SENDER and opener.open(packet) == frames
 
 
-def test_a_key_of_another_length_is_refused() -> None:
+def test_key_of_the_wrong_length_is_rejected() -> None:
     for make in (
         lambda: PacketSealer(KEY[:-1], is_initiator=True, sender=SENDER),
         lambda: PacketOpener(KEY + b"0", is_initiator=True),

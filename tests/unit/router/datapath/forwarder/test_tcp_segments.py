@@ -1,4 +1,4 @@
-"""Joined segments are the segments: cut again as the virtio header says, by code that is not ours."""
+"""SegmentJoiner, checked by splitting its output with an independent implementation."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.router.datapath.forwarder.test_ip import DF, MACS, ip_frame, sum_of_words
+from tests.unit.router.datapath.forwarder.builders import DF, MACS, ip_frame, sum_of_words
 from weave_cli.router.datapath.forwarder.checksum_offload import NO_OFFLOAD
 from weave_cli.router.datapath.forwarder.tcp_segments import SegmentJoiner
 
@@ -27,7 +27,7 @@ def segment(
     options: bytes = TIMESTAMPS,
     trailer: bytes = b"",
 ) -> bytes:
-    """A frame with one TCP segment whose checksums are right."""
+    """A frame with one TCP segment and correct checksums."""
     header = struct.pack(
         ">HHIIBBHHH",
         port,
@@ -46,8 +46,8 @@ def segment(
     return ip_frame(bytes(tcp), flags=DF, protocol=6, trailer=trailer)
 
 
-def cut(written: list[bytes]) -> list[bytes]:
-    """What the kernel makes of one frame with its virtio header; identifications stay as they are."""
+def split(written: list[bytes]) -> list[bytes]:
+    """Split a frame with a virtio header as the kernel does, but keep the IP identification."""
     data = b"".join(written)
     flags, kind, header_len, size, start, offset = struct.unpack_from("=BBHHHH", data)
     frame = data[10:]
@@ -81,7 +81,7 @@ def cut(written: list[bytes]) -> list[bytes]:
 
 def join(*frames: bytes) -> list[list[bytes]]:
     joiner = SegmentJoiner()
-    written = [one for frame in frames for one in joiner.add(frame)] + joiner.flush()
+    written = [item for frame in frames for item in joiner.add(frame)] + joiner.flush()
     assert joiner.flush() == []
     return written
 
@@ -90,33 +90,33 @@ def run(count: int, size: int = 1000, start: int = 1) -> list[bytes]:
     return [segment(start + number * size, bytes([number % 256]) * size) for number in range(count)]
 
 
-def test_segments_in_a_row_become_one_frame() -> None:
+def test_consecutive_segments_become_one_frame() -> None:
     frames = run(40)
     written = join(*frames)
-    assert len(written) == 1 and cut(written[0]) == frames
+    assert len(written) == 1 and split(written[0]) == frames
 
 
 def test_a_shorter_segment_ends_the_run() -> None:
     frames = [*run(3), segment(3001, b"short"), segment(3006, bytes(1000))]
     written = join(*frames)
-    assert [cut(one) for one in written] == [frames[:4], frames[4:]]
+    assert [split(item) for item in written] == [frames[:4], frames[4:]]
 
 
 def test_a_pushed_segment_ends_the_run() -> None:
     frames = [*run(2), segment(2001, bytes(1000), flags=ACK | PSH), *run(2, start=3001)]
     written = join(*frames)
-    assert [cut(one) for one in written] == [frames[:3], frames[3:]]
+    assert [split(item) for item in written] == [frames[:3], frames[3:]]
 
 
-def test_a_frame_holds_what_an_ip_packet_holds() -> None:
+def test_joined_frame_is_limited_to_one_ip_packet() -> None:
     frames = run(150, 1386)
     written = join(*frames)
-    assert len(written) == 4 and [one for joined in written for one in cut(joined)] == frames
+    assert len(written) == 4 and [item for joined in written for item in split(joined)] == frames
 
 
-def test_numbers_of_bytes_wrap() -> None:
+def test_sequence_numbers_wrap() -> None:
     frames = run(4, start=2**32 - 1500)
-    assert [cut(one) for one in join(*frames)] == [frames]
+    assert [split(item) for item in join(*frames)] == [frames]
 
 
 @pytest.mark.parametrize(
@@ -136,17 +136,17 @@ def test_numbers_of_bytes_wrap() -> None:
     ],
     ids=["gap", "again", "longer", "ack", "window", "options", "no options", "fin", "cwr", "empty", "padded"],
 )
-def test_what_does_not_follow_is_written_after_the_run(other: bytes) -> None:
+def test_mismatched_segment_is_written_after_the_run(other: bytes) -> None:
     frames = [*run(2), other]
     written = join(*frames)
-    assert [cut(one) for one in written] == [frames[:2], [other]]
+    assert [split(item) for item in written] == [frames[:2], [other]]
 
 
 def test_flows_do_not_end_each_others_runs() -> None:
-    one = run(5)
+    first = run(5)
     other = [segment(number * 100, bytes(100), port=40001) for number in range(5)]
-    written = join(*(frame for pair in zip(one, other, strict=True) for frame in pair))
-    assert [cut(joined) for joined in written] == [one, other]
+    written = join(*(frame for pair in zip(first, other, strict=True) for frame in pair))
+    assert [split(joined) for joined in written] == [first, other]
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_flows_do_not_end_each_others_runs() -> None:
         segment(1, bytes(100), flags=SYN),
     ],
 )
-def test_what_is_no_segment_in_a_row_is_written_at_once(frame: bytes) -> None:
+def test_frame_that_cannot_be_joined_is_written_immediately(frame: bytes) -> None:
     assert SegmentJoiner().add(frame) == [[NO_OFFLOAD, frame]]
 
 
@@ -181,12 +181,12 @@ _SEGMENTS = st.builds(
 
 @given(st.lists(_SEGMENTS, max_size=40))
 def test_every_flow_gets_its_segments_in_order(frames: list[bytes]) -> None:
-    segments = [one for joined in join(*frames) for one in cut(joined)]
+    segments = [item for joined in join(*frames) for item in split(joined)]
     for port in (b"\0\1", b"\0\2"):
-        of_flow = [one for one in segments if one[34:36] == port]
-        assert of_flow == [one for one in frames if one[34:36] == port]
+        of_flow = [item for item in segments if item[34:36] == port]
+        assert of_flow == [item for item in frames if item[34:36] == port]
 
 
 @given(st.lists(st.binary(max_size=80).map(lambda data: MACS + b"\x08\x00\x45" + data), max_size=10))
-def test_no_bytes_do_harm(frames: list[bytes]) -> None:
+def test_arbitrary_input_does_not_crash(frames: list[bytes]) -> None:
     join(*frames)

@@ -1,4 +1,4 @@
-"""The liveness of a sleeve path: two ends joined by hand over a path that carries so many bytes."""
+"""The sleeve state machine: two ends connected by a simulated path with a given MTU."""
 
 from __future__ import annotations
 
@@ -52,8 +52,11 @@ def connection(us: str, other: str, *, is_sealed: bool = False) -> SleeveConnect
 
 
 class Pair:
-    """Two ends, `a` dialled. The kernel refuses DF packets above `link_mtu`, the path loses those above
-    `path_mtu` silently, and fragments when `fragments`; `loses(now, sender, length)` loses more."""
+    """Two ends, of which `a` dialled.
+
+    The kernel rejects DF packets above `link_mtu`. The path silently drops packets above `path_mtu`, unless
+    they lack DF and `fragments` is set. `loses(now, sender, length)` drops further packets.
+    """
 
     def __init__(self, *, link_mtu: int = 1500, path_mtu: int = 1500, is_sealed: bool = False) -> None:
         self.now = START
@@ -64,7 +67,7 @@ class Pair:
             "a": connection("a", "b", is_sealed=is_sealed),
             "b": connection("b", "a", is_sealed=is_sealed),
         }
-        self.told: dict[str, list[object]] = {"a": [], "b": []}
+        self.events: dict[str, list[object]] = {"a": [], "b": []}
         self.controls: dict[str, list[tuple[float, int, bytes]]] = {"a": [], "b": []}
         self.specials: dict[str, list[tuple[float, int, bool]]] = {"a": [], "b": []}
         self.links = {name: end.link for name, end in self.ends.items()}
@@ -83,10 +86,10 @@ class Pair:
             for name, other in (("a", "b"), ("b", "a")):
                 while (event := self.ends[name].next_event()) is not None:
                     busy = True
-                    self._carry(name, other, event)
+                    self._deliver(name, other, event)
         assert self.links == {name: end.link for name, end in self.ends.items()}
 
-    def _carry(self, name: str, other: str, event: object) -> None:
+    def _deliver(self, name: str, other: str, event: object) -> None:
         match event:
             case SpecialReady(frame=frame, dont_fragment=dont_fragment):
                 self.specials[name].append((self.now - START, len(frame), dont_fragment))
@@ -103,20 +106,20 @@ class Pair:
             case LinkChanged(link=link):
                 self.links[name] = link
             case _:
-                self.told[name].append(event)
+                self.events[name].append(event)
 
     def run_until(self, end: float) -> None:
         while True:
-            wakes = [wake for one in self.ends.values() if (wake := one.next_wake()) is not None]
+            wakes = [wake for overlay in self.ends.values() if (wake := overlay.next_wake()) is not None]
             if not wakes or min(wakes) > START + end:
                 self.now = START + end
                 return
             self.now = min(wakes)
-            for one in self.ends.values():
-                one.on_wake(self.now)
+            for overlay in self.ends.values():
+                overlay.on_wake(self.now)
             self.settle()
 
-    def beats(self, name: str) -> list[float]:
+    def heartbeats(self, name: str) -> list[float]:
         return [round(when, 3) for when, length, _ in self.specials[name] if length == HEARTBEAT_LEN]
 
 
@@ -125,14 +128,14 @@ def link_of(pair: Pair, name: str) -> SleeveLink:
 
 
 @pytest.mark.parametrize(("is_sealed", "mtu"), [(False, 1438), (True, 1414)], ids=["plain", "sealed"])
-def test_a_good_path_is_established_and_measured_at_once(is_sealed: bool, mtu: int) -> None:
+def test_working_path_is_established_and_measured_immediately(is_sealed: bool, mtu: int) -> None:
     pair = Pair(is_sealed=is_sealed)
     pair.start("a", "b")
     assert pair.now == START
-    assert pair.told["b"] == [Established()]
-    # The acceptor was not ready for the first heartbeat of `a`, so nobody acknowledged it yet.
+    assert pair.events["b"] == [Established()]
+    # The accepting end was not ready for the first heartbeat of `a`, so it is not acknowledged yet.
     pair.run_until(0.5)
-    assert pair.told["a"] == [Established()]
+    assert pair.events["a"] == [Established()]
     for name, other in (("a", "b"), ("b", "a")):
         assert link_of(pair, name) == SleeveLink(
             address=ADDRESSES[other], mtu=mtu, max_payload=1472, fragments_pass=True
@@ -141,12 +144,12 @@ def test_a_good_path_is_established_and_measured_at_once(is_sealed: bool, mtu: i
         assert pair.ends[name].is_working
 
 
-def test_the_acceptor_waits_for_the_address_and_answers_at_once() -> None:
+def test_accepting_end_waits_for_the_address_and_replies_immediately() -> None:
     pair = Pair()
     pair.start("b")
     assert pair.specials["b"] == [] and link_of(pair, "b").address is None
     pair.start("a")
-    assert pair.beats("b") == [0] and link_of(pair, "b").address == ADDRESSES["a"]
+    assert pair.heartbeats("b") == [0] and link_of(pair, "b").address == ADDRESSES["a"]
 
 
 def test_heartbeats_are_fast_until_acknowledged_then_slow() -> None:
@@ -155,12 +158,12 @@ def test_heartbeats_are_fast_until_acknowledged_then_slow() -> None:
     pair.start("a")
     pair.start("b")
     pair.run_until(25)
-    assert pair.beats("a") == [0, 0.5, 1, 1.5, 2, 12, 22]
-    assert pair.beats("b") == [2, 12, 22]
+    assert pair.heartbeats("a") == [0, 0.5, 1, 1.5, 2, 12, 22]
+    assert pair.heartbeats("b") == [2, 12, 22]
     assert all(dont_fragment for _, length, dont_fragment in pair.specials["a"] if length == HEARTBEAT_LEN)
 
 
-def test_the_first_heartbeat_heard_is_acknowledged_once() -> None:
+def test_first_received_heartbeat_is_acknowledged_once() -> None:
     pair = Pair()
     pair.start("b", "a")
     pair.run_until(100)
@@ -168,48 +171,48 @@ def test_the_first_heartbeat_heard_is_acknowledged_once() -> None:
         assert [body for _, sub_tag, body in pair.controls[name] if sub_tag == 1] == [b""]
 
 
-def test_each_direction_is_proved_separately() -> None:
+def test_each_direction_is_established_separately() -> None:
     pair = Pair()
     pair.loses = lambda now, sender, length: sender == "b"
     pair.start("b", "a")
     pair.run_until(30)
-    assert pair.told == {"a": [Established()], "b": []}
+    assert pair.events == {"a": [Established()], "b": []}
     assert pair.ends["a"].is_working and not pair.ends["b"].is_working
     assert pair.ends["a"].waits_for == ""
-    assert pair.ends["b"].waits_for == "host-a does not say that it hears our UDP heartbeats"
-    assert pair.beats("b")[:3] == [0, 0.5, 1]
+    assert pair.ends["b"].waits_for == "host-a has not acknowledged our UDP heartbeats"
+    assert pair.heartbeats("b")[:3] == [0, 0.5, 1]
 
 
-def test_silence_for_a_minute_is_the_end() -> None:
+def test_path_fails_after_a_minute_of_silence() -> None:
     pair = Pair()
     pair.start("b", "a")
     pair.loses = lambda now, sender, length: True
     pair.run_until(59.9)
-    assert pair.told["a"] == [Established()]
+    assert pair.events["a"] == [Established()]
     pair.run_until(61)
-    assert pair.told["a"] == [
+    assert pair.events["a"] == [
         Established(),
         Failed("timed out waiting for UDP heartbeat from host-b at 10.0.0.2:6783: is UDP blocked?"),
     ]
     assert pair.ends["a"].next_wake() is None and not pair.ends["a"].is_working
 
 
-def test_the_kernels_words_are_told_with_the_end() -> None:
-    alone = connection("b", "a")
-    alone.start(START)
-    assert alone.waits_for == "waiting for UDP heartbeat from host-a at 10.0.0.1, any port"
-    alone.on_refusal("No route to host")
-    assert alone.waits_for.endswith("(No route to host)")
-    alone.on_wake(START + 60)
-    assert alone.next_event() == LinkChanged(alone.link)
-    assert alone.next_event() == Failed(
+def test_send_error_is_part_of_the_failure_reason() -> None:
+    end = connection("b", "a")
+    end.start(START)
+    assert end.waits_for == "waiting for UDP heartbeat from host-a at 10.0.0.1, any port"
+    end.on_send_error("No route to host")
+    assert end.waits_for.endswith("(No route to host)")
+    end.on_wake(START + 60)
+    assert end.next_event() == LinkChanged(end.link)
+    assert end.next_event() == Failed(
         "timed out waiting for UDP heartbeat from host-a at 10.0.0.1, any port (No route to host): "
         "is UDP blocked?"
     )
-    assert alone.waits_for == ""
+    assert end.waits_for == ""
 
 
-def test_a_neighbour_behind_a_nat_is_followed() -> None:
+def test_address_change_behind_a_nat_is_followed() -> None:
     pair = Pair()
     pair.start("b", "a")
     pair.addresses["a"] = ("192.0.2.7", 40001)
@@ -218,21 +221,21 @@ def test_a_neighbour_behind_a_nat_is_followed() -> None:
     assert link_of(pair, "a").address == ADDRESSES["b"]
 
 
-def test_a_heartbeat_of_another_connection_means_nothing() -> None:
-    alone = connection("b", "a")
-    alone.start(START)
-    assert alone.next_event() == LinkChanged(alone.link)
-    alone.receive_special(encode_heartbeat(UID + 1), ADDRESSES["a"], START)
-    assert alone.next_event() is None and alone.link.address is None
+def test_heartbeat_of_another_connection_is_ignored() -> None:
+    end = connection("b", "a")
+    end.start(START)
+    assert end.next_event() == LinkChanged(end.link)
+    end.receive_special(encode_heartbeat(UID + 1), ADDRESSES["a"], START)
+    assert end.next_event() is None and end.link.address is None
 
 
-def test_nothing_is_heard_before_the_start() -> None:
-    alone = connection("a", "b")
-    alone.receive_special(encode_heartbeat(UID), ADDRESSES["b"], START)
-    alone.receive_control(1, b"", START)
-    alone.on_path_mtu(1500, START)
-    alone.on_wake(START)
-    assert alone.next_event() is None and alone.next_wake() is None
+def test_input_before_the_start_is_ignored() -> None:
+    end = connection("a", "b")
+    end.receive_special(encode_heartbeat(UID), ADDRESSES["b"], START)
+    end.receive_control(1, b"", START)
+    end.on_path_mtu(1500, START)
+    end.on_wake(START)
+    assert end.next_event() is None and end.next_wake() is None
 
 
 def test_fragments_are_tested_every_five_minutes_and_not_trusted_meanwhile() -> None:
@@ -254,18 +257,18 @@ def test_fragments_are_tested_every_five_minutes_and_not_trusted_meanwhile() -> 
     assert tests == [(0, False), (300, False), (600, False)]
 
 
-def test_a_big_frame_that_is_not_all_zero_proves_nothing() -> None:
-    alone = connection("a", "b")
-    alone.start(START)
-    while alone.next_event() is not None:
+def test_fragmentation_test_frame_must_be_all_zeros() -> None:
+    end = connection("a", "b")
+    end.start(START)
+    while end.next_event() is not None:
         pass
-    alone.receive_special(zero_frame(60000) + b"\1", ADDRESSES["b"], START)
-    assert alone.next_event() is None
-    alone.receive_special(zero_frame(60001), ADDRESSES["b"], START)
-    assert alone.next_event() == ControlReady(2, b"")
+    end.receive_special(zero_frame(60000) + b"\1", ADDRESSES["b"], START)
+    assert end.next_event() is None
+    end.receive_special(zero_frame(60001), ADDRESSES["b"], START)
+    assert end.next_event() == ControlReady(2, b"")
 
 
-def test_a_repeated_acknowledgement_does_not_repeat_the_big_tests() -> None:
+def test_repeated_acknowledgement_does_not_repeat_the_probes() -> None:
     pair = Pair()
     pair.start("b", "a")
     before = len(pair.specials["a"])
@@ -274,7 +277,7 @@ def test_a_repeated_acknowledgement_does_not_repeat_the_big_tests() -> None:
 
 
 @pytest.mark.parametrize(("sub_tag", "body"), [(0, b""), (4, b"xy"), (3, b""), (3, b"\1"), (255, bytes(99))])
-def test_control_messages_that_mean_nothing_do_nothing(sub_tag: int, body: bytes) -> None:
+def test_unknown_and_truncated_control_messages_are_ignored(sub_tag: int, body: bytes) -> None:
     pair = Pair()
     pair.start("b", "a")
     before = link_of(pair, "a")
@@ -283,15 +286,15 @@ def test_control_messages_that_mean_nothing_do_nothing(sub_tag: int, body: bytes
 
 
 @given(st.integers(0, 600), st.booleans())
-def test_the_narrowest_part_of_a_silent_path_is_found(narrower: int, is_sealed: bool) -> None:
-    pair = Pair(path_mtu=1500 - narrower, is_sealed=is_sealed)
+def test_mtu_of_a_silently_dropping_path_is_found(reduction: int, is_sealed: bool) -> None:
+    pair = Pair(path_mtu=1500 - reduction, is_sealed=is_sealed)
     pair.start("b", "a")
     pair.run_until(40)
-    assert link_of(pair, "a").mtu == 1500 - narrower - pair.overhead
-    assert link_of(pair, "a").max_payload == 1500 - narrower - 28
+    assert link_of(pair, "a").mtu == 1500 - reduction - pair.overhead
+    assert link_of(pair, "a").max_payload == 1500 - reduction - 28
 
 
-def test_one_size_is_tried_five_times_with_doubled_patience() -> None:
+def test_each_size_is_probed_five_times_with_doubling_timeouts() -> None:
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_path_mtu(1500, START)
     times = [START]
@@ -306,7 +309,7 @@ def test_one_size_is_tried_five_times_with_doubled_patience() -> None:
     assert search.test_mtu == (552 + 1438) // 2 and search.mtu == 1438
 
 
-def test_without_any_answer_the_sure_mtu_is_left() -> None:
+def test_search_falls_back_to_the_safe_mtu_without_replies() -> None:
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_path_mtu(1500, START)
     while (wake := search.next_wake) is not None:
@@ -314,7 +317,7 @@ def test_without_any_answer_the_sure_mtu_is_left() -> None:
     assert search.mtu == 552 and not search.is_searching
 
 
-def test_what_the_kernel_says_twice_does_not_begin_the_search_again() -> None:
+def test_repeated_kernel_mtu_does_not_restart_the_search() -> None:
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_path_mtu(1500, START)
     search.test_mtu = None
@@ -325,7 +328,7 @@ def test_what_the_kernel_says_twice_does_not_begin_the_search_again() -> None:
     assert search.test_mtu == search.mtu == 1338
 
 
-def test_an_answer_to_another_size_means_nothing() -> None:
+def test_acknowledgement_of_another_size_is_ignored() -> None:
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_verified(1400, START)
     search.on_path_mtu(1500, START)
@@ -336,11 +339,11 @@ def test_an_answer_to_another_size_means_nothing() -> None:
 
 
 @pytest.mark.parametrize("path_mtu", [0, 1, 68, 300])
-def test_an_absurdly_narrow_path_is_survived(path_mtu: int) -> None:
-    alone = connection("a", "b")
-    alone.start(START)
-    alone.on_path_mtu(path_mtu, START)
-    while (event := alone.next_event()) is not None:
+def test_absurdly_small_path_mtu_is_handled(path_mtu: int) -> None:
+    end = connection("a", "b")
+    end.start(START)
+    end.on_path_mtu(path_mtu, START)
+    while (event := end.next_event()) is not None:
         if isinstance(event, SpecialReady):
             assert len(event.frame) >= 14
 
@@ -355,43 +358,43 @@ def test_an_absurdly_narrow_path_is_survived(path_mtu: int) -> None:
         max_size=30,
     )
 )
-def test_no_input_does_harm(inputs: list[tuple[str, bytes, int]]) -> None:
-    alone, now = connection("a", "b"), START
-    alone.start(now)
+def test_arbitrary_input_does_not_crash(inputs: list[tuple[str, bytes, int]]) -> None:
+    end, now = connection("a", "b"), START
+    end.start(now)
     for kind, data, number in inputs:
         now += number / 10
         match kind:
             case "special":
-                alone.receive_special(data, ADDRESSES["b"], now)
+                end.receive_special(data, ADDRESSES["b"], now)
             case "control":
-                alone.receive_control(number, data, now)
+                end.receive_control(number, data, now)
             case "mtu":
-                alone.on_path_mtu(len(data), now)
+                end.on_path_mtu(len(data), now)
             case _:
-                alone.on_wake(now)
-        while alone.next_event() is not None:
+                end.on_wake(now)
+        while end.next_event() is not None:
             pass
-    assert 68 <= alone.link.mtu <= 65535 and alone.link.max_payload <= 65507
+    assert 68 <= end.link.mtu <= 65535 and end.link.max_payload <= 65507
 
 
-def test_slowed_down_it_survives_behind_a_nat_that_forgets_and_speeds_up_at_once() -> None:
+def test_slow_heartbeats_survive_nat_expiry_and_speed_up_immediately() -> None:
     pair = Pair()
     pair.start("a", "b")
-    pair.loses = lambda now, sender, length: sender == "b" and now - START - pair.beats("a")[-1] > 30
+    pair.loses = lambda now, sender, length: sender == "b" and now - START - pair.heartbeats("a")[-1] > 30
     for end in pair.ends.values():
         end.slow_down(10, pair.now)
     pair.run_until(2000)
-    assert pair.told == {"a": [Established()], "b": [Established()]}
-    assert len(pair.beats("a")) < 25
+    assert pair.events == {"a": [Established()], "b": [Established()]}
+    assert len(pair.heartbeats("a")) < 25
     pair.loses = lambda now, sender, length: True
     pair.ends["a"].slow_down(1, pair.now)
     pair.settle()
-    assert pair.beats("a")[-1] == 2000
+    assert pair.heartbeats("a")[-1] == 2000
     pair.run_until(2061)
-    assert isinstance(pair.told["a"][-1], Failed)
+    assert isinstance(pair.events["a"][-1], Failed)
 
 
-def test_a_late_answer_to_the_first_size_ends_the_search_there() -> None:
+def test_late_acknowledgement_of_the_first_size_ends_the_search() -> None:
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_path_mtu(1500, START)
     while search.test_mtu == 1438 and (wake := search.next_wake) is not None:
@@ -400,7 +403,7 @@ def test_a_late_answer_to_the_first_size_ends_the_search_there() -> None:
     assert search.mtu == 1438 and not search.is_searching
 
 
-def test_a_path_that_became_wider_is_noticed_while_its_former_size_is_verified() -> None:
+def test_larger_path_mtu_is_noticed_during_verification() -> None:
     search = PathMtuSearch(overhead=62, mtu=65535)
     search.on_path_mtu(1200, START)
     search.on_verified(1138, START)

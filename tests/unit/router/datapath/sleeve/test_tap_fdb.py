@@ -16,7 +16,7 @@ def fdb() -> TapFdb:
     return TapFdb()
 
 
-def test_what_is_learned_is_put_and_what_is_forgotten_dropped(fdb: TapFdb) -> None:
+def test_learned_address_is_added_and_forgotten_address_is_removed(fdb: TapFdb) -> None:
     assert fdb.learned(A, ONE, 5.0) == MacChange(put=(A,))
     assert fdb.seen() == {A: (ONE, 5.0)}
     assert fdb.forgotten(A) == MacChange(drop=(A,))
@@ -41,14 +41,14 @@ def test_peers_that_the_kernel_reaches_are_not_behind_the_tap(fdb: TapFdb) -> No
     assert fdb.set_reached_by_vxlan(ONE, False) == MacChange(put=(A,))
 
 
-def test_moves_between_both_kinds_of_peers(fdb: TapFdb) -> None:
+def test_address_moves_between_sleeve_and_vxlan_peers(fdb: TapFdb) -> None:
     fdb.set_reached_by_vxlan(ONE, True)
     fdb.learned(A, TWO, 0)
     assert fdb.learned(A, ONE, 1) == MacChange(drop=(A,))
     assert fdb.learned(A, TWO, 2) == MacChange(put=(A,))
 
 
-def test_a_process_that_lost_its_memory_leaves_no_entry(fdb: TapFdb) -> None:
+def test_clear_removes_all_entries(fdb: TapFdb) -> None:
     fdb.set_reached_by_vxlan(ONE, True)
     fdb.learned(A, ONE, 0)
     fdb.learned(B, TWO, 0)
@@ -68,7 +68,7 @@ _CALLS = st.lists(
 
 
 @given(_CALLS)
-def test_changes_add_up_to_what_is_wanted(calls: list[tuple[str, ...]]) -> None:
+def test_changes_add_up_to_the_wanted_entries(calls: list[tuple[str, ...]]) -> None:
     fdb, entries = TapFdb(), set[bytes]()
     for verb, *arguments in calls:
         more = [0.0] if verb == "learned" else []

@@ -26,26 +26,28 @@ def neighbour(conn_id: int, name: PeerName, address: str) -> Neighbour:
     return Neighbour(conn_id=conn_id, uid=conn_id, name=name, nickname="", address=address, udp_port=6784)
 
 
-BEAT = FdbEntry(overlay_mac(TWO), "10.0.0.2")
+HEARTBEAT_ENTRY = FdbEntry(overlay_mac(TWO), "10.0.0.2")
 FLOOD = FdbEntry(FLOOD_MAC, "10.0.0.2")
 RELAY = FdbEntry(RELAY_MAC, "10.0.0.2")
 
 
 @pytest.fixture
 def plan() -> ForwardingPlan:
-    made = ForwardingPlan()
-    made.add(neighbour(1, TWO, "10.0.0.2"))
-    return made
+    plan = ForwardingPlan()
+    plan.add(neighbour(1, TWO, "10.0.0.2"))
+    return plan
 
 
-def test_a_new_connection_is_reached_but_carries_nothing(plan: ForwardingPlan) -> None:
-    assert plan.wanted() == Forwarding(entries=frozenset({BEAT}), heard=frozenset({heartbeat_mac(TWO)}))
+def test_new_connection_gets_only_a_heartbeat_entry(plan: ForwardingPlan) -> None:
+    assert plan.wanted() == Forwarding(
+        entries=frozenset({HEARTBEAT_ENTRY}), heard=frozenset({heartbeat_mac(TWO)})
+    )
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
 
 
-def test_one_that_carries_is_flooded(plan: ForwardingPlan) -> None:
+def test_working_connection_gets_a_flood_entry(plan: ForwardingPlan) -> None:
     plan.carry(1)
-    assert plan.wanted().entries == {BEAT, FLOOD}
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY, FLOOD}
     assert plan.wanted().carried == {"10.0.0.2"}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
@@ -54,7 +56,7 @@ def test_a_relay_is_not_flooded(plan: ForwardingPlan) -> None:
     plan.set_relays(frozenset({TWO}))
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
     plan.carry(1)
-    assert plan.wanted().entries == {BEAT, RELAY}
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY, RELAY}
     assert plan.wanted().carried == {"10.0.0.2"}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.UNICAST
     plan.set_relays(frozenset())
@@ -72,7 +74,7 @@ def test_an_address_stays_as_long_as_one_connection_needs_it(plan: ForwardingPla
     assert plan.wanted() == Forwarding()
 
 
-def test_a_connection_that_ended_carries_nothing_by_a_late_event(plan: ForwardingPlan) -> None:
+def test_late_event_of_an_ended_connection_adds_no_entry(plan: ForwardingPlan) -> None:
     plan.remove(1)
     plan.remove(1)
     plan.carry(1)
@@ -87,70 +89,70 @@ def test_the_later_connection_decides_where_heartbeats_go(plan: ForwardingPlan) 
 
 @pytest.mark.parametrize(
     ("mark", "vxlan_mode"),
-    [(FLOOD, VxlanMode.EVERYTHING), (RELAY, VxlanMode.UNICAST), (BEAT, VxlanMode.NOTHING)],
+    [(FLOOD, VxlanMode.EVERYTHING), (RELAY, VxlanMode.UNICAST), (HEARTBEAT_ENTRY, VxlanMode.NOTHING)],
 )
-def test_what_an_earlier_run_carried_is_carried_on(mark: FdbEntry, vxlan_mode: VxlanMode) -> None:
+def test_entries_of_the_previous_run_are_kept(mark: FdbEntry, vxlan_mode: VxlanMode) -> None:
     plan = ForwardingPlan()
-    plan.inherit({BEAT, mark})
-    assert plan.wanted().entries == {BEAT, mark}
+    plan.inherit({HEARTBEAT_ENTRY, mark})
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY, mark}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is vxlan_mode
     plan.add(neighbour(1, TWO, "10.0.0.2"))
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is vxlan_mode, (
-        "until the new connection tells"
+        "until the new connection has tested the path"
     )
     plan.inherit(())
-    assert plan.wanted().entries == {BEAT}
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
 
 
-def test_a_held_path_ends_what_earlier_connections_and_runs_left(plan: ForwardingPlan) -> None:
+def test_held_path_removes_entries_of_earlier_connections_and_runs(plan: ForwardingPlan) -> None:
     plan.inherit({FLOOD})
     plan.carry(1)
     plan.add(neighbour(2, TWO, "10.0.0.2"))
     plan.hold(2)
-    assert plan.wanted().entries == {BEAT}
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY}
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.NOTHING
     plan.carry(2)
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
-def test_a_peer_that_others_lead_to_is_left_when_its_connection_has_ended(plan: ForwardingPlan) -> None:
+def test_disconnected_peer_that_is_reachable_through_others_loses_its_entries(plan: ForwardingPlan) -> None:
     plan.carry(1)
     assert not plan.lingers(frozenset({TWO})), "it is connected"
     plan.leave(frozenset({TWO}))
-    assert plan.wanted().entries == {BEAT, FLOOD}
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY, FLOOD}
     plan.end(1)
     assert plan.lingers(frozenset({TWO})) and not plan.lingers(frozenset({ONE}))
     plan.leave(frozenset({ONE}))
-    assert plan.wanted().entries == {BEAT, FLOOD}
+    assert plan.wanted().entries == {HEARTBEAT_ENTRY, FLOOD}
     plan.leave(frozenset({TWO}))
     assert plan.wanted() == Forwarding() and not plan.lingers(frozenset({TWO}))
 
 
-def test_a_peer_of_an_earlier_run_that_others_lead_to_is_left() -> None:
+def test_inherited_peer_that_is_reachable_through_others_loses_its_entries() -> None:
     plan = ForwardingPlan()
     other = FdbEntry(FLOOD_MAC, "10.0.0.3")
-    plan.inherit({BEAT, FLOOD, other})
+    plan.inherit({HEARTBEAT_ENTRY, FLOOD, other})
     assert plan.lingers(frozenset({TWO}))
     plan.leave(frozenset({TWO}))
     assert plan.wanted().entries == {other}
 
 
-def test_the_bridge_bears_the_peers_name() -> None:
+def test_bridge_mac_is_the_peer_name() -> None:
     assert bridge_mac(ONE) == "7a:00:00:00:00:01"
 
 
 @given(st.integers(0, (1 << 48) - 1))
 @settings(max_examples=200)
-def test_every_name_gives_addresses_that_devices_may_have(name: int) -> None:
-    macs = [of(PeerName(name)) for of in (bridge_mac, overlay_mac, heartbeat_mac)]
+def test_every_name_gives_valid_device_addresses(name: int) -> None:
+    macs = [derive(PeerName(name)) for derive in (bridge_mac, overlay_mac, heartbeat_mac)]
     for mac in macs:
         first = int(mac[:2], 16)
         assert first & 1 == 0 and mac != FLOOD_MAC and len(mac) == 17
     assert len(set(macs)) == 3
 
 
-def test_a_heartbeat_looks_like_this() -> None:
+def test_heartbeat_wire_format() -> None:
     to, source = (mac.replace(":", "") for mac in (overlay_mac(TWO), heartbeat_mac(ONE)))
     assert encode_heartbeat(HEARTBEAT).hex() == (
         to + source + "88b5" + "01" + "00" + "0102030405060708" + "7a0000000001" + "7a0000000002" + "00000009"
@@ -162,7 +164,7 @@ def test_padding_does_not_matter() -> None:
     assert len(frame) == 1464 and decode_heartbeat(frame) == HEARTBEAT
 
 
-def test_other_frames_of_the_ethertype_are_no_heartbeats() -> None:
+def test_other_frames_with_the_ethertype_are_not_heartbeats() -> None:
     frame = bytearray(encode_heartbeat(HEARTBEAT))
     assert all(decode_heartbeat(bytes(frame[:size])) is None for size in range(len(frame)))
     for position, byte in ((14, 2), (15, 3)):
@@ -173,11 +175,11 @@ def test_other_frames_of_the_ethertype_are_no_heartbeats() -> None:
 
 @given(st.binary(max_size=80))
 @settings(max_examples=200)
-def test_no_frame_breaks_the_decoder(frame: bytes) -> None:
+def test_arbitrary_input_does_not_crash(frame: bytes) -> None:
     decode_heartbeat(frame)
 
 
-def test_an_acknowledgement_names_kind_and_number() -> None:
+def test_acknowledgement_has_kind_and_number() -> None:
     assert encode_acknowledgement(HEARTBEAT).hex() == "0000000009"
     assert decode_acknowledgement(bytes.fromhex("0100000007ffff")) == (1, 7)
     assert decode_acknowledgement(b"\0\0\0\0") is None
@@ -193,5 +195,5 @@ def test_common_overlays_come_in_one_order_at_both_ends() -> None:
     st.lists(st.sampled_from(["vxlan", "sleeve"])),
 )
 @settings(max_examples=50)
-def test_both_ends_agree_whoever_asks(ours: list[str], theirs: list[str]) -> None:
+def test_negotiation_is_symmetric(ours: list[str], theirs: list[str]) -> None:
     assert negotiate(ours, theirs) == negotiate(theirs, ours)

@@ -1,4 +1,4 @@
-"""Addresses in the tunnel, ports, keys as messages, and who may use the tunnel."""
+"""WireGuard: tunnel addresses, ports, key offers, and which peers may use the tunnel."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from weave_cli.router.datapath.vxlan.wireguard import (
 )
 
 ONE, TWO = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
-INSIDE = tunnel_address(TWO)
+TUNNEL_ADDRESS = tunnel_address(TWO)
 
 
 def peer(key: int, host: str = "10.0.0.2") -> TunnelPeer:
@@ -34,20 +34,22 @@ def plan_with(*conn_ids: int) -> ForwardingPlan:
     plan = ForwardingPlan()
     for conn_id in conn_ids:
         plan.add(
-            Neighbour(conn_id=conn_id, uid=conn_id, name=TWO, nickname="", address=INSIDE, udp_port=6785)
+            Neighbour(
+                conn_id=conn_id, uid=conn_id, name=TWO, nickname="", address=TUNNEL_ADDRESS, udp_port=6785
+            )
         )
     return plan
 
 
 @given(st.integers(1, (1 << 48) - 1))
-def test_addresses_in_the_tunnel_are_reserved_ones(name: int) -> None:
+def test_tunnel_addresses_are_in_the_reserved_range(name: int) -> None:
     address = tunnel_address(PeerName(name))
     assert 240 <= int(address.partition(".")[0]) <= 255
     assert address != "255.255.255.255"
     assert is_tunnel_address(address)
 
 
-def test_address_in_the_tunnel_stays_the_same_in_all_releases() -> None:
+def test_tunnel_address_is_the_same_in_all_releases() -> None:
     assert tunnel_address(ONE) == "245.71.152.98"
     assert not is_tunnel_address("10.0.0.1")
 
@@ -57,14 +59,14 @@ def test_address_in_the_tunnel_stays_the_same_in_all_releases() -> None:
     [(None, 6784, None), ((), 6785, 6784), ((parse_cidr("10.0.0.0/8"),), 6784, 6785)],
     ids=["no password", "password", "trusted subnets"],
 )
-def test_wireguard_has_the_port_that_is_open_unless_clear_vxlan_needs_it(
+def test_wireguard_uses_the_data_port_unless_unencrypted_vxlan_needs_it(
     clear_sources: tuple[Cidr, ...] | None, vxlan: int, wireguard: int | None
 ) -> None:
     ports = choose_ports(6783, clear_sources)
     assert (ports.vxlan, ports.wireguard) == (vxlan, wireguard)
 
 
-def test_offer_survives_the_wire_and_newer_versions_may_say_more() -> None:
+def test_offer_round_trips_and_extra_bytes_are_ignored() -> None:
     offer = KeyOffer(6784, bytes(range(32)))
     assert decode_offer(encode_offer(offer) + b"more") == offer
 
@@ -74,69 +76,71 @@ def test_malformed_offer_is_none(body: bytes) -> None:
     assert decode_offer(body) is None
 
 
-def test_preshared_key_depends_on_the_session_and_does_not_tell_it() -> None:
-    keys = {derive_preshared_key(bytes([one] * 32)) for one in range(3)}
+def test_preshared_key_depends_on_the_session_and_is_not_in_the_repr() -> None:
+    keys = {derive_preshared_key(bytes([byte] * 32)) for byte in range(3)}
     assert len(keys) == 3
     assert all(len(key) == 32 for key in keys)
     assert "preshared" not in repr(peer(1))
 
 
-def test_peers_agree_on_the_index_of_wireguard_and_older_ones_know_sleeve_only() -> None:
+def test_wireguard_is_negotiated_only_if_both_ends_offer_it() -> None:
     ours = ("vxlan", "wireguard", "sleeve")
     assert negotiate(ours, ours) == ours
     assert negotiate(ours, ("vxlan", "sleeve")) == ("vxlan", "sleeve")
     assert negotiate(ours, ("fastdp", "sleeve")) == ("sleeve",)
 
 
-def test_only_who_told_its_key_may_use_the_tunnel() -> None:
+def test_only_peers_that_sent_their_key_may_use_the_tunnel() -> None:
     plan = plan_with(1)
     assert plan.wanted_peers() == {}
     plan.admit(9, peer(9))
     plan.admit(1, peer(1))
-    assert plan.wanted_peers() == {INSIDE: peer(1)}
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(1)}
     plan.remove(1)
     assert plan.wanted_peers() == {}
 
 
-def test_peer_of_an_ended_connection_may_come_back_until_it_is_removed() -> None:
+def test_peer_of_an_ended_connection_stays_until_it_is_removed() -> None:
     plan = plan_with(1)
     plan.admit(1, peer(1))
     plan.end(1)
-    assert plan.wanted_peers() == {INSIDE: peer(1)}
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(1)}
 
 
 @pytest.mark.parametrize(("ended", "key"), [(1, 2), (2, 1)])
-def test_of_two_connections_the_living_one_has_the_key(ended: int, key: int) -> None:
+def test_live_connection_provides_the_key(ended: int, key: int) -> None:
     plan = plan_with(1, 2)
     plan.admit(1, peer(1))
     plan.admit(2, peer(2))
-    assert plan.wanted_peers() == {INSIDE: peer(2)}
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(2)}
     plan.end(ended)
-    assert plan.wanted_peers() == {INSIDE: peer(key)}
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(key)}
 
 
-def test_peers_of_an_earlier_run_stay_as_the_device_has_them() -> None:
+def test_peers_of_the_previous_run_are_left_unchanged() -> None:
     plan = plan_with()
-    plan.inherit([FdbEntry(FLOOD_MAC, INSIDE), FdbEntry(FLOOD_MAC, "10.0.0.9")])
-    assert plan.wanted_peers() == {INSIDE: None}
+    plan.inherit([FdbEntry(FLOOD_MAC, TUNNEL_ADDRESS), FdbEntry(FLOOD_MAC, "10.0.0.9")])
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: None}
     plan.inherit(())
     assert plan.wanted_peers() == {}
 
 
-def test_host_that_lost_the_password_loses_what_was_left_to_it() -> None:
+def test_expelled_host_loses_the_access_of_its_ended_connections() -> None:
     plan = plan_with(1, 2)
     plan.admit(1, peer(1))
     plan.end(1)
     plan.expel("10.0.0.3")
-    assert plan.wanted_peers() == {INSIDE: peer(1)}
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(1)}
     plan.expel("10.0.0.2")
     assert plan.wanted_peers() == {}
     plan.admit(2, peer(2))
     plan.expel("10.0.0.2")
-    assert plan.wanted_peers() == {INSIDE: peer(2)}, "another host may have the same address, behind NAT"
+    assert plan.wanted_peers() == {TUNNEL_ADDRESS: peer(2)}, (
+        "another host may have the same address, behind NAT"
+    )
 
 
-def test_host_that_lost_the_password_loses_what_it_had_at_another_address() -> None:
+def test_expelled_host_loses_its_access_from_other_addresses() -> None:
     plan = plan_with(1, 2)
     plan.admit(1, peer(1, "10.0.0.3"))
     plan.admit(2, peer(1, "10.0.0.2"))
@@ -146,9 +150,9 @@ def test_host_that_lost_the_password_loses_what_it_had_at_another_address() -> N
     assert plan.wanted_peers() == {}
 
 
-def test_host_that_lost_the_password_meanwhile_loses_it_too() -> None:
+def test_expelled_host_loses_its_inherited_entries() -> None:
     plan = plan_with()
-    entries = [FdbEntry(overlay_mac(TWO), INSIDE), FdbEntry(FLOOD_MAC, INSIDE)]
-    plan.inherit(entries, {INSIDE: "10.0.0.2"})
+    entries = [FdbEntry(overlay_mac(TWO), TUNNEL_ADDRESS), FdbEntry(FLOOD_MAC, TUNNEL_ADDRESS)]
+    plan.inherit(entries, {TUNNEL_ADDRESS: "10.0.0.2"})
     plan.expel("10.0.0.2")
     assert plan.wanted().entries == frozenset()

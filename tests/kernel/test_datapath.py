@@ -1,4 +1,4 @@
-"""Two and more routers' data planes in namespaces: frames of containers travel, and what does not is told."""
+"""Data paths in namespaces: container traffic, forwarding entries, and restarts."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import socket
 import time
 from collections.abc import Callable
 
+from tests.kernel.datapath_process import LINGER_S
 from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
-from tests.kernel.plane_process import LINGER_S
-from tests.kernel.planes import Plane, join, part
+from tests.kernel.planes import Plane, disconnect, join
 from weave_cli.router.datapath.vxlan.heartbeat import ETHERTYPE
 
 Launch = Callable[..., Plane]
@@ -32,7 +32,7 @@ def eventually(is_true: Callable[[], bool]) -> None:
 
 
 def entries(host: Host) -> set[tuple[str, str]]:
-    """MAC and destination of all entries of the VXLAN device, learned ones too."""
+    """MAC address and destination of all entries of the VXLAN device, including learned ones."""
     listed = json.loads(host.run("bridge -j fdb show dev weave-vxlan"))
     return {(entry["mac"], entry["dst"]) for entry in listed if "dst" in entry}
 
@@ -69,9 +69,9 @@ def test_frames_of_the_largest_size_travel_unfragmented(underlay: Underlay, laun
 
 def test_a_broadcast_arrives_exactly_once_at_every_container(underlay: Underlay, launch: Launch) -> None:
     hosts = [underlay.host() for _ in range(3)]
-    planes = [launch(host) for host in hosts]
+    datapaths = [launch(host) for host in hosts]
     for conn, (one, other) in enumerate(((0, 1), (0, 2), (1, 2)), start=1):
-        establish(planes[one], planes[other], conn)
+        establish(datapaths[one], datapaths[other], conn)
     receivers = [udp_socket(host.container(), port=5000) for host in hosts for _ in range(2)]
     with udp_socket(hosts[0].container()) as sender:
         for text in (b"first", b"last"):
@@ -88,10 +88,10 @@ def test_a_broadcast_arrives_exactly_once_at_every_container(underlay: Underlay,
 
 def test_containers_never_see_a_heartbeat(underlay: Underlay, launch: Launch) -> None:
     hosts = [underlay.host() for _ in range(3)]
-    planes = [launch(host) for host in hosts]
+    datapaths = [launch(host) for host in hosts]
     taps = [packet_socket(host.container(), timeout=0) for host in hosts]
     for conn, (one, other) in enumerate(((0, 1), (0, 2), (1, 2)), start=1):
-        establish(planes[one], planes[other], conn)
+        establish(datapaths[one], datapaths[other], conn)
     for tap in taps:
         with tap:
             assert ETHERTYPE not in _types_seen(tap)
@@ -106,7 +106,7 @@ def _types_seen(tap: socket.socket) -> set[int]:
         return seen
 
 
-def test_a_narrower_path_is_noticed_and_containers_learn_it(underlay: Underlay, launch: Launch) -> None:
+def test_lower_path_mtu_is_reported_and_containers_learn_it(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here, there = launch(one), launch(two)
     two.narrow(1400)
@@ -115,7 +115,7 @@ def test_a_narrower_path_is_noticed_and_containers_learn_it(underlay: Underlay, 
     with udp_socket(one.container()) as sender, udp_socket(two.container(), port=5000) as receiver:
         sender.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT)
         sender.sendto(bytes(1450 - 28), ("10.32.2.1", 5000))
-        assert len(receiver.recv(2000)) == 1450 - 28, "what may be fragmented arrives"
+        assert len(receiver.recv(2000)) == 1450 - 28, "a packet without DF arrives"
         sender.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
         sender.connect(("10.32.2.1", 5000))
         sender.send(bytes(1450 - 28))
@@ -127,27 +127,27 @@ def test_a_narrower_path_is_noticed_and_containers_learn_it(underlay: Underlay, 
         assert sender.getsockopt(socket.IPPROTO_IP, _IP_MTU) == 1350
 
 
-def test_nothing_about_a_neighbour_stays_after_its_connection(underlay: Underlay, launch: Launch) -> None:
+def test_entries_are_removed_after_the_connection_ends(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here, there = launch(one), launch(two)
     establish(here, there)
     with udp_socket(two.container()) as sender, udp_socket(one.container(), port=5000) as receiver:
         sender.sendto(b"learn me", ("10.32.1.1", 5000))
         receiver.recv(100)
-    assert len(entries(one)) > 2, "flooding, heartbeats, and what was learned"
-    for plane in (there, here):  # who ends first may learn again from what is still under way
-        plane.order("end", conn=1)
-    assert (FLOOD, two.address) in entries(one), "frames go on for a while"
+    assert len(entries(one)) > 2, "flood, heartbeat and learned entries"
+    for datapath in (there, here):  # the end that stops first may relearn from frames in flight
+        datapath.send("end", conn=1)
+    assert (FLOOD, two.address) in entries(one), "the entries linger"
     eventually(lambda: entries(one) == set())
 
 
-def test_a_neighbour_that_sends_on_teaches_nothing_for_good(underlay: Underlay, launch: Launch) -> None:
+def test_entries_learned_from_a_lingering_neighbour_are_removed(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here, there = launch(one), launch(two, linger_s=8 * LINGER_S)
     establish(here, there)
     with udp_socket(two.container()) as sender, udp_socket(one.container(), port=5000) as receiver:
-        for plane in (here, there):
-            plane.order("end", conn=1)
+        for datapath in (here, there):
+            datapath.send("end", conn=1)
         deadline = time.monotonic() + 60
         receiver.settimeout(2 * LINGER_S)
         while True:
@@ -160,7 +160,7 @@ def test_a_neighbour_that_sends_on_teaches_nothing_for_good(underlay: Underlay, 
         eventually(lambda: entries(one) == entries(two) == set())
 
 
-def test_a_peer_that_others_lead_to_is_left_to_them(underlay: Underlay, launch: Launch) -> None:
+def test_disconnected_peer_is_reached_through_a_third_host(underlay: Underlay, launch: Launch) -> None:
     hosts = [underlay.host() for _ in range(3)]
     one, two, three = (launch(host, linger_s=600) for host in hosts)
     for conn, (here, there) in enumerate(((one, two), (two, three), (one, three)), start=1):
@@ -168,7 +168,7 @@ def test_a_peer_that_others_lead_to_is_left_to_them(underlay: Underlay, launch: 
     with udp_socket(hosts[0].container()) as sender, udp_socket(hosts[2].container(), port=5000) as receiver:
         sender.sendto(b"learn me", ("10.32.3.1", 5000))
         receiver.recv(100)
-        part(one, three, 3)
+        disconnect(one, three, 3)
         eventually(lambda: addresses(hosts[0]) == addresses(hosts[2]) == {hosts[1].address})
         sender.settimeout(1)
         for _ in range(10):
@@ -176,13 +176,13 @@ def test_a_peer_that_others_lead_to_is_left_to_them(underlay: Underlay, launch: 
             data, source = receiver.recvfrom(100)
             receiver.sendto(data, source)
         assert sender.recv(100) == b"by way of the second"
-        # Where nobody leads there any more, nothing arrives.
-        part(one, two, 1)
+        # Without any route to the peer, nothing arrives.
+        disconnect(one, two, 1)
         receiver.settimeout(1)
         deadline = time.monotonic() + 30
         while True:
             assert time.monotonic() < deadline
-            sender.sendto(b"to nobody", ("10.32.3.1", 5000))
+            sender.sendto(b"unreachable", ("10.32.3.1", 5000))
             try:
                 receiver.recv(100)
             except TimeoutError:
@@ -195,12 +195,12 @@ def test_entries_stay_while_another_connection_needs_them(underlay: Underlay, la
     establish(here, there, 1)
     establish(here, there, 2)
     before = {entry for entry in entries(one) if entry[0] == FLOOD}
-    here.order("end", conn=1)
+    here.send("end", conn=1)
     time.sleep(2 * LINGER_S)
     assert {entry for entry in entries(one) if entry[0] == FLOOD} == before == {(FLOOD, two.address)}
 
 
-def test_a_restart_finds_and_removes_what_a_crash_left(underlay: Underlay, launch: Launch) -> None:
+def test_entries_left_by_a_crash_are_adopted_and_then_removed(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here, there = launch(one), launch(two)
     establish(here, there)
@@ -212,7 +212,7 @@ def test_a_restart_finds_and_removes_what_a_crash_left(underlay: Underlay, launc
     eventually(lambda: entries(one) == set())
 
 
-def test_a_router_that_stops_leaves_the_way_to_its_neighbours(underlay: Underlay, launch: Launch) -> None:
+def test_stopped_router_leaves_its_entries_in_place(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
     here, there = launch(one, linger_s=60), launch(two, linger_s=60)
     establish(here, there)
@@ -223,17 +223,17 @@ def test_a_router_that_stops_leaves_the_way_to_its_neighbours(underlay: Underlay
         assert receiver.recv(100) == b"still here"
 
 
-def test_a_router_that_stops_waits_for_nothing_that_lingers(underlay: Underlay) -> None:
-    plane = Plane(underlay.host(), 0x7A0000000001, linger_s=3600)
+def test_router_stops_without_waiting_for_lingering_entries(underlay: Underlay) -> None:
+    datapath = Plane(underlay.host(), 0x7A0000000001, linger_s=3600)
     try:
-        plane.wait_for("ready")
-        plane.stop()
+        datapath.wait_for("ready")
+        datapath.stop()
     except BaseException:
-        plane.kill()
+        datapath.kill()
         raise
 
 
-def test_containers_go_on_talking_while_the_router_is_away(underlay: Underlay, launch: Launch) -> None:
+def test_local_containers_stay_connected_without_a_router(underlay: Underlay, launch: Launch) -> None:
     one = underlay.host()
     launch(one).stop()
     with udp_socket(one.container()) as sender, udp_socket(one.container(), port=5000) as receiver:
@@ -241,9 +241,9 @@ def test_containers_go_on_talking_while_the_router_is_away(underlay: Underlay, l
         assert receiver.recv(100) == b"hello"
 
 
-def test_devices_deleted_by_somebody_come_back_with_their_entries(underlay: Underlay, launch: Launch) -> None:
+def test_deleted_devices_are_recreated_with_their_entries(underlay: Underlay, launch: Launch) -> None:
     one, two = underlay.host(), underlay.host()
-    establish(launch(one), launch(two))
+    establish(launch(one, upkeep_s=1), launch(two))
     one.run("ip link del weave")
     one.run("ip link del weave-vxlan")
     deadline = time.monotonic() + 30

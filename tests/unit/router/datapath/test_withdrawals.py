@@ -20,7 +20,7 @@ WITHDRAWALS = st.dictionaries(st.integers(0, 2**24 - 1), MACS, max_size=4).map(W
 
 
 class Broadcasts:
-    """Plays Channel."""
+    """A fake gossip channel."""
 
     def __init__(self) -> None:
         self.sent: list[bytes] = []
@@ -35,33 +35,36 @@ class Broadcasts:
         raise AssertionError("withdrawals are broadcast")
 
 
-def test_peers_get_what_was_withdrawn_and_relay_it() -> None:
-    heard: list[tuple[PeerName, MacsByVni]] = []
-    sender, receiver = WithdrawalChannel(lambda *_: None), WithdrawalChannel(lambda *one: heard.append(one))
+def test_withdrawal_is_delivered_and_relayed() -> None:
+    withdrawn: list[tuple[PeerName, MacsByVni]] = []
+    sender, receiver = (
+        WithdrawalChannel(lambda *_: None),
+        WithdrawalChannel(lambda *args: withdrawn.append(args)),
+    )
     broadcasts = Broadcasts()
     sender.channel = broadcasts
     sender.withdraw({0x776576: frozenset((ONE, TWO))})
     assert broadcasts.sent == [b'{"macs":{"776576":["0a200a200007","0a200a200008"]}}']
     relayed = receiver.on_broadcast(PEER, broadcasts.sent[0], NOW)
-    assert heard == [(PEER, {0x776576: frozenset((ONE, TWO))})]
+    assert withdrawn == [(PEER, {0x776576: frozenset((ONE, TWO))})]
     assert relayed.encode(NOW) == broadcasts.sent[0]
 
 
 @given(WITHDRAWALS, WITHDRAWALS)
-def test_merged_withdrawals_have_the_addresses_of_both(one: Withdrawal, two: Withdrawal) -> None:
-    merged = one.merge(two)
-    assert merged == two.merge(one)
+def test_merged_withdrawals_have_the_addresses_of_both(first: Withdrawal, second: Withdrawal) -> None:
+    merged = first.merge(second)
+    assert merged == second.merge(first)
     assert decode_withdrawal(merged.encode(NOW)) == merged
-    for vni in one.macs.keys() | two.macs.keys():
-        assert merged.macs[vni] == one.macs.get(vni, frozenset()) | two.macs.get(vni, frozenset())
+    for vni in first.macs.keys() | second.macs.keys():
+        assert merged.macs[vni] == first.macs.get(vni, frozenset()) | second.macs.get(vni, frozenset())
 
 
 def test_large_withdrawals_are_split_into_messages_that_peers_accept() -> None:
     macs = frozenset(number.to_bytes(6, "big") for number in range(150_000))
     parts = Withdrawal({7: macs, 8: frozenset((ONE,))}).split()
     received = [decode_withdrawal(part.encode(NOW)).macs for part in parts]
-    assert frozenset().union(*(one.get(7, frozenset()) for one in received)) == macs
-    assert [one[8] for one in received if 8 in one] == [{ONE}]
+    assert frozenset().union(*(part.get(7, frozenset()) for part in received)) == macs
+    assert [part[8] for part in received if 8 in part] == [{ONE}]
 
 
 def test_unknown_keys_are_ignored() -> None:
@@ -83,6 +86,6 @@ def test_unknown_keys_are_ignored() -> None:
         json.dumps({"macs": {}, "filler": "x" * (2 << 20)}),
     ],
 )
-def test_malformed_withdrawals_are_refused(text: str) -> None:
+def test_malformed_withdrawals_are_rejected(text: str) -> None:
     with pytest.raises(RemoteProtocolError, match="MAC withdrawal"):
         decode_withdrawal(text.encode())

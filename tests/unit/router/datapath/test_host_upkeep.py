@@ -1,4 +1,4 @@
-"""Looking after the host's network, without a host."""
+"""HostUpkeep with the kernel calls replaced."""
 
 from __future__ import annotations
 
@@ -26,6 +26,15 @@ CONFIG = HostNetworkConfig(
 )
 
 
+def make_upkeep() -> HostUpkeep:
+    upkeep = HostUpkeep(CONFIG)
+    upkeep.has_ipv6_networks = lambda: False
+    return upkeep
+
+
+async def ignore_recreation(network: HostNetwork) -> None: ...
+
+
 def network(vxlan_index: int) -> HostNetwork:
     return HostNetwork(
         mtu=1450,
@@ -38,68 +47,66 @@ def network(vxlan_index: int) -> HostNetwork:
     )
 
 
-def test_sockets_that_could_not_be_opened_on_new_devices_are_tried_again(
+def test_failed_resume_on_new_devices_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    found = itertools.chain([network(2)], itertools.repeat(network(3)))
-    monkeypatch.setattr(host_upkeep, "ensure_network", lambda config: next(found))
-    tries: list[str] = []
+    results = itertools.chain([network(2)], itertools.repeat(network(3)))
+    monkeypatch.setattr(host_upkeep, "ensure_network", lambda config: next(results))
+    attempts: list[str] = []
 
     async def resume(network: HostNetwork) -> None:
-        tries.append("try")
-        if len(tries) == 1:
+        attempts.append("try")
+        if len(attempts) == 1:
             raise HostError("not yet")
 
-    async def look() -> None:
-        upkeep = HostUpkeep(CONFIG)
+    async def scenario() -> None:
+        upkeep = make_upkeep()
         await upkeep.prepare()
         with pytest.raises(HostError):
-            await upkeep.look_after(resume)
-        await upkeep.look_after(resume)
-        await upkeep.look_after(resume)
+            await upkeep.repair(resume)
+        await upkeep.repair(resume)
+        await upkeep.repair(resume)
 
-    asyncio.run(look())
-    assert len(tries) == 2
+    asyncio.run(scenario())
+    assert len(attempts) == 2
 
 
-def test_host_is_looked_after_even_after_a_defect(
+def test_repair_loop_survives_a_bug(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    looks: list[str] = []
+    checks: list[str] = []
 
     def ensure(config: HostNetworkConfig) -> HostNetwork:
-        looks.append("look")
-        if len(looks) == 2:
-            raise ValueError("an attribute that nobody expected")
+        checks.append("check")
+        if len(checks) == 2:
+            raise ValueError("unexpected attribute")
         return network(2)
 
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
     monkeypatch.setattr(host_upkeep, "UPKEEP_INTERVAL_S", 0.001)
-    monkeypatch.setattr(host_upkeep, "_SHORTEST_INTERVAL_S", 0.001)
+    monkeypatch.setattr(host_upkeep, "_MIN_INTERVAL_S", 0.001)
     monkeypatch.setattr(host_upkeep, "ensure_sysctls", lambda: [])
     monkeypatch.setattr(host_upkeep, "_FULL_INTERVAL_S", 0)
 
-    async def resume(network: HostNetwork) -> None: ...
-
-    async def keep() -> None:
-        upkeep = HostUpkeep(CONFIG)
+    async def scenario() -> None:
+        upkeep = make_upkeep()
         await upkeep.prepare()
-        keeping = asyncio.create_task(upkeep.keep_up(resume))
-        await until(lambda: len(looks) > 3 or keeping.done())
-        assert not keeping.done()
-        keeping.cancel()
+        task = asyncio.create_task(upkeep.repair_forever(ignore_recreation))
+        await until(lambda: len(checks) > 3 or task.done())
+        assert not task.done()
+        task.cancel()
 
-    asyncio.run(keep())
-    assert "cannot look after the host's network" in caplog.text
+    asyncio.run(scenario())
+    assert "cannot check the host's network" in caplog.text
 
 
 @pytest.mark.parametrize("is_legacy", [False, True], ids=["announced", "legacy"])
-async def test_unchanged_host_is_checked_in_full_only_if_rules_change_unannounced(
+async def test_unchanged_host_is_fully_checked_only_with_legacy_iptables(
     monkeypatch: pytest.MonkeyPatch, is_legacy: bool
 ) -> None:
     checks: list[str] = []
     snapshots: list[str] = []
-    state = ["as it was"]
+    state = ["unchanged"]
 
     def ensure(config: HostNetworkConfig) -> HostNetwork:
         checks.append(state[0])
@@ -114,22 +121,19 @@ async def test_unchanged_host_is_checked_in_full_only_if_rules_change_unannounce
     monkeypatch.setattr(host_upkeep, "has_legacy_tables", lambda: is_legacy)
     monkeypatch.setattr(host_upkeep, "ensure_sysctls", lambda: [])
     monkeypatch.setattr(host_upkeep, "UPKEEP_INTERVAL_S", 0.001)
-    monkeypatch.setattr(host_upkeep, "_SHORTEST_INTERVAL_S", 0.001)
-
-    async def resume(network: HostNetwork) -> None: ...
-
-    upkeep = HostUpkeep(CONFIG)
+    monkeypatch.setattr(host_upkeep, "_MIN_INTERVAL_S", 0.001)
+    upkeep = make_upkeep()
     await upkeep.prepare()
     checks.clear()
-    keeping = asyncio.create_task(upkeep.keep_up(resume))
+    task = asyncio.create_task(upkeep.repair_forever(ignore_recreation))
     await until(lambda: len(snapshots) > 5)
     assert is_legacy == (len(checks) > 1)
     state[0] = "a device is gone"
     await until(lambda: state[0] in checks)
-    keeping.cancel()
+    task.cancel()
 
 
-async def test_rules_for_the_dns_listener_follow_without_a_change_of_the_host(
+async def test_dns_listener_rules_are_applied_without_a_host_change(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     applied: list[str] = []
@@ -139,23 +143,20 @@ async def test_rules_for_the_dns_listener_follow_without_a_change_of_the_host(
         return network(2)
 
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
-    monkeypatch.setattr(host_upkeep, "take_snapshot", lambda: ("as it was",))
+    monkeypatch.setattr(host_upkeep, "take_snapshot", lambda: ("unchanged",))
     monkeypatch.setattr(host_upkeep, "has_legacy_tables", lambda: False)
-    monkeypatch.setattr(host_upkeep, "_SHORTEST_INTERVAL_S", 0.001)
-
-    async def resume(network: HostNetwork) -> None: ...
-
-    upkeep = HostUpkeep(CONFIG)
+    monkeypatch.setattr(host_upkeep, "_MIN_INTERVAL_S", 0.001)
+    upkeep = make_upkeep()
     await upkeep.prepare()
     await upkeep.redirect_dns("172.17.0.1", ())
     assert applied == [""]
-    keeping = asyncio.create_task(upkeep.keep_up(resume))
+    task = asyncio.create_task(upkeep.repair_forever(ignore_recreation))
     await until(lambda: len(applied) > 1)
     assert applied == ["", "172.17.0.1"]
-    keeping.cancel()
+    task.cancel()
 
 
-async def test_a_change_while_the_network_is_made_is_applied_before_its_caller_goes_on(
+async def test_change_during_prepare_is_applied_before_it_returns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     applied: list[int] = []
@@ -166,7 +167,7 @@ async def test_a_change_while_the_network_is_made_is_applied_before_its_caller_g
         return network(2)
 
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
-    upkeep = HostUpkeep(CONFIG)
+    upkeep = make_upkeep()
     preparing = asyncio.create_task(upkeep.prepare())
     await asyncio.sleep(0.05)
     await upkeep.want_exposures((Exposure(parse_cidr("10.32.0.9/12")),))
@@ -174,19 +175,16 @@ async def test_a_change_while_the_network_is_made_is_applied_before_its_caller_g
     await preparing
 
 
-async def test_underlay_that_becomes_too_narrow_is_told_once(
+async def test_lowered_underlay_mtu_is_logged_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    found = iter([network(2), *3 * [replace(network(2), underlay_mtu=1400)]])
-    monkeypatch.setattr(host_upkeep, "ensure_network", lambda config: next(found))
-
-    async def resume(network: HostNetwork) -> None: ...
-
-    upkeep = HostUpkeep(CONFIG)
+    results = iter([network(2), *3 * [replace(network(2), underlay_mtu=1400)]])
+    monkeypatch.setattr(host_upkeep, "ensure_network", lambda config: next(results))
+    upkeep = make_upkeep()
     await upkeep.prepare()
     assert not caplog.messages
     for _ in range(3):
-        await upkeep.look_after(resume)
+        await upkeep.repair(ignore_recreation)
     assert caplog.messages == [
-        "an MTU of 1450 needs packets of 1500 bytes between hosts, the underlay carries 1400"
+        "MTU 1450 needs packets of 1500 bytes between hosts, but the underlay MTU is 1400"
     ]

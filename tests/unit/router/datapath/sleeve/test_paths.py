@@ -1,4 +1,4 @@
-"""What the router remembers of overlay sleeve; its process is not there."""
+"""SleevePaths without a sleeve process."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.forwarder.messages import MacWithdrawn, Message
+from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import Failed, Neighbour, VxlanMode
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.sleeve.paths import SleevePaths
@@ -17,18 +18,21 @@ MAC = bytes.fromhex("0a0000000001")
 
 
 class Paths(SleevePaths):
-    """With an address of a container that is at the other peer; `asked` is what connections wanted."""
+    """Knows one container address at the other peer, and records the events of its connections."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[int, Any]] = []
+        self.events: list[tuple[int, Any]] = []
         super().__init__(
             US,
             udp_port=6783,
-            act=lambda conn_id, event: self.asked.append((conn_id, event)),
+            host=None,
+            trusted_subnets=None,
+            on_event=lambda conn_id, event: self.events.append((conn_id, event)),
+            latency=Latency(),
         )
         self.taps.automatic.fdb.learned(MAC, THEM, 0)
 
-    def meet(self, conn_id: int, session_key: bytes | None = None) -> None:
+    def add_connection(self, conn_id: int, session_key: bytes | None = None) -> None:
         neighbour = Neighbour(
             conn_id=conn_id, uid=conn_id, name=THEM, nickname="host2", address="10.0.0.2", udp_port=6783
         )
@@ -40,39 +44,36 @@ class Paths(SleevePaths):
             features=sleeve_features(),
         )
 
-    def puts_behind_tap(self) -> bool:
+    def is_behind_tap(self) -> bool:
         return self.taps.automatic.fdb.wanted() == (MAC,)
 
-    def _note(self, conn_id: int, event: Any) -> None:
-        self.asked.append((conn_id, event))
 
-
-async def test_containers_are_behind_the_tap_unless_a_connection_has_vxlan_carry() -> None:
+async def test_containers_are_behind_the_tap_unless_vxlan_reaches_their_peer() -> None:
     paths = Paths()
-    paths.meet(1)
-    paths.meet(2)
-    assert paths.puts_behind_tap()
+    paths.add_connection(1)
+    paths.add_connection(2)
+    assert paths.is_behind_tap()
     paths.set_vxlan_mode(1, VxlanMode.UNICAST)
     paths.set_vxlan_mode(2, VxlanMode.EVERYTHING)
     paths.set_vxlan_mode(1, VxlanMode.NOTHING)
-    assert not paths.puts_behind_tap()
+    assert not paths.is_behind_tap()
     paths.release(1)
-    assert not paths.puts_behind_tap()
+    assert not paths.is_behind_tap()
     paths.release(2)
-    assert paths.puts_behind_tap(), "a third host may still lead there"
+    assert paths.is_behind_tap(), "the peer may still be reachable through a third host"
     paths.release(2)
     paths.set_vxlan_mode(2, VxlanMode.EVERYTHING)
-    assert paths.puts_behind_tap()
+    assert paths.is_behind_tap()
 
 
-async def test_only_sealed_connections_end_with_the_process() -> None:
+async def test_only_encrypted_connections_end_with_the_process() -> None:
     paths = Paths()
-    paths.meet(1)
-    paths.meet(2, session_key=bytes(32))
-    paths._lose_process("it ended")
-    ((conn_id, event),) = paths.asked
+    paths.add_connection(1)
+    paths.add_connection(2, session_key=bytes(32))
+    paths._on_process_exit("it ended")
+    ((conn_id, event),) = paths.events
     assert (conn_id, type(event)) == (2, Failed)
-    assert not paths.puts_behind_tap(), "its memory is gone"
+    assert not paths.is_behind_tap(), "the learned addresses are gone"
 
 
 async def test_addresses_at_peers_that_do_not_respond_are_withdrawn(monkeypatch: pytest.MonkeyPatch) -> None:

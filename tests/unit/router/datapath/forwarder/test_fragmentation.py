@@ -1,4 +1,4 @@
-"""IPv4 in frames: checksums against a sum of words, fragments put together again, ICMP read back."""
+"""IPv4 checksums, fragmentation and ICMP replies, checked against independent implementations."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.unit.router.datapath.forwarder.builders import DF, MACS, MORE, ip_frame, sum_of_words
 from weave_cli.net.checksum import internet_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import (
     fragment_frame,
@@ -16,53 +17,9 @@ from weave_cli.router.datapath.forwarder.fragmentation import (
     ip_header_length,
 )
 
-MACS = bytes.fromhex("020000000002020000000001")
-DF = 0x4000
-MORE = 0x2000
-
-
-def sum_of_words(data: bytes) -> int:
-    """The ones-complement sum as RFC 1071 tells it, word by word; 0xffff when a checksum in it is right."""
-    total = 0
-    for (word,) in struct.iter_unpack(">H", data + bytes(len(data) % 2)):
-        total += word
-        total = (total & 0xFFFF) + (total >> 16)
-    return total
-
-
-def ip_frame(
-    payload: bytes,
-    *,
-    flags: int = 0,
-    options: bytes = b"",
-    protocol: int = 17,
-    source: str = "10.32.0.1",
-    destination: str = "10.32.0.2",
-    trailer: bytes = b"",
-    macs: bytes = MACS,
-) -> bytes:
-    """An Ethernet frame with an IPv4 packet, TOS 0xb8, identification 0x1234."""
-    header = 20 + len(options)
-    packed = struct.pack(
-        ">BBHHHBBH4s4s",
-        0x40 | header // 4,
-        0xB8,
-        header + len(payload),
-        0x1234,
-        flags,
-        61,
-        protocol,
-        0,
-        bytes(map(int, source.split("."))),
-        bytes(map(int, destination.split("."))),
-    )
-    packed += options
-    packed = packed[:10] + internet_checksum(packed).to_bytes(2, "big") + packed[12:]
-    return macs + b"\x08\x00" + packed + payload + trailer
-
 
 @given(st.binary(max_size=300))
-def test_the_checksum_makes_the_sum_right(data: bytes) -> None:
+def test_checksum_matches_rfc_1071(data: bytes) -> None:
     even = data + bytes(len(data) % 2)
     assert internet_checksum(data) == 0xFFFF - sum_of_words(data)
     assert sum_of_words(even + internet_checksum(data).to_bytes(2, "big")) == 0xFFFF
@@ -71,12 +28,12 @@ def test_the_checksum_makes_the_sum_right(data: bytes) -> None:
 @pytest.mark.parametrize(
     ("data", "checksum"), [(b"", 0xFFFF), (b"\0\0", 0xFFFF), (b"\xff\xff", 0), (b"\xff\xfe\0\1", 0)]
 )
-def test_both_zeros_are_told_apart(data: bytes, checksum: int) -> None:
+def test_positive_and_negative_zero_are_distinguished(data: bytes, checksum: int) -> None:
     assert internet_checksum(data) == checksum
 
 
-def put_together(fragments: list[bytes], first_offset: int) -> bytes:
-    """The payload of the packet, after checks that every fragment is a good packet."""
+def reassemble(fragments: list[bytes], first_offset: int) -> bytes:
+    """Check that every fragment is a valid packet, and return the reassembled payload."""
     payload = bytearray()
     for number, fragment in enumerate(fragments):
         header = ip_header_length(fragment)
@@ -98,26 +55,26 @@ def put_together(fragments: list[bytes], first_offset: int) -> bytes:
     st.integers(0, 5000),
     st.binary(max_size=20),
 )
-def test_fragments_are_the_packet(
+def test_fragments_reassemble_to_the_packet(
     payload: bytes, mtu: int, options: bytes, more: int, offset: int, trailer: bytes
 ) -> None:
     frame = ip_frame(payload, options=options, flags=more | offset, trailer=trailer)
     header = ip_header_length(frame)
     assert header == 20 + len(options)
     fragments = fragment_frame(frame, header, mtu)
-    assert put_together(fragments, offset) == payload
+    assert reassemble(fragments, offset) == payload
     assert int.from_bytes(fragments[-1][20:22], "big") & MORE == more
     for fragment in fragments:
         assert len(fragment) <= 14 + mtu
         kept = (slice(0, 16), slice(18, 20), slice(22, 24), slice(26, 14 + header))
-        assert [fragment[one] for one in kept] == [frame[one] for one in kept]
+        assert [fragment[field] for field in kept] == [frame[field] for field in kept]
 
 
 @pytest.mark.parametrize(
-    ("flags", "told"), [(DF, True), (DF | MORE, True), (0, False), (MORE, False), (0x1FFF, False)]
+    ("flags", "expected"), [(DF, True), (DF | MORE, True), (0, False), (MORE, False), (0x1FFF, False)]
 )
-def test_df_is_seen(flags: int, told: bool) -> None:
-    assert has_df(ip_frame(b"x", flags=flags)) is told
+def test_df_flag_is_detected(flags: int, expected: bool) -> None:
+    assert has_df(ip_frame(b"x", flags=flags)) is expected
 
 
 @pytest.mark.parametrize(
@@ -136,12 +93,12 @@ def test_df_is_seen(flags: int, told: bool) -> None:
     ],
     ids=["none", "macs", "arp", "vlan", "ipv6", "cut", "no header", "short", "version 6", "long header"],
 )
-def test_what_is_not_plain_ipv4_is_left_alone(frame: bytes) -> None:
+def test_frames_without_a_valid_ipv4_packet_are_not_parsed(frame: bytes) -> None:
     assert ip_header_length(frame) is None
 
 
 @given(st.binary(max_size=80).map(lambda data: MACS + b"\x08\x00" + data))
-def test_no_bytes_do_harm(frame: bytes) -> None:
+def test_arbitrary_input_does_not_crash(frame: bytes) -> None:
     header = ip_header_length(frame)
     if header is not None:
         assert fragment_frame(frame, header, 68) or int.from_bytes(frame[16:18], "big") == header
@@ -151,14 +108,14 @@ def test_no_bytes_do_harm(frame: bytes) -> None:
 @given(
     st.binary(max_size=200), st.integers(68, 65535), st.integers(0, 10).map(lambda words: bytes(words * 4))
 )
-def test_the_answer_to_a_big_packet_is_good_icmp(payload: bytes, mtu: int, options: bytes) -> None:
+def test_fragmentation_needed_reply_is_valid_icmp(payload: bytes, mtu: int, options: bytes) -> None:
     frame = ip_frame(payload, flags=DF, options=options, protocol=6)
     header = 20 + len(options)
-    answer = fragmentation_needed(frame, header, mtu)
-    assert answer is not None
-    assert answer[:14] == MACS[6:] + MACS[:6] + b"\x08\x00"
-    assert ip_header_length(answer) == 20
-    ip, icmp = answer[14:34], answer[34:]
+    reply = fragmentation_needed(frame, header, mtu)
+    assert reply is not None
+    assert reply[:14] == MACS[6:] + MACS[:6] + b"\x08\x00"
+    assert ip_header_length(reply) == 20
+    ip, icmp = reply[14:34], reply[34:]
     assert sum_of_words(ip) == sum_of_words(icmp) == 0xFFFF
     assert ip[:2] == b"\x45\xb8" and int.from_bytes(ip[2:4], "big") == len(ip) + len(icmp)
     assert ip[4:10] == bytes((0, 0, 0, 0, 64, 1))
@@ -178,11 +135,11 @@ def test_the_answer_to_a_big_packet_is_good_icmp(payload: bytes, mtu: int, optio
         ip_frame(b"\3" + bytes(19), flags=DF, protocol=1),
         ip_frame(b"", flags=DF, protocol=1),
     ],
-    ids=["broadcast", "multicast", "nobody", "from a group", "later fragment", "icmp error", "empty icmp"],
+    ids=["broadcast", "multicast", "no source", "from a group", "later fragment", "icmp error", "empty icmp"],
 )
-def test_some_packets_are_not_answered(frame: bytes) -> None:
+def test_no_icmp_error_where_rfc_1122_forbids_it(frame: bytes) -> None:
     assert fragmentation_needed(frame, 20, 1400) is None
 
 
-def test_a_big_ping_is_answered() -> None:
+def test_oversized_ping_gets_an_icmp_error() -> None:
     assert fragmentation_needed(ip_frame(b"\x08" + bytes(19), flags=DF, protocol=1), 20, 1400) is not None

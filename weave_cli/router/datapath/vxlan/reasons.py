@@ -1,0 +1,70 @@
+"""Explains to operators why VXLAN is not used on a connection, or is degraded. No I/O.
+
+These texts appear in the router's report. Commands of release 0.2.0 search them for "not offer",
+"not encrypt", "--port", "WEAVE_MTU" and "heartbeats to|through UDP port N", so those parts must not change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from weave_cli.router.datapath.overlay.interface import VXLAN, WIREGUARD, Neighbour
+
+
+def find_obstacle(
+    neighbour: Neighbour, offered: Sequence[str], *, own_port: int, is_sealed: bool, overlay: str = VXLAN
+) -> str | None:
+    """Why this overlay cannot be used on this connection; None if it can."""
+    if overlay not in offered:
+        return "the peer does not offer it"
+    if is_sealed and overlay == VXLAN:
+        return "it does not encrypt"
+    # Inside the tunnel, the port depends on whether a host has trusted subnets; each host redirects the
+    # other.
+    if abs(neighbour.udp_port - own_port) > (overlay == WIREGUARD):
+        # The kernel sends to learned addresses with the device's own port.
+        return (
+            f"{neighbour.nickname} uses UDP port {neighbour.udp_port} for it, we use {own_port}: "
+            "all hosts need the same --port"
+        )
+    return None
+
+
+def describe_silence(
+    neighbour: Neighbour, *, silence_s: float, heard_ago_s: float | None, error: str | None
+) -> str:
+    """Why a path is held: the direction in which heartbeats are lost, and what to check.
+
+    `silence_s` is the time since both directions worked, `heard_ago_s` the age of the neighbour's last
+    heartbeat, and `error` the last network error for one of ours.
+    """
+    address, port = neighbour.address, neighbour.udp_port
+    detail = f" ({address} answered: {error})" if error else ""
+    if heard_ago_s is not None and heard_ago_s < max(silence_s - 4, silence_s / 2):
+        return (
+            f"our heartbeats to UDP port {port} of {neighbour.label} did not arrive for {silence_s:.0f} s"
+            f"{detail}: is the port blocked at {address}?"
+        )
+    return (
+        f"no heartbeats through UDP port {port} from {neighbour.label} for {silence_s:.0f} s{detail}: "
+        "is the port blocked?"
+    )
+
+
+def describe_black_hole(neighbour: Neighbour, mtu: int, *, is_outbound: bool) -> str:
+    direction = "to" if is_outbound else "from"
+    return (
+        f"packets of our MTU {mtu} {direction} {neighbour.label} are silently dropped while small ones "
+        "arrive: find what drops them, or set WEAVE_MTU lower on all hosts"
+    )
+
+
+def describe_path_mtu(neighbour: Neighbour, mtu: int, path_mtu: int | None, *, is_lower: bool) -> str:
+    """The log line for a change of the path MTU. `path_mtu` is None if the kernel does not know it."""
+    if not is_lower:
+        return f"the path to {neighbour.label} carries our MTU {mtu}"
+    if path_mtu is not None:
+        advice = f"set WEAVE_MTU={path_mtu} on all hosts to avoid fragments"
+    else:
+        advice = "set WEAVE_MTU lower on all hosts, or large packets may be lost"
+    return f"the path MTU to {neighbour.label} is lower than our MTU {mtu}: {advice}"
