@@ -108,6 +108,7 @@ class AsyncRouterClient:
                 response = await self._request(call, limits)
         except aiohttp.ClientConnectorError as error:
             raise RouterUnreachable(ABSENT) from error
+        # engine/recovery.py also matches the next two messages in the errors that Docker stores.
         except TimeoutError as error:
             raise RouterUnreachable(f"the router did not answer {call.method} {call.path} in time") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:

@@ -1,74 +1,22 @@
-"""Registration of containers' DNS names, also across restarts of Docker, the router and the plugin."""
+"""Registration of containers' DNS names."""
 
 from __future__ import annotations
 
 import asyncio
-import tempfile
-from collections.abc import Awaitable, Callable
-from contextlib import closing
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
-from tests.fakes.router_api import OTHER_ORIGIN, FakeRouterApi, running_router
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.until import until
+from tests.unit.plugin.registrar_host import Host, with_host
 from weave_cli.attach.registrar.dns_names import DnsName
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.engine.events import ContainerEvent, NetworkEvent, read_event
 from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
 from weave_cli.net.addresses import format_address, parse_address, parse_any_cidr, parse_cidr
-from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import host_link
-from weave_cli.plugin.registrar import LocalSubnets, PluginRegistrar, list_scopes, make_endpoint_names
-from weave_cli.router_api.aio import AsyncRouterClient
-
-DRIVERS = ("weavemesh", "weave")
-
-
-class Host:
-    """A registrar with a fake engine and a fake router. Tests send Docker's events manually."""
-
-    def __init__(self, router: FakeRouterApi, client: AsyncRouterClient, journal: Journal) -> None:
-        self.journal = journal
-        self.router = router
-        self.engine = FakeEngine()
-        self.engine.add_network_row("net", "weavemesh")
-        self.engine.add_network_row("other", "bridge")
-        self.docker = FakeDocker(self.engine)
-        self.client = client
-        self.monitor = RouterMonitor(client, interval_s=0.01)
-        self.absent_links: set[str] = set()
-        self.registrar = PluginRegistrar(self.docker, client, self.monitor, journal, DRIVERS)
-
-    def container(self, name: str, *, address: str = "10.32.0.1", network: str = "net") -> FakeContainer:
-        return self.engine.add(name, hostname=f"{name}.weave.local", addresses={network: address})
-
-    def network_event(self, action: str, container: FakeContainer, *, driver: str = "weavemesh") -> None:
-        self.registrar.on_event(
-            NetworkEvent(action=action, network_id="net", driver=driver, container_id=container.id)
-        )
-
-    def container_event(self, action: str, container: FakeContainer) -> None:
-        self.registrar.on_event(ContainerEvent(action=action, container_id=container.id))
-
-    def start(self, container: FakeContainer) -> None:
-        """Send the events in Docker's order: connect, then start."""
-        self.network_event("connect", container)
-        self.container_event("start", container)
-
-    def end(self, container: FakeContainer) -> None:
-        """Send the events in Docker's order: die, then disconnect."""
-        container.is_running = False
-        self.container_event("die", container)
-        self.network_event("disconnect", container)
-
-    async def wait_for_first_sync(self) -> None:
-        await until(lambda: "list containers" in self.engine.queries)
-
-    async def wait_for_names(self, container: FakeContainer, *names: str) -> None:
-        await until(lambda: self.router.fqdns(container.id) == sorted(names))
+from weave_cli.plugin.registrar import LocalSubnets, list_scopes, make_endpoint_names
 
 
 def wanted_names(container: RunningContainer) -> set[DnsName]:
@@ -78,31 +26,6 @@ def wanted_names(container: RunningContainer) -> set[DnsName]:
         for endpoint in container.endpoints
         for name in make_endpoint_names(container, endpoint, networks, "weave.local.")
     }
-
-
-def with_host(scenario: Callable[[Host], Awaitable[None]]) -> None:
-    async def run(journal: Journal) -> None:
-        async with running_router() as router, AsyncRouterClient(router.address) as client:
-            host = Host(router, client, journal)
-            patch.setattr(
-                "weave_cli.plugin.registrar.is_link_present", lambda name: name not in host.absent_links
-            )
-            patch.setattr("weave_cli.attach.registrar.registrar._RETRY_S", 0.01)
-            tasks = [asyncio.create_task(host.monitor.run()), asyncio.create_task(host.registrar.run())]
-            try:
-                async with asyncio.timeout(20):
-                    await until(lambda: host.monitor.contact)
-                    await scenario(host)
-            finally:
-                for task in tasks:
-                    task.cancel()
-
-    with (
-        tempfile.TemporaryDirectory() as directory,
-        closing(Journal(f"{directory}/plugin.db")) as journal,
-        pytest.MonkeyPatch.context() as patch,
-    ):
-        asyncio.run(run(journal))
 
 
 @pytest.mark.parametrize(
@@ -295,26 +218,6 @@ def test_connecting_a_running_container_registers_its_name() -> None:
     with_host(scenario)
 
 
-def test_stale_names_are_removed_at_startup() -> None:
-    """A name from `weave dns-add` stays."""
-
-    async def scenario(host: Host) -> None:
-        await host.wait_for_first_sync()
-        container = host.container("a")
-        host.start(container)
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-        host.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
-        container.addresses.clear()  # without an event
-        later = PluginRegistrar(host.docker, host.client, host.monitor, host.journal, DRIVERS)
-        task = asyncio.create_task(later.run())
-        later.resync()
-        await host.wait_for_names(container, "given.weave.local.=10.32.0.1")
-        await until(lambda: host.journal.list_names() == [])
-        task.cancel()
-
-    with_host(scenario)
-
-
 def test_a_network_that_docker_failed_to_connect_gives_no_name() -> None:
     """Docker lists the network and the address nevertheless."""
 
@@ -357,110 +260,6 @@ def test_rename_changes_only_the_container_name() -> None:
     with_host(scenario)
 
 
-def test_router_restart_registers_all_names_again() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        host.start(container)
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-        host.router.restart_forgetting_names()
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-        await host.router.stop()
-        await until(lambda: host.monitor.contact is None)
-        host.router.names.clear()
-        await host.router.start()
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-
-    with_host(scenario)
-
-
-def test_container_stopped_during_router_outage_loses_its_names() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        host.start(container)
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-        await host.router.stop()
-        container.is_running = False
-        host.container_event("die", container)
-        await until(lambda: host.monitor.contact is None)
-        await host.router.start()
-        await host.wait_for_names(container)
-
-    with_host(scenario)
-
-
-def test_restarted_router_is_notified_of_containers_that_stopped_meanwhile() -> None:
-    """It has lost the name, but still serves names from before its restart for a while."""
-
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        host.start(container)
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-        await host.router.stop()
-        host.end(container)
-        await until(lambda: host.monitor.contact is None)
-        host.router.names.clear()
-        host.router.requests.clear()
-        await host.router.start()
-        await until(lambda: f"DELETE /name/{container.id}" in host.router.requests)
-
-    with_host(scenario)
-
-
-def test_new_subscription_triggers_resync() -> None:
-    async def scenario(host: Host) -> None:
-        dead, unseen = host.container("dead"), host.container("unseen", address="10.32.0.2")
-        host.router.add_name(dead.id, "10.32.0.1", "dead.weave.local.")
-        dead.is_running = False
-        host.registrar.resync()
-        await host.wait_for_names(unseen, "unseen.weave.local.=10.32.0.2")
-        await host.wait_for_names(dead)
-
-    with_host(scenario)
-
-
-def test_container_connected_before_subscription_is_registered_at_start() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        container.is_running = False
-        host.registrar.on_subscribed()
-        await until(lambda: host.engine.queries.count("list containers") == 2)
-        container.is_running = True
-        host.container_event("start", container)
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-
-    with_host(scenario)
-
-
-def test_foreign_names_are_kept() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        remote = "f" * 64
-        host.router.add_name(container.id, "10.32.0.1", "by-hand.weave.local.")
-        host.router.add_name(remote, "10.32.0.9", "far.weave.local.", origin=OTHER_ORIGIN)
-        host.router.add_name("weave:extern", "10.1.1.1", "printer.weave.local.")
-        host.router.add_name("weave:expose", "10.32.0.8", "host.weave.local.")
-        host.registrar.resync()
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1", "by-hand.weave.local.=10.32.0.1")
-        assert host.router.fqdns(remote) == ["far.weave.local.=10.32.0.9"]
-        assert host.router.fqdns("weave:extern") == ["printer.weave.local.=10.1.1.1"]
-        assert host.router.fqdns("weave:expose") == ["host.weave.local.=10.32.0.8"]
-
-    with_host(scenario)
-
-
-def test_failed_docker_requests_are_retried() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.container("a")
-        host.docker.is_away = True
-        host.start(container)
-        await asyncio.sleep(0.05)
-        assert host.router.names == set()
-        host.docker.is_away = False
-        await host.wait_for_names(container, "a.weave.local.=10.32.0.1")
-
-    with_host(scenario)
-
-
 def test_does_nothing_without_weavedns() -> None:
     async def scenario(host: Host) -> None:
         await host.wait_for_first_sync()  # that comparison began with weaveDNS
@@ -471,21 +270,6 @@ def test_does_nothing_without_weavedns() -> None:
         await asyncio.sleep(0.05)
         assert host.router.names == set()
         assert not any(request.startswith("PUT") for request in host.router.requests)
-
-    with_host(scenario)
-
-
-def test_attached_container_keeps_names_after_router_restart() -> None:
-    async def scenario(host: Host) -> None:
-        container = host.engine.add("a", hostname="a", domainname="weave.local", pid=7)
-        host.engine.add("bare", hostname="bare.weave.local")
-        host.router.owned[container.id] = [parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.9/12")]
-        names = ("a.weave.local.=10.2.1.1", "a.weave.local.=10.32.0.9")
-        host.registrar.resync()
-        await host.wait_for_names(container, *names)
-        host.router.restart_forgetting_names()
-        await host.wait_for_names(container, *names)
-        assert len(host.router.names) == 2
 
     with_host(scenario)
 
@@ -505,22 +289,5 @@ def test_names_from_commands_follow_stop_and_start() -> None:
         host.container_event("die", container)
         host.container_event("destroy", container)
         await host.wait_for_names(container)
-
-    with_host(scenario)
-
-
-def test_connection_that_is_rolled_back_after_a_restart_of_the_plugin_loses_its_name(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("weave_cli.plugin.registrar._ROLLBACK_S", 0.5)
-
-    async def scenario(host: Host) -> None:
-        box = host.container("box")
-        host.registrar.on_subscribed()
-        await host.wait_for_names(box, "box.weave.local.=10.32.0.1")
-        await asyncio.sleep(0.2)  # lets other comparisons finish
-        # Docker sends no disconnect event, and still lists the address.
-        host.absent_links.add(host_link(f"net-{box.name}"))
-        await host.wait_for_names(box)
 
     with_host(scenario)

@@ -311,7 +311,7 @@ class IpamDriver:
             return f"{summary}: allocator status: all peers with free addresses are busy or unreachable"
         return (
             f"cannot get address {format_address(request.address)}: the host that owns it"
-            " does not answer; see 'weave status'"
+            " does not respond; see 'weave status'"
         )
 
     def _save(self, cidr: Cidr) -> None:

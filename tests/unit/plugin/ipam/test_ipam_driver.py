@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.fakes.until import until
 from tests.unit.plugin.drivers import POOL, Host, with_host
 from weave_cli.base.errors import RouterError, UsageError
-from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
-from weave_cli.plugin.protocol import guest_link
-from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.router_api.aio import ABSENT
 from weave_cli.router_api.responses import AllocatorState
 
 
@@ -124,123 +122,12 @@ def test_hosts_share_the_gateway_of_a_network_that_each_of_them_creates(tmp_path
     with_host(tmp_path, scenario)
 
 
-@pytest.mark.parametrize("address", ["10.32.0.0", "10.47.255.255"])
-def test_first_and_last_address_of_a_subnet_are_refused(tmp_path: Path, address: str) -> None:
-    async def scenario(host: Host) -> None:
-        with pytest.raises(UsageError, match=r"first or last address of subnet 10.32.0.0/12"):
-            await host.request(Address=address)
-        assert host.router.owned == {}
-
-    with_host(tmp_path, scenario)
-
-
 def test_address_of_another_host_is_refused_with_the_routers_message(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.foreign[parse_address("10.32.0.9")] = "host2"
         with pytest.raises(RouterError, match="belongs to host2"):
             await host.request(Address="10.32.0.9")
         assert host.journal.list_held() == []
-
-    with_host(tmp_path, scenario)
-
-
-def test_address_of_a_running_container_is_refused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        await host.connect("n1", "e1", "s1")
-        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
-            await host.request(Address="10.32.0.1")
-        assert await host.request(Address="10.32.0.11") == "10.32.0.11/12"
-        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-
-    with_host(tmp_path, scenario)
-
-
-def test_address_without_interface_can_be_reused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request(Address="10.32.0.1")
-        await host.connect("n1", "e1", "s1")
-        host.links.created.clear()  # the namespace was destroyed without a call to the plugin
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-
-    with_host(tmp_path, scenario)
-
-
-def test_address_of_a_container_that_stopped_without_the_plugin_can_be_reused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request(Address="10.32.0.1")
-        await host.connect("n1", "e1", "s1")
-        host.links.devices.add(guest_link("e1"))  # Docker moved it back, but could not reach the plugin
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-
-    with_host(tmp_path, scenario)
-
-
-def test_address_of_a_container_that_is_starting_is_refused(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request(Address="10.32.0.1")
-        interface = {"Address": "10.32.0.1/12", "AddressIPv6": "", "MacAddress": ""}
-        await host.call("NetworkDriver.CreateEndpoint", NetworkID="n1", EndpointID="e1", Interface=interface)
-        host.links.devices.add(guest_link("e1"))
-        host.docker_endpoints.add("e1")
-        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
-            await host.request(Address="10.32.0.1")
-
-    with_host(tmp_path, scenario)
-
-
-@pytest.mark.parametrize("wanted", ["10.32.0.1", ""])
-def test_address_belongs_to_its_container_from_the_request_on(tmp_path: Path, wanted: str) -> None:
-    async def scenario(host: Host) -> None:
-        assert await host.request(Address=wanted) == "10.32.0.1/12"
-        second = asyncio.create_task(host.request(Address="10.32.0.1"))
-        await asyncio.sleep(0.05)
-        assert not second.done()
-        await host.connect("n1", "e1", "s1")
-        with pytest.raises(UsageError, match=r"10\.32\.0\.1 is in use by another container"):
-            await second
-
-    with_host(tmp_path, scenario)
-
-
-def test_address_belongs_to_its_container_until_docker_releases_it(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request(Address="10.32.0.1")
-        await host.connect("n1", "e1", "s1")
-        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
-        second = asyncio.create_task(host.request(Address="10.32.0.1"))
-        await asyncio.sleep(0.05)
-        await host.release("10.32.0.1")
-        assert await second == "10.32.0.1/12"
-        assert list(host.router.owned) == ["10.32.0.1"]
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
-
-    with_host(tmp_path, scenario)
-
-
-def test_abandoned_request_does_not_block_its_container(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request(Address="10.32.0.1")
-        # Docker seems to have been killed, and to start the container again.
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        await host.connect("n1", "e2", "s2")
-        with pytest.raises(UsageError, match="in use by another container"):
-            await host.connect("n1", "e1", "s1")  # in fact the first start was only slow
-        await host.release("10.32.0.1")  # by Docker, for the one that failed
-        assert list(host.router.owned) == ["10.32.0.1"]
-        assert host.journal.list_endpoints(is_gone=False) == ["e2"]
-
-    with_host(tmp_path, scenario)
-
-
-def test_address_that_the_router_has_lost_is_not_given_to_a_second_container(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        assert await host.request() == "10.32.0.1/12"
-        await host.connect("n1", "e1", "s1")
-        host.router.owned.clear()
-        assert await host.request() == "10.32.0.2/12"
-        assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
 
     with_host(tmp_path, scenario)
 
@@ -320,26 +207,6 @@ def test_kept_addresses_are_released_when_no_others_are_free(
     with_host(tmp_path, scenario, limit_s=10)
 
 
-def test_address_is_requested_again_if_it_was_being_released(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def scenario(host: Host) -> None:
-        allocate = AsyncRouterClient.allocate
-
-        async def respond_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
-            cidr = await allocate(client, *arguments)
-            host.releases.release_in_background(cidr.address)
-            await host.releases.wait_until_released(cidr.address)
-            return cidr
-
-        monkeypatch.setattr(AsyncRouterClient, "allocate", respond_late)
-        assert await host.request() == "10.32.0.1/12"
-        assert list(host.router.owned) == ["10.32.0.1"]
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
-
-    with_host(tmp_path, scenario)
-
-
 def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         host.router.ring.clear()
@@ -351,133 +218,11 @@ def test_allocation_timeout_reports_allocator_status(tmp_path: Path) -> None:
     with_host(tmp_path, scenario)
 
 
-async def time_out(host: Host, **body: Any) -> None:
-    with pytest.raises(RouterError, match="does not answer" if body else "within"):
-        await host.request(**body)
-
-
-@pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
-def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
-    async def scenario(host: Host) -> None:
-        retrying = asyncio.create_task(host.releases.run())
-        host.router.ring.clear()
-        await time_out(host, **body)
-        host.router.ring.set()
-        # The address may be released before the test sees it, so check for the release request.
-        await until(lambda: any(request.startswith("DELETE ") for request in host.router.requests))
-        await until(lambda: not host.router.owned and host.journal.find_releasing() is None)
-        assert host.journal.list_held() == []
-        retrying.cancel()
-
-    with_host(tmp_path, scenario)
-
-
-@pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
-def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: dict[str, Any]) -> None:
-    async def scenario(host: Host) -> None:
-        host.router.ring.clear()
-        await time_out(host, **body)
-        await time_out(host, **body)
-        again = asyncio.create_task(host.request(**body))
-        await asyncio.sleep(0)
-        host.router.ring.set()
-        assert await again == "10.32.0.1/12"
-        assert list(host.router.owned) == ["10.32.0.1"]
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
-
-    with_host(tmp_path, scenario)
-
-
-def test_late_claim_does_not_release_a_reassigned_address(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        host.router.ring.clear()
-        await time_out(host, Address="10.32.0.1")
-        host.journal.save_address(parse_address("10.32.0.1"), 12)
-        host.router.ring.set()
-        await until(lambda: "10.32.0.1" in host.router.owned)
-        await until(lambda: not host.addresses._pending._pending)
-        assert host.journal.find_releasing() is None
-
-    with_host(tmp_path, scenario)
-
-
 def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
     async def scenario(host: Host) -> None:
         await host.router.stop()
         with pytest.raises(RouterError) as caught:
             await host.request()
         assert caught.value.message == ABSENT
-
-    with_host(tmp_path, scenario)
-
-
-@pytest.mark.parametrize("address", ["10.32.0.77", "", "nonsense", "10.32.0.0"])
-def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> None:
-    async def scenario(host: Host) -> None:
-        assert await host.release(address) == {}
-        assert await host.release(address, "foreign pool") == {}
-
-    with_host(tmp_path, scenario)
-
-
-def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request()
-        retrying = asyncio.create_task(host.releases.run())
-        await host.router.stop()
-        assert await host.release("10.32.0.1") == {}
-        assert host.journal.find_releasing() == parse_address("10.32.0.1")
-        await host.router.start()
-        host.releases.wake()
-        await until(lambda: host.journal.find_releasing() is None)
-        assert host.router.owned == {}
-        retrying.cancel()
-
-    with_host(tmp_path, scenario)
-
-
-def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request()
-        free = AsyncRouterClient.release
-        requests: list[asyncio.Task[str]] = []
-
-        async def release(client: AsyncRouterClient, address: int) -> bool:
-            was_held = await free(client, address)
-            requests.append(asyncio.create_task(host.request()))
-            await until(lambda: host.router.owned)
-            return was_held
-
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(AsyncRouterClient, "release", release)
-            await host.release("10.32.0.1")
-            assert await requests[0] == "10.32.0.1/12"
-        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
-
-    with_host(tmp_path, scenario)
-
-
-def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        await host.request()
-        await host.router.stop()
-        await host.release("10.32.0.1")
-        await host.router.start()
-        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
-        retrying = asyncio.create_task(host.releases.run())
-        host.releases.wake()
-        await host.request()  # lets pending retries run
-        assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
-        retrying.cancel()
-
-    with_host(tmp_path, scenario)
-
-
-def test_claim_queued_after_a_pending_one_names_the_cause(tmp_path: Path) -> None:
-    async def scenario(host: Host) -> None:
-        host.router.ring.clear()
-        for _ in range(2):
-            with pytest.raises(RouterError, match=r"10\.32\.0\.9: the host that owns it does not answer"):
-                await host.request(Address="10.32.0.9")
 
     with_host(tmp_path, scenario)

@@ -1,0 +1,157 @@
+"""Allocations and releases that outlive Docker's requests, through the IPAM driver."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes.until import until
+from tests.unit.plugin.drivers import Host, with_host
+from weave_cli.base.errors import RouterError
+from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.router_api.aio import AsyncRouterClient
+
+
+def test_address_is_requested_again_if_it_was_being_released(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(host: Host) -> None:
+        allocate = AsyncRouterClient.allocate
+
+        async def respond_late(client: AsyncRouterClient, *arguments: Any) -> Cidr:
+            cidr = await allocate(client, *arguments)
+            host.releases.release_in_background(cidr.address)
+            await host.releases.wait_until_released(cidr.address)
+            return cidr
+
+        monkeypatch.setattr(AsyncRouterClient, "allocate", respond_late)
+        assert await host.request() == "10.32.0.1/12"
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+async def time_out(host: Host, **body: Any) -> None:
+    with pytest.raises(RouterError, match="does not respond" if body else "within"):
+        await host.request(**body)
+
+
+@pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
+def test_late_allocation_is_released(tmp_path: Path, body: dict[str, Any]) -> None:
+    async def scenario(host: Host) -> None:
+        retrying = asyncio.create_task(host.releases.run())
+        host.router.ring.clear()
+        await time_out(host, **body)
+        host.router.ring.set()
+        # The address may be released before the test sees it, so check for the release request.
+        await until(lambda: any(request.startswith("DELETE ") for request in host.router.requests))
+        await until(lambda: not host.router.owned and host.journal.find_releasing() is None)
+        assert host.journal.list_held() == []
+        retrying.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("body", [{}, {"Address": "10.32.0.1"}])
+def test_repeated_request_takes_over_pending_allocation(tmp_path: Path, body: dict[str, Any]) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        await time_out(host, **body)
+        await time_out(host, **body)
+        again = asyncio.create_task(host.request(**body))
+        await asyncio.sleep(0)
+        host.router.ring.set()
+        assert await again == "10.32.0.1/12"
+        assert list(host.router.owned) == ["10.32.0.1"]
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+def test_late_claim_does_not_release_a_reassigned_address(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        await time_out(host, Address="10.32.0.1")
+        host.journal.save_address(parse_address("10.32.0.1"), 12)
+        host.router.ring.set()
+        await until(lambda: "10.32.0.1" in host.router.owned)
+        await until(lambda: not host.addresses._pending._pending)
+        assert host.journal.find_releasing() is None
+
+    with_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("address", ["10.32.0.77", "", "nonsense", "10.32.0.0"])
+def test_releasing_an_unknown_address_succeeds(tmp_path: Path, address: str) -> None:
+    async def scenario(host: Host) -> None:
+        assert await host.release(address) == {}
+        assert await host.release(address, "foreign pool") == {}
+
+    with_host(tmp_path, scenario)
+
+
+def test_release_is_retried_when_the_router_returns(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request()
+        retrying = asyncio.create_task(host.releases.run())
+        await host.router.stop()
+        assert await host.release("10.32.0.1") == {}
+        assert host.journal.find_releasing() == parse_address("10.32.0.1")
+        await host.router.start()
+        host.releases.wake()
+        await until(lambda: host.journal.find_releasing() is None)
+        assert host.router.owned == {}
+        retrying.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+def test_late_release_response_keeps_the_next_holders_record(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request()
+        free = AsyncRouterClient.release
+        requests: list[asyncio.Task[str]] = []
+
+        async def release(client: AsyncRouterClient, address: int) -> bool:
+            was_held = await free(client, address)
+            requests.append(asyncio.create_task(host.request()))
+            await until(lambda: host.router.owned)
+            return was_held
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(AsyncRouterClient, "release", release)
+            await host.release("10.32.0.1")
+            assert await requests[0] == "10.32.0.1/12"
+        assert [held.address for held in host.journal.list_held()] == [parse_address("10.32.0.1")]
+
+    with_host(tmp_path, scenario)
+
+
+def test_retried_release_skips_a_reassigned_address(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        await host.request()
+        await host.router.stop()
+        await host.release("10.32.0.1")
+        await host.router.start()
+        assert await host.request(Address="10.32.0.1") == "10.32.0.1/12"
+        retrying = asyncio.create_task(host.releases.run())
+        host.releases.wake()
+        await host.request()  # lets pending retries run
+        assert sorted(host.router.owned) == ["10.32.0.1", "10.32.0.2"]
+        retrying.cancel()
+
+    with_host(tmp_path, scenario)
+
+
+def test_claim_queued_after_a_pending_one_names_the_cause(tmp_path: Path) -> None:
+    async def scenario(host: Host) -> None:
+        host.router.ring.clear()
+        for _ in range(2):
+            with pytest.raises(RouterError, match=r"10\.32\.0\.9: the host that owns it does not respond"):
+                await host.request(Address="10.32.0.9")
+
+    with_host(tmp_path, scenario)

@@ -1,0 +1,90 @@
+"""A harness that runs the plugin's registrar with a fake engine and a fake router."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+
+import pytest
+
+from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
+from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.until import until
+from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.engine.events import ContainerEvent, NetworkEvent
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.registrar import PluginRegistrar
+from weave_cli.router_api.aio import AsyncRouterClient
+
+DRIVERS = ("weavemesh", "weave")
+
+
+class Host:
+    """A registrar with a fake engine and a fake router. Tests send Docker's events manually."""
+
+    def __init__(self, router: FakeRouterApi, client: AsyncRouterClient, journal: Journal) -> None:
+        self.journal = journal
+        self.router = router
+        self.engine = FakeEngine()
+        self.engine.add_network_row("net", "weavemesh")
+        self.engine.add_network_row("other", "bridge")
+        self.docker = FakeDocker(self.engine)
+        self.client = client
+        self.monitor = RouterMonitor(client, interval_s=0.01)
+        self.absent_links: set[str] = set()
+        self.registrar = PluginRegistrar(self.docker, client, self.monitor, journal, DRIVERS)
+
+    def container(self, name: str, *, address: str = "10.32.0.1", network: str = "net") -> FakeContainer:
+        return self.engine.add(name, hostname=f"{name}.weave.local", addresses={network: address})
+
+    def network_event(self, action: str, container: FakeContainer, *, driver: str = "weavemesh") -> None:
+        self.registrar.on_event(
+            NetworkEvent(action=action, network_id="net", driver=driver, container_id=container.id)
+        )
+
+    def container_event(self, action: str, container: FakeContainer) -> None:
+        self.registrar.on_event(ContainerEvent(action=action, container_id=container.id))
+
+    def start(self, container: FakeContainer) -> None:
+        """Send the events in Docker's order: connect, then start."""
+        self.network_event("connect", container)
+        self.container_event("start", container)
+
+    def end(self, container: FakeContainer) -> None:
+        """Send the events in Docker's order: die, then disconnect."""
+        container.is_running = False
+        self.container_event("die", container)
+        self.network_event("disconnect", container)
+
+    async def wait_for_first_sync(self) -> None:
+        await until(lambda: "list containers" in self.engine.queries)
+
+    async def wait_for_names(self, container: FakeContainer, *names: str) -> None:
+        await until(lambda: self.router.fqdns(container.id) == sorted(names))
+
+
+def with_host(scenario: Callable[[Host], Awaitable[None]]) -> None:
+    async def run(journal: Journal) -> None:
+        async with running_router() as router, AsyncRouterClient(router.address) as client:
+            host = Host(router, client, journal)
+            patch.setattr(
+                "weave_cli.plugin.registrar.is_link_present", lambda name: name not in host.absent_links
+            )
+            patch.setattr("weave_cli.attach.registrar.registrar._RETRY_S", 0.01)
+            tasks = [asyncio.create_task(host.monitor.run()), asyncio.create_task(host.registrar.run())]
+            try:
+                async with asyncio.timeout(20):
+                    await until(lambda: host.monitor.contact)
+                    await scenario(host)
+            finally:
+                for task in tasks:
+                    task.cancel()
+
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        closing(Journal(f"{directory}/plugin.db")) as journal,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        asyncio.run(run(journal))
