@@ -1,4 +1,4 @@
-"""The program `weave`, also as `python -m weave_cli`."""
+"""Entry point of `weave` and `python -m weave_cli`."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import sys
 from typing import Final
 
 _INTERRUPTED: Final = 130
-#: Most commands end before they have made so many objects, and most of those are modules, which stay.
-_OBJECTS_BETWEEN_COLLECTIONS: Final = 200_000
+#: Most commands exit before allocating this many objects, and most of those belong to modules anyway.
+_GC_THRESHOLD: Final = 200_000
 
 
 def main() -> None:
-    """Run a command, or answer a shell that completes one, and exit with its status."""
-    gc.set_threshold(_OBJECTS_BETWEEN_COLLECTIONS)
+    """Run a command or a shell completion request, and exit with its status."""
+    gc.set_threshold(_GC_THRESHOLD)
     try:
         from weave_cli.base.settings import is_completing
         from weave_cli.cli.root import run
@@ -27,11 +27,11 @@ def main() -> None:
     try:
         sys.exit(run(sys.argv[1:]))
     finally:
-        # The command is done: an interrupt from here on would be reported as if it were not.
+        # The command has finished, so a later interrupt must not be reported as a failure.
         from weave_cli.base.interrupts import ignore_signals
 
         ignore_signals()
-        gc.freeze()  # or Python would search all modules for garbage at exit
+        gc.freeze()  # skips the garbage collection of all modules at exit
 
 
 if __name__ == "__main__":

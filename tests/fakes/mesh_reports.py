@@ -1,4 +1,4 @@
-"""Reports of a router that has met a mesh of any size and shape."""
+"""Router reports for meshes of any size and shape, in the format of weave 0.2.0 (texts, no error codes)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Pair = tuple[int, int]
 
 
 def name_of(number: int) -> str:
-    """The name of host 1, 2, ..."""
+    """Return the peer name of host 1, 2, ..."""
     return f"7a:42:00:00:00:{number:02x}"
 
 
@@ -35,50 +35,50 @@ def mesh_report(
     gone: Iterable[str] = (),
     nicknames: Mapping[int, str] | None = None,
 ) -> Report:
-    """What host 1 of `count` says; pairs have the smaller number first. Of one-sided ones the second lags."""
-    called = {number: f"host{number}" for number in range(1, count + 1)} | dict(nicknames or {})
+    """Return the report of host 1. Pairs have the smaller number first; in one-sided ones the second lags."""
+    labels = {number: f"host{number}" for number in range(1, count + 1)} | dict(nicknames or {})
 
-    def are_linked(one: int, other: int) -> bool:
-        pair = (min(one, other), max(one, other))
-        return abs(one - other) == 1 if is_line else one != other and pair not in missing
+    def are_linked(host: int, other: int) -> bool:
+        pair = (min(host, other), max(host, other))
+        return abs(host - other) == 1 if is_line else host != other and pair not in missing
 
-    def is_established(one: int, other: int) -> bool:
-        pair = (min(one, other), max(one, other))
-        return pair not in pending and not (pair in one_sided and one > other)
+    def is_established(host: int, other: int) -> bool:
+        pair = (min(host, other), max(host, other))
+        return pair not in pending and not (pair in one_sided and host > other)
 
     peers: list[Peer] = [
         {
-            "Name": name_of(one),
-            "NickName": called[one],
-            "UID": one,
-            "ShortID": one,
+            "Name": name_of(host),
+            "NickName": labels[host],
+            "UID": host,
+            "ShortID": host,
             "Version": 1,
             "Connections": [
                 {
                     "Name": name_of(other),
-                    "NickName": called[other],
+                    "NickName": labels[other],
                     "Address": f"10.0.0.{other}:6783",
-                    "Outbound": one < other,
-                    "Established": is_established(one, other),
+                    "Outbound": host < other,
+                    "Established": is_established(host, other),
                 }
-                for other in called
-                if are_linked(one, other)
+                for other in labels
+                if are_linked(host, other)
             ],
         }
-        for one in called
+        for host in labels
     ]
     connections = [
         _connection(
             other,
-            called[other],
+            labels[other],
             is_pending=(1, other) in pending,
             is_sleeve=other in by_sleeve,
-            sealing="" if not is_encrypted else "unencrypted " if other in in_clear else "encrypted   ",
+            encryption="" if not is_encrypted else "unencrypted " if other in in_clear else "encrypted   ",
         )
-        for other in called
+        for other in labels
         if are_linked(1, other)
     ]
-    connections += (_dead(address) for address in dead_targets)
+    connections += (_failed_target(address) for address in dead_targets)
     entries: list[RingEntry] = [
         {
             "Token": "10.32.0.0",
@@ -101,7 +101,7 @@ def mesh_report(
             "Encryption": is_encrypted,
             "PeerDiscovery": True,
             "Name": name_of(1),
-            "NickName": called[1],
+            "NickName": labels[1],
             "Port": 6783,
             "Peers": peers,
             "UnicastRoutes": [
@@ -109,7 +109,7 @@ def mesh_report(
                     "Dest": name_of(other),
                     "Via": "00:00:00:00:00:00" if other == 1 else name_of(2 if is_line else other),
                 }
-                for other in called
+                for other in labels
             ],
             "BroadcastRoutes": [],
             "Connections": connections,
@@ -134,27 +134,57 @@ def mesh_report(
     }
 
 
+def absent_host_report(
+    *, seconds: int = 600, refusal: str = "", address: str = "10.0.0.7", info: str | None = None
+) -> Report:
+    """host7 owns 1000 addresses and is absent; `info` is the error of our last attempt to connect to it."""
+    report = mesh_report(2, gone=["host7"], dead_targets=[] if info is None else ["10.0.0.7:6783"])
+    if info is not None:
+        report["Router"]["Connections"][-1]["Info"] = info
+    report["Router"]["UnreachablePeers"] = [
+        {
+            "Name": "7a:42:00:00:ff:ff",
+            "NickName": "",
+            "Address": address,
+            "Seconds": seconds,
+            "Refusal": refusal,
+        }
+    ]
+    return report
+
+
+def troubled_report(count: int) -> Report:
+    """host3 is slow, and host7 has just stopped responding."""
+    report = mesh_report(count, by_sleeve={3})
+    for connection in report["Router"]["Connections"]:
+        connection["Seconds"] = 7200
+    report["Router"]["SilentPeers"] = [
+        {"Name": name_of(7), "NickName": "host7", "Address": "10.0.0.7", "Seconds": 40}
+    ]
+    return report
+
+
 def _connection(
-    number: int, nickname: str, *, is_pending: bool, is_sleeve: bool, sealing: str
+    number: int, nickname: str, *, is_pending: bool, is_sleeve: bool, encryption: str
 ) -> LocalConnection:
-    who = f"{name_of(number)}({nickname})"
+    peer = f"{name_of(number)}({nickname})"
     overlay = "none" if is_pending else "sleeve" if is_sleeve else "vxlan"
     attributes: dict[str, str | int | bool] = {"name": overlay, "mtu": 1438 if is_sleeve else 1450}
     attributes[ROUND_TRIP] = 100 * number
     if is_sleeve:
         attributes["vxlan"] = f"no heartbeats through UDP port 6784 from {nickname} for 5 s"
-    if sealing.startswith("encrypted"):
+    if encryption.startswith("encrypted"):
         attributes["encrypted"] = True
     return {
         "Address": f"10.0.0.{number}:6783",
         "Outbound": True,
         "State": "pending" if is_pending else "established",
-        "Info": f"{sealing}{overlay:<6} {who}",
+        "Info": f"{encryption}{overlay:<6} {peer}",
         "Attrs": None if is_pending else attributes,
     }
 
 
-def _dead(address: str) -> LocalConnection:
+def _failed_target(address: str) -> LocalConnection:
     return {
         "Address": address,
         "Outbound": True,

@@ -1,4 +1,4 @@
-"""A reporter that remembers."""
+"""A Reporter that records what it receives."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from weave_cli.base.error_codes import NoticeCode
 
 @dataclass
 class FakeReporter:
-    """Plays the operations' Reporter; what it was told stays in `steps`, `notices` and `codes`."""
+    """Records progress texts in `steps`, and notices in `notices` and `codes`."""
 
     steps: list[str] = field(default_factory=list)
     notices: list[str] = field(default_factory=list)

@@ -28,7 +28,7 @@ def find_port_problems(host: Host, peers: list[str]) -> list[str]:
     context = Circumstances(settings=read_settings({}), report=report)
     findings = call_in(host.namespace, lambda: list(check_firewall(read_firewall(context))))
     return [
-        finding.seen
+        finding.message
         for finding in findings
         if finding.code in ("firewall.ports", "firewall.policy") and finding.verdict is not Verdict.OK
     ]
@@ -50,6 +50,6 @@ def test_our_own_guard_is_not_reported(host: Host, peers: list[str]) -> None:
 
 def test_ports_that_peers_need_are_still_probed(host: Host) -> None:
     host.run("iptables -w -P INPUT DROP")
-    blocked = "chain INPUT of iptables keeps other hosts from 6783/tcp, 6783/udp, 6785/udp"
-    assert find_port_problems(host, ["10.8.0.1"]) == [blocked]
-    assert find_port_problems(host, ["10.8.0.1", "10.9.0.1"]) == [f"{blocked}, 6784/udp"]
+    blocked = "chain INPUT of iptables blocks 6783/tcp, 6783/udp, 6785/udp{} from other hosts"
+    assert find_port_problems(host, ["10.8.0.1"]) == [blocked.format("")]
+    assert find_port_problems(host, ["10.8.0.1", "10.9.0.1"]) == [blocked.format(", 6784/udp")]

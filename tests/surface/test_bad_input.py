@@ -1,6 +1,6 @@
-"""Each bad input of the specification: what is said first, on which stream, with which exit status and code.
+"""Bad input: the first line of the error, its stream, the exit status and the JSON error code.
 
-Those that need containers or a kernel are in tests/lab/test_bad_input.py.
+Cases that need containers or a kernel are in tests/lab/test_bad_input.py.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from tests.fakes.router_http import FakeRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.registry import COMMANDS, HIDDEN
 from weave_cli.cli.root import weave
-from weave_cli.engine import fast_lookup
+from weave_cli.engine import lookup
 
-Written = pytest.CaptureFixture[str]
+Captured = pytest.CaptureFixture[str]
 
 _ABSENT = "weave container is not present. Have you launched it?"
 _STOPPED = "weave container is not running."
 _RESTARTING = "weave container is restarting."
 
-#: Of each command that asks the router: words, and the exit status while its container is stopped.
-_ASKING = {
+#: Command lines that need the router -> the exit status while its container is stopped.
+_ROUTER_COMMANDS = {
     "status": 1,
     "status peers": 1,
     "report": 1,
@@ -43,9 +43,9 @@ _ASKING = {
     "dns-add box": 2,
 }
 
-#: Words that are refused before anything is asked or done; how stderr begins, `…` for any text; the code.
-_WORDS = {
-    # numbers of words
+#: Invalid command lines -> the start of stderr (`…` matches any text), and the error code.
+_INVALID = {
+    # wrong number of arguments
     "connect": ("connect needs at least one peer", "usage"),
     "forget": ("Missing argument 'PEER...'", "usage"),
     "rmpeer": ("Missing argument 'PEER...'", "usage"),
@@ -111,7 +111,7 @@ _WORDS = {
     "launch --ipalloc-init=consensus=x": ("Unable to parse --ipalloc-init: bad consensus", "usage"),
     "launch --ipalloc-init=bogus": ("Unable to parse --ipalloc-init: unknown mode: bogus", "usage"),
     "launch --ipalloc-init=observer --init-peer-count=3": ("--ipalloc-init and --init-peer-count", "usage"),
-    # addresses that look like some, and are none
+    # malformed addresses
     "attach 999.0.0.1/24 box": ("invalid CIDR address: 999.0.0.1/24", "bad-address"),
     "attach 10.2.1.1/99 box": ("invalid CIDR address: 10.2.1.1/99", "bad-address"),
     "attach net:10.2.1.5/24 box": ("invalid subnet - bits after", "bad-address"),
@@ -141,7 +141,7 @@ _WORDS = {
         "invalid address: 10.2.1.1/24,10.2.1.2/24\n\u202610.2.1.1/24",
         "usage",
     ),
-    # options that do not go together
+    # conflicting options
     "status --dot": ("--svg and --dot are for 'weave status topology'", "usage"),
     "status peers --svg x": ("--svg and --dot are for 'weave status topology'", "usage"),
     "status topology --watch --dot": ("--watch shows text only", "usage"),
@@ -151,7 +151,7 @@ _WORDS = {
     "status weather": ("unknown status page: weather", "unknown-page"),
     "lunch": ("unknown command: lunch\nDid you mean 'weave launch'?\nRun 'weave --help'", "unknown-command"),
     "help lunch": ("unknown command: lunch", "unknown-command"),
-    "setup-cni": ("There is no CNI plugin in this weave.", "retired"),
+    "setup-cni": ("This version of weave has no CNI plugin.", "retired"),
     "": ("Usage: weave", "usage"),
 }
 
@@ -164,8 +164,8 @@ _VARIABLES = [
 
 
 @pytest.fixture(autouse=True)
-def nowhere(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """No router, no Docker, no settings of whoever runs the tests."""
+def isolated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """No router, no Docker, and none of the developer's settings."""
     for name in ("DOCKER_CONTEXT", "DOCKER_CLIENT_ARGS", "ORIG_DOCKER_HOST", "WEAVE_DEBUG"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -176,18 +176,18 @@ def nowhere(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 @pytest.fixture
 def router_container(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """Docker as far as it tells of the router's container: empty for none."""
-    facts: dict[str, Any] = {}
+    """Docker's description of the router's container; empty if there is none."""
+    details: dict[str, Any] = {}
 
     def call(_: object, __: str, path: str, *___: object) -> tuple[int, Any]:
-        return (200, facts) if facts and path == "/containers/weave/json" else (404, {"message": "none"})
+        return (200, details) if details and path == "/containers/weave/json" else (404, {"message": "none"})
 
-    monkeypatch.setattr(fast_lookup, "call", call)
-    return facts
+    monkeypatch.setattr(lookup, "call", call)
+    return details
 
 
-def _set_state(facts: dict[str, Any], status: str) -> None:
-    facts |= {
+def _set_state(details: dict[str, Any], status: str) -> None:
+    details |= {
         "Id": "f00d",
         "Name": "/weave",
         "State": {"Status": status, "Pid": 0, "Running": False, "Restarting": status == "restarting"},
@@ -197,22 +197,22 @@ def _set_state(facts: dict[str, Any], status: str) -> None:
     }
 
 
-@pytest.mark.parametrize("words", _WORDS)
-def test_invalid_arguments_are_refused(words: str, capsys: Written) -> None:
-    begins, code = _WORDS[words]
-    assert root.run(words.split()) == 1
+@pytest.mark.parametrize("line", _INVALID)
+def test_invalid_arguments_are_refused(line: str, capsys: Captured) -> None:
+    prefix, code = _INVALID[line]
+    assert root.run(line.split()) == 1
     output = capsys.readouterr()
     assert output.out == ""
-    assert re.match(".*".join(map(re.escape, begins.split("…"))), output.err)
+    assert re.match(".*".join(map(re.escape, prefix.split("…"))), output.err)
     assert len(output.err.splitlines()) > 1 or code == "bad-address", "there is a hint"
     assert code != "unknown-command" or "Usage" not in output.err
-    assert "defect" not in output.err and "Traceback" not in output.err
-    assert root.run(["-o", "json", *words.split()]) == 1
-    _has_code(capsys, code)
+    assert "bug in weave" not in output.err and "Traceback" not in output.err
+    assert root.run(["-o", "json", *line.split()]) == 1
+    _assert_code(capsys, code)
 
 
 @pytest.mark.parametrize(
-    ("words", "code"),
+    ("line", "code"),
     [
         ("lunch -o json", "unknown-command"),
         ("ps --nonsense -o json", "usage"),
@@ -221,9 +221,9 @@ def test_invalid_arguments_are_refused(words: str, capsys: Written) -> None:
         ("status --watch -o json", "usage"),
     ],
 )
-def test_error_is_json_wherever_the_option_stands(words: str, code: str, capsys: Written) -> None:
-    assert root.run(words.split()) == 1
-    _has_code(capsys, code)
+def test_error_is_json_regardless_of_option_position(line: str, code: str, capsys: Captured) -> None:
+    assert root.run(line.split()) == 1
+    _assert_code(capsys, code)
 
 
 @pytest.mark.parametrize(
@@ -234,48 +234,48 @@ def test_error_is_json_wherever_the_option_stands(words: str, code: str, capsys:
         ("restarting", _RESTARTING, "router-restarting"),
     ],
 )
-@pytest.mark.parametrize("words", _ASKING)
+@pytest.mark.parametrize("line", _ROUTER_COMMANDS)
 def test_missing_router_is_reported_like_the_original_script(
-    router_container: dict[str, Any], capsys: Written, words: str, state: str | None, message: str, code: str
+    router_container: dict[str, Any], capsys: Captured, line: str, state: str | None, message: str, code: str
 ) -> None:
     if state is not None:
         _set_state(router_container, state)
-    status = _ASKING[words] if state == "exited" else 1
-    assert root.run(words.split()) == status
+    status = _ROUTER_COMMANDS[line] if state == "exited" else 1
+    assert root.run(line.split()) == status
     output = capsys.readouterr()
     assert output.out.strip() == ""
-    first, then = output.err.splitlines()
-    assert (first, then.startswith(("Start it with", "See 'docker logs"))) == (message, True)
-    assert root.run(["-o", "json", *words.split()]) == status
-    _has_code(capsys, code)
+    first, hint = output.err.splitlines()
+    assert (first, hint.startswith(("Start it with", "See 'docker logs"))) == (message, True)
+    assert root.run(["-o", "json", *line.split()]) == status
+    _assert_code(capsys, code)
 
 
-@pytest.mark.parametrize("words", _ASKING)
-def test_missing_router_is_reported_without_docker(words: str, capsys: Written) -> None:
-    assert root.run(words.split()) == 1
+@pytest.mark.parametrize("line", _ROUTER_COMMANDS)
+def test_missing_router_is_reported_without_docker(line: str, capsys: Captured) -> None:
+    assert root.run(line.split()) == 1
     output = capsys.readouterr()
     assert output.out.strip() == ""
-    assert output.err.startswith("the router does not answer at 127.0.0.1:9: ")
-    assert root.run(["-o", "json", *words.split()]) == 1
-    _has_code(capsys, "router-unreachable")
+    assert output.err.startswith("cannot connect to the router at 127.0.0.1:9: ")
+    assert root.run(["-o", "json", *line.split()]) == 1
+    _assert_code(capsys, "router-unreachable")
 
 
 @pytest.mark.parametrize(("name", "value"), _VARIABLES)
-@pytest.mark.parametrize("words", ["status", "ps", "launch", "dns-args", "attach box", "stop", "reset"])
+@pytest.mark.parametrize("line", ["status", "ps", "launch", "dns-args", "attach box", "stop", "reset"])
 def test_invalid_variables_are_named(
-    monkeypatch: pytest.MonkeyPatch, capsys: Written, words: str, name: str, value: str
+    monkeypatch: pytest.MonkeyPatch, capsys: Captured, line: str, name: str, value: str
 ) -> None:
     monkeypatch.setenv(name, value)
-    assert root.run(words.split()) == 1
+    assert root.run(line.split()) == 1
     output = capsys.readouterr()
     assert output.out == ""
-    first, then = output.err.splitlines()
-    assert first == f"invalid value in {name}: {value!r}" and then.startswith("It takes ")
-    assert root.run(["-o", "json", *words.split()]) == 1
-    _has_code(capsys, "bad-setting")
+    first, hint = output.err.splitlines()
+    assert first == f"invalid value in {name}: {value!r}" and hint.startswith("It takes ")
+    assert root.run(["-o", "json", *line.split()]) == 1
+    _assert_code(capsys, "bad-setting")
 
 
-_REFUSALS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
+_ROUTER_ERRORS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
     "rmpeer host2": (
         "DELETE /peer/host2",
         (400, "host2 is in the mesh"),
@@ -289,30 +289,30 @@ _REFUSALS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
 }
 
 
-@pytest.mark.parametrize("words", _REFUSALS)
-def test_router_errors_go_to_stderr(api: FakeRouterApi, capsys: Written, words: str) -> None:
-    question, answer, says, code = _REFUSALS[words]
-    api.answers[question] = answer
-    assert root.run(words.split()) == 1
+@pytest.mark.parametrize("line", _ROUTER_ERRORS)
+def test_router_errors_go_to_stderr(api: FakeRouterApi, capsys: Captured, line: str) -> None:
+    request, response, prefix, code = _ROUTER_ERRORS[line]
+    api.answers[request] = response
+    assert root.run(line.split()) == 1
     output = capsys.readouterr()
-    assert output.out == "" and output.err.startswith(says)
-    assert root.run(["-o", "json", *words.split()]) == 1
-    _has_code(capsys, code)
+    assert output.out == "" and output.err.startswith(prefix)
+    assert root.run(["-o", "json", *line.split()]) == 1
+    _assert_code(capsys, code)
 
 
 @pytest.mark.parametrize("name", [*COMMANDS, *HIDDEN])
-def test_unknown_options_are_refused(name: str, capsys: Written) -> None:
+def test_unknown_options_are_refused(name: str, capsys: Captured) -> None:
     command = weave.get_command(click.Context(weave), name)
     assert command is not None
     if command.context_settings.get("ignore_unknown_options") or command.ignore_unknown_options:
-        return  # docker refuses its own; removed commands take everything
+        return  # docker checks its own options, and removed commands accept anything
     assert root.run([name, "--no-such-option"]) == 1
     output = capsys.readouterr()
     assert output.out == "" and output.err.startswith("No such option")
     assert f"Try 'weave {name} --help'." in output.err
 
 
-def _has_code(written: Written, code: str) -> None:
-    output = written.readouterr()
+def _assert_code(capsys: Captured, code: str) -> None:
+    output = capsys.readouterr()
     assert output.err == ""
     assert read_document(output.out)["error"]["code"] == code

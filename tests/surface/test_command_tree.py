@@ -1,4 +1,4 @@
-"""The commands as a user meets them: all there, all with help, quick to start, completions current."""
+"""The command tree: completeness, help texts, startup time, and generated references and completions."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _EXPECTED = """
     install-service setup version completion help
 """.split()
 
-#: Each costs more to import than `weave --help` may take in all.
+#: Each takes longer to import than `weave --help` may take in total.
 _HEAVY = (
     "docker",
     "nacl",
@@ -46,8 +46,8 @@ _HEAVY = (
 
 def _commands() -> list[click.Command]:
     context = click.Context(weave)
-    found = [weave.get_command(context, name) for name in COMMANDS]
-    return [command for command in found if command is not None]
+    commands = [weave.get_command(context, name) for name in COMMANDS]
+    return [command for command in commands if command is not None]
 
 
 def test_all_commands_exist_in_order() -> None:
@@ -75,9 +75,9 @@ def test_summaries_match_the_help_texts(command: click.Command) -> None:
 
 
 def test_summaries_fit_into_80_columns() -> None:
-    shown = weave.get_help(click.Context(weave, terminal_width=80)).splitlines()
+    text = weave.get_help(click.Context(weave, terminal_width=80)).splitlines()
     for name, entry in COMMANDS.items():
-        assert f"  {name:15}  {entry.summary}" in shown
+        assert f"  {name:15}  {entry.summary}" in text
 
 
 @pytest.mark.parametrize("command", _commands(), ids=lambda command: str(command.name))
@@ -96,18 +96,18 @@ def test_every_command_has_an_example() -> None:
 )
 def test_examples_can_be_parsed(name: str, line: str) -> None:
     typed = [shlex.split(part) for part in re.findall(r"(?:^|[(&] ?)weave ([^&|)]+)", line)]
-    assert name in [words[0] for words in typed]
-    for word, *rest in typed:
-        command = weave.get_command(click.Context(weave), word)
+    assert name in [arguments[0] for arguments in typed]
+    for first, *rest in typed:
+        command = weave.get_command(click.Context(weave), first)
         assert command is not None
-        command.make_context(word, rest)
+        command.make_context(first, rest)
 
 
 @pytest.mark.parametrize("command", _commands(), ids=lambda command: str(command.name))
 def test_help_ends_with_the_examples(command: click.Command) -> None:
     assert command.name is not None
-    shown = command.get_help(click.Context(command, info_name=command.name))
-    assert shown.rstrip().endswith(f"\n  {EXAMPLES[command.name][-1][0]}")
+    text = command.get_help(click.Context(command, info_name=command.name))
+    assert text.rstrip().endswith(f"\n  {EXAMPLES[command.name][-1][0]}")
 
 
 def test_reference_is_current() -> None:
@@ -145,15 +145,15 @@ def test_fast_commands_import_no_slow_modules(arguments: list[str]) -> None:
         f"run({arguments!r})\n"
         f"print([name for name in {_HEAVY!r} if name in sys.modules])\n"
     )
-    # Port 9 of loopback: nobody listens there, so dns-args goes the way of a router that is down.
+    # Nothing listens on port 9, so the commands take the code path for a router that is down.
     environment = {**os.environ, "WEAVE_HTTP_ADDR": "127.0.0.1:9", "DOCKER_BRIDGE": "lo"}
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, env=environment, check=True
     )
-    assert done.stdout.endswith("[]\n")
+    assert process.stdout.endswith("[]\n")
 
 
-def test_help_of_commands_imports_neither_libraries_nor_code_for_linux() -> None:
+def test_help_imports_neither_slow_libraries_nor_linux_code() -> None:
     code = (
         "import sys\n"
         "from weave_cli.cli.root import run\n"

@@ -1,4 +1,4 @@
-"""What a shell offers behind our commands: in a real bash, and as the program answers others."""
+"""Shell completion, in a real bash and through the protocol for other shells."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _DOCKER = {
 }
 
 
-def _named(hostname: str, tombstone: int = 0) -> DnsEntry:
+def _dns_entry(hostname: str, tombstone: int = 0) -> DnsEntry:
     return {
         "Hostname": hostname,
         "Origin": "7a:42:00:00:00:01",
@@ -73,14 +73,18 @@ def _report() -> Report:
         "Upstream": [],
         "Address": "",
         "TTL": 1,
-        "Entries": [_named("db.weave.local."), _named("a.b.weave.local."), _named("old.weave.local.", 1)],
+        "Entries": [
+            _dns_entry("db.weave.local."),
+            _dns_entry("a.b.weave.local."),
+            _dns_entry("old.weave.local.", 1),
+        ],
     }
     return report
 
 
 @pytest.fixture
 def environment() -> Iterator[dict[str, str]]:
-    """In which an engine and a router answer."""
+    """An environment with a fake Docker engine and a fake router."""
     with serving(_DOCKER) as docker, serving({"GET /report": (200, json.dumps(_report()))}) as router:
         yield _environment(docker.address, router.address)
 
@@ -99,21 +103,21 @@ def _environment(docker: str, router: str) -> dict[str, str]:
     }
 
 
-def _offered(line: str, environment: dict[str, str]) -> list[str]:
-    """What bash would be told; fails when there is a word on stderr."""
-    asked = {"COMP_LINE": line, "COMP_POINT": str(len(line)), "COMP_WORDBREAKS": _BREAKS}
-    done = subprocess.run(
+def _complete(line: str, environment: dict[str, str]) -> list[str]:
+    """Return the completions for bash; fails on any output on stderr."""
+    request = {"COMP_LINE": line, "COMP_POINT": str(len(line)), "COMP_WORDBREAKS": _BREAKS}
+    process = subprocess.run(
         [sys.executable, "-m", "weave_cli"],
-        env={**environment, **asked, "_WEAVE_COMPLETE": "bash_complete"},
+        env={**environment, **request, "_WEAVE_COMPLETE": "bash_complete"},
         capture_output=True,
         text=True,
         timeout=30,
         check=True,
     )
-    assert done.stderr == ""
+    assert process.stderr == ""
     return [
         value
-        for kind, _, value in (row.partition(",") for row in done.stdout.splitlines())
+        for kind, _, value in (row.partition(",") for row in process.stdout.splitlines())
         if kind == "plain"
     ]
 
@@ -156,44 +160,48 @@ def _offered(line: str, environment: dict[str, str]) -> list[str]:
     ],
 )
 def test_completions(line: str, offered: list[str], environment: dict[str, str]) -> None:
-    assert _offered(line, environment) == offered
+    assert _complete(line, environment) == offered
 
 
 def test_every_command_can_be_completed(environment: dict[str, str]) -> None:
     for name in COMMANDS:
-        assert "--help" in _offered(f"weave {name} --he", environment)
+        assert "--help" in _complete(f"weave {name} --he", environment)
 
 
 @pytest.mark.parametrize("line", ["weave attach ", "weave forget ", "weave dns-lookup ", "weave run --net "])
 def test_completion_is_empty_without_docker_and_router(line: str) -> None:
-    assert _offered(line, _environment("127.0.0.1:9", "127.0.0.1:9")) == []
+    assert _complete(line, _environment("127.0.0.1:9", "127.0.0.1:9")) == []
 
 
 @pytest.mark.parametrize(
     ("variable", "value"), [("WEAVE_PORT", "x"), ("WEAVE_HTTP_ADDR", "x"), ("DOCKER_HOST", "npipe://x")]
 )
 def test_completion_ignores_invalid_variables(variable: str, value: str, environment: dict[str, str]) -> None:
-    assert _offered("weave attach ", {**environment, variable: value}) in ([], ["web-1", "db"])
+    assert _complete("weave attach ", {**environment, variable: value}) in ([], ["web-1", "db"])
 
 
 @pytest.mark.parametrize("line", ["weave attach ", "weave forget "])
 def test_completion_does_not_wait_for_silent_servers(line: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
-        # Docker would be given a minute; this is given half of one.
-        assert _offered(line, _environment(address, address)) == []
+        # The Docker client would wait a minute, but the subprocess is killed after 30 s.
+        assert _complete(line, _environment(address, address)) == []
 
 
 def test_option_is_included_for_zsh_and_fish(environment: dict[str, str]) -> None:
-    asked = {"COMP_WORDS": "weave launch --log-level=w", "COMP_CWORD": "2", "_WEAVE_COMPLETE": "zsh_complete"}
-    done = subprocess.run(
+    request = {
+        "COMP_WORDS": "weave launch --log-level=w",
+        "COMP_CWORD": "2",
+        "_WEAVE_COMPLETE": "zsh_complete",
+    }
+    process = subprocess.run(
         [sys.executable, "-m", "weave_cli"],
-        env={**environment, **asked},
+        env={**environment, **request},
         capture_output=True,
         text=True,
         check=True,
     )
-    assert done.stdout.splitlines() == ["plain", "--log-level=warning", "_"]
+    assert process.stdout.splitlines() == ["plain", "--log-level=warning", "_"]
 
 
 @contextmanager
@@ -209,7 +217,7 @@ def _bash(environment: dict[str, str]) -> Iterator[Terminal]:
 
 def test_bash_completes_on_tab(environment: dict[str, str]) -> None:
     with _bash(environment) as bash:
-        for typed, seen in [
+        for typed, expected in [
             ("weave att\t", "weave attach "),
             ("we\t", "web-1 "),
             ("\x15weave forget gate\t", "gateway:7000 "),
@@ -217,7 +225,7 @@ def test_bash_completes_on_tab(environment: dict[str, str]) -> None:
             ("\x15weave start \t", "wiki "),
         ]:
             bash.press(typed)
-            bash.wait_for(seen)
+            bash.wait_for(expected)
         bash.press("\x15weave ps \t")
         bash.wait_for("db +web-1 +weave:expose|weave:expose +web-1 +db")
 

@@ -1,7 +1,7 @@
-"""Everything that the weave script took is listed once in docs/compat-reference.md, with its effect.
+"""Every option of the original script is listed once in docs/compat-reference.md, with its effect.
 
-old-words.txt has what the script took. Each of its lines is tried, and must stand in the section of the page
-that says what happens.
+old-words.txt has the command lines that the script accepted. Each is run, and must be listed in the section
+that describes what happens.
 """
 
 from __future__ import annotations
@@ -27,100 +27,112 @@ _SAME, _RENAMED, _INEFFECTIVE, _REFUSED = "Same effect", "Other name", "No effec
 #: Lists options that are accepted silently, like those in the first section.
 _DIFFERENT: Final = "Different effect"
 
-Written = pytest.CaptureFixture[str]
+Captured = pytest.CaptureFixture[str]
 
 
-class Listed(NamedTuple):
-    """A word on the page; command: only for those with the same effect."""
+class PageEntry(NamedTuple):
+    """An option listed on the page; `command` is set only for those with the same effect."""
 
     section: str
     command: str
-    word: str
+    option: str
 
 
-class Typed(NamedTuple):
-    """A command line for the script."""
+class CommandLine(NamedTuple):
+    """A command line of the original script."""
 
     command: str
-    words: tuple[str, ...]
+    arguments: tuple[str, ...]
 
     @property
-    def word(self) -> str:
-        """The option that it is about; empty if it is about the command itself."""
-        return self.words[0].partition("=")[0] if self.words and self.words[0].startswith("-") else ""
+    def option(self) -> str:
+        """The option under test; empty if the command itself is."""
+        return (
+            self.arguments[0].partition("=")[0]
+            if self.arguments and self.arguments[0].startswith("-")
+            else ""
+        )
 
 
 def _read_table() -> Iterator[tuple[str, list[str]]]:
     for line in _TABLE.read_text().splitlines():
         if line and not line.startswith("#"):
-            _versions, commands, *words = line.split()
-            yield commands, [word for word in words if word != "-"]
+            _versions, commands, *arguments = line.split()
+            yield commands, [option for option in arguments if option != "-"]
 
 
-_TYPED: Final = [
-    Typed(command, tuple(words))
-    for commands, words in _read_table()
+_COMMAND_LINES: Final = [
+    CommandLine(command, tuple(arguments))
+    for commands, arguments in _read_table()
     if commands != "variable"
     for command in commands.split(",")
 ]
 
 
 def _list_rows(section: str) -> Iterator[list[str]]:
-    """The cells of the section's table, without its head."""
+    """Yield the rows of a section's table, without the header."""
     text = re.search(rf"^## {section}$(.*?)^#", _PAGE.read_text(), re.DOTALL | re.MULTILINE)
     assert text is not None, section
     for line in [line for line in text[1].splitlines() if line.startswith("|")][2:]:
         yield line.strip("| ").split(" | ")
 
 
-def _list_page() -> Iterator[Listed]:
+def _list_page() -> Iterator[PageEntry]:
     different = ([commands, options] for commands, options, _ in _list_rows(_DIFFERENT))
     for commands, *options in (*_list_rows(_SAME), *different):
         for command in re.findall("`(.+?)`", commands):
-            yield from (Listed(_SAME, command, word) for word in re.findall("`(.+?)`", "".join(options)))
-            yield Listed(_SAME, command, "")
+            yield from (
+                PageEntry(_SAME, command, option) for option in re.findall("`(.+?)`", "".join(options))
+            )
+            yield PageEntry(_SAME, command, "")
     for section in (_RENAMED, _INEFFECTIVE, _REFUSED):
-        for words, *_ in _list_rows(section):
-            yield from (Listed(section, "", word) for word in re.findall("`(.+?)`", words))
+        for arguments, *_ in _list_rows(section):
+            yield from (PageEntry(section, "", option) for option in re.findall("`(.+?)`", arguments))
 
 
 _ON_PAGE: Final = list(_list_page())
 
 
-def _try(typed: Typed, written: Written) -> str:
-    """The section that describes what happens."""
+def _classify(typed: CommandLine, capsys: Captured) -> str:
+    """Run a command line, and return the section that describes what happens."""
     command = weave.get_command(click.Context(weave), typed.command)
     assert isinstance(command, WeaveCommand)
     is_refused = False
-    if command.hidden and command.needs is Needs.NOTHING:  # it only says something
-        is_refused = root.run([typed.command, *typed.words]) != 0
+    if command.hidden and command.needs is Needs.NOTHING:  # it only prints a message
+        is_refused = root.run([typed.command, *typed.arguments]) != 0
     else:
         try:
-            command.make_context(typed.command, list(typed.words))
+            command.make_context(typed.command, list(typed.arguments))
         except (click.ClickException, WeaveError):
             return _REFUSED
-    said = written.readouterr().err
-    if "deprecated" in said:
+    stderr = capsys.readouterr().err
+    if "deprecated" in stderr:
         return _RENAMED
-    return _REFUSED if is_refused else _INEFFECTIVE if said else _SAME
+    return _REFUSED if is_refused else _INEFFECTIVE if stderr else _SAME
 
 
-@pytest.mark.parametrize("typed", _TYPED, ids=lambda typed: " ".join((typed.command, *typed.words)))
-def test_old_command_lines_do_what_the_page_says(typed: Typed, capsys: Written) -> None:
-    section = _try(typed, capsys)
+@pytest.mark.parametrize(
+    "typed", _COMMAND_LINES, ids=lambda typed: " ".join((typed.command, *typed.arguments))
+)
+def test_old_command_lines_do_what_the_page_says(typed: CommandLine, capsys: Captured) -> None:
+    section = _classify(typed, capsys)
     if section == _SAME:
-        assert Listed(section, typed.command, typed.word) in _ON_PAGE
+        assert PageEntry(section, typed.command, typed.option) in _ON_PAGE
         return
-    is_command = Listed(section, "", typed.command) in _ON_PAGE
-    assert is_command or Listed(section, "", typed.word or typed.words[0]) in _ON_PAGE
+    is_command = PageEntry(section, "", typed.command) in _ON_PAGE
+    assert is_command or PageEntry(section, "", typed.option or typed.arguments[0]) in _ON_PAGE
 
 
-def test_page_lists_every_word_once_and_no_others() -> None:
-    options = Counter(one for one in _ON_PAGE if one.word)
-    assert [one for one, count in options.items() if count > 1] == []
-    same = {Listed(_SAME, one.command, one.word) for one in _TYPED}
-    others = {word for one in _TYPED for word in (one.command, one.word, *one.words)}
-    assert [one for one in options if one not in same and (one.command or one.word not in others)] == []
+def test_page_lists_every_option_once_and_no_others() -> None:
+    options = Counter(entry for entry in _ON_PAGE if entry.option)
+    assert [entry for entry, count in options.items() if count > 1] == []
+    same = {PageEntry(_SAME, entry.command, entry.option) for entry in _COMMAND_LINES}
+    others = {
+        option for entry in _COMMAND_LINES for option in (entry.command, entry.option, *entry.arguments)
+    }
+    assert [
+        entry for entry in options if entry not in same and (entry.command or entry.option not in others)
+    ] == []
 
 
 def test_page_lists_every_variable_once() -> None:

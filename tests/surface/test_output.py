@@ -1,4 +1,4 @@
-"""The promise to programs: every kind has a schema, the page tells of it, and nothing goes that was told."""
+"""The JSON output contract: every kind has a documented schema, and nothing promised is removed."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ _ROOT = Path(__file__).parents[2]
 _PACKAGE = Path(weave_cli.__file__).parent
 _PROMISED = Path(__file__).with_name("promised-v1.txt")
 
-#: Chosen by a table rather than named where the answer is given.
-_CHOSEN = {"Targets", "Connections", "Peers", "Names", "AddressShares", "Topology"}
+#: Kinds that come from a table instead of a literal in an `emit` call.
+_TABLE_KINDS = {"Targets", "Connections", "Peers", "Names", "AddressShares", "Topology"}
 
 
 def test_every_kind_has_a_schema_and_every_schema_a_kind() -> None:
-    assert _kinds_in_code() | _CHOSEN == list_kinds()
+    assert _kinds_in_code() | _TABLE_KINDS == list_kinds()
 
 
 @pytest.mark.parametrize("path", sorted(SCHEMAS.glob("*.json")), ids=lambda path: path.stem)
@@ -43,8 +43,8 @@ def test_page_is_current() -> None:
     assert (_ROOT / "docs" / "output.md").read_text() == render_output(), "run: make reference"
 
 
-def test_nothing_goes_that_was_promised() -> None:
-    """Lines are added to that file, and none is ever taken out while the output is weave/v1."""
+def test_promises_are_kept() -> None:
+    """Lines may be added to promised-v1.txt, but never removed while the output is weave/v1."""
     promised = _PROMISED.read_text().splitlines()
     kept = list(list_promises())
     assert [line for line in promised if line not in kept] == [], "programs rely on it"
@@ -52,36 +52,36 @@ def test_nothing_goes_that_was_promised() -> None:
 
 
 @pytest.mark.parametrize("name", [*COMMANDS, *HIDDEN])
-def test_every_command_can_answer_programs(name: str) -> None:
+def test_every_command_supports_json(name: str) -> None:
     command = weave.get_command(click.Context(weave), name)
     assert command is not None
     is_ours = not command.context_settings.get("ignore_unknown_options")
     spellings = [set(parameter.opts) for parameter in command.params]
-    assert ({"-o", "--output"} in spellings) == is_ours, "words for docker are not to be mistaken for ours"
+    assert ({"-o", "--output"} in spellings) == is_ours, "arguments for docker must not be parsed as ours"
     assert {"-o", "--output"} in [set(parameter.opts) for parameter in weave.params]
 
 
 @pytest.mark.parametrize("code", [*Code, *NoticeCode], ids=repr)
 def test_every_code_is_used(code: Code | NoticeCode) -> None:
     used = re.compile(rf"\b{type(code).__name__}\.{code.name}\b")
-    places = [
+    users = [
         path
         for path in _PACKAGE.rglob("*.py")
         if path.name != "error_codes.py" and used.search(path.read_text())
     ]
-    assert places
+    assert users
 
 
-def test_codes_and_statuses_are_told_apart() -> None:
+def test_codes_and_statuses_have_distinct_meanings() -> None:
     for codes in (Code, NoticeCode):
         assert len({code.meaning for code in codes}) == len(codes)
     assert len({status.meaning for status in ExitStatus}) == len(ExitStatus)
 
 
 def test_exit_statuses_have_names() -> None:
-    """No bare number ends a command."""
+    """No command exits with a bare number."""
     wrong = []
-    for module, node in _nodes("commands", "operations", "containers"):
+    for module, node in _nodes("cli", "deploy", "attach", "engine"):
         match node:
             case ast.Call(func=ast.Attribute(attr="exit"), args=[ast.Constant(value=int(number))]) if number:
                 wrong.append(f"{module}: exit({number})")
@@ -94,28 +94,31 @@ def test_exit_statuses_have_names() -> None:
 
 
 def _kinds_in_code() -> set[str]:
-    found = {"Done", "Error"}
+    kinds = {"Done", "Error"}
     for _, node in _nodes("cli"):
         match node:
-            case ast.Call(func=ast.Attribute(attr="answer"), args=[ast.Constant(value=str(kind)), *_]):
-                found.add(kind)
-    return found
+            case ast.Call(
+                func=ast.Attribute(attr="emit" | "answer"), args=[ast.Constant(value=str(kind)), *_]
+            ):
+                kinds.add(kind)
+    return kinds
 
 
-def _nodes(*rooms: str) -> list[tuple[str, ast.AST]]:
+def _nodes(*packages: str) -> list[tuple[str, ast.AST]]:
+    assert all((_PACKAGE / package).is_dir() for package in packages)
     return [
         (str(path.relative_to(_PACKAGE)), node)
-        for room in rooms
-        for path in sorted((_PACKAGE / room).rglob("*.py"))
+        for package in packages
+        for path in sorted((_PACKAGE / package).rglob("*.py"))
         for node in ast.walk(ast.parse(path.read_text()))
     ]
 
 
 def _objects(schema: Any) -> list[dict[str, Any]]:
-    """The parts of a schema that are objects with keys."""
+    """Return the parts of a schema that are objects with properties."""
     if isinstance(schema, list):
-        return [part for one in schema for part in _objects(one)]
+        return [part for child in schema for part in _objects(child)]
     if not isinstance(schema, dict):
         return []
-    inner = [part for one in schema.values() for part in _objects(one)]
+    inner = [part for child in schema.values() for part in _objects(child)]
     return [schema, *inner] if "properties" in schema and "type" in schema else inner

@@ -1,4 +1,4 @@
-"""Shell completion: generates the scripts in completions/, and answers them.
+"""Shell completion: generates the scripts in completions/ and handles their requests.
 
 `python -m weave_cli.cli.completion DIRECTORY` writes the scripts; a test keeps them up to date.
 """
@@ -24,10 +24,10 @@ from click.shell_completion import (
 from weave_cli.base.settings import COMPLETION_VARIABLE, read_bash_line
 from weave_cli.cli.root import weave
 
-#: Give up on a Docker or router that does not answer while the user waits for the Tab key.
+#: Timeout for Docker and the router while the user waits after pressing Tab.
 _TIMEOUT_S: Final = 1.5
 
-#: Characters at which bash splits words, as far as our arguments contain them.
+#: Characters that occur in our arguments and at which bash splits words.
 _WORD_BREAKS: Final = "=:"
 
 _BASH: Final = """\
@@ -57,20 +57,20 @@ complete -o nosort -F %(complete_func)s %(prog_name)s
 
 
 class _WholeOption(ShellComplete):
-    """For shells that replace the whole word, and so need --option=VALUE where click answers VALUE."""
+    """For shells that replace the whole word and so need --option=VALUE where click returns VALUE."""
 
     def get_completions(self, args: list[str], incomplete: str) -> list[CompletionItem]:
-        found = super().get_completions(args, incomplete)
+        items = super().get_completions(args, incomplete)
         option, equals, _ = incomplete.partition("=")
         if equals and option.startswith("-"):
-            for item in found:
+            for item in items:
                 if item.type == "plain":
                     item.value = f"{option}={item.value}"
-        return found
+        return items
 
 
 class WeaveBash(_WholeOption, BashComplete):
-    """Reads the whole line, and answers only the part of the word that bash replaces."""
+    """Reads the whole line, and returns only the part of the word that bash replaces."""
 
     source_template = _BASH
 
@@ -85,14 +85,14 @@ class WeaveBash(_WholeOption, BashComplete):
         return words[1:], incomplete
 
     def get_completions(self, args: list[str], incomplete: str) -> list[CompletionItem]:
-        found = super().get_completions(args, incomplete)
+        items = super().get_completions(args, incomplete)
         cut = max(
             (incomplete.rfind(character) for character in _WORD_BREAKS if character in self._breaks),
             default=-1,
         )
-        for item in found:
+        for item in items:
             item.value = item.value[cut + 1 :]
-        return found
+        return items
 
 
 class WeaveZsh(_WholeOption, ZshComplete):
@@ -115,11 +115,11 @@ def render(shell: str) -> str:
 
 
 def complete() -> NoReturn:
-    """Answer a shell, which asks through environment variables; answer nothing on errors and timeouts."""
+    """Handle a completion request from the environment; print nothing on errors and timeouts."""
     signal.signal(signal.SIGALRM, lambda *_: os._exit(0))
     signal.setitimer(signal.ITIMER_REAL, _TIMEOUT_S)
-    with open(os.devnull, "w") as nowhere:
-        sys.stderr = nowhere
+    with open(os.devnull, "w") as devnull:
+        sys.stderr = devnull
         for name, shell in SHELLS.items():
             add_completion_class(shell, name)
         try:

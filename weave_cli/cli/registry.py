@@ -1,4 +1,4 @@
-"""All commands: where their functions are, in which group `weave help` shows them, and what typos mean.
+"""The table of commands: their functions, their groups in `weave help`, and suggestions for typos.
 
 Each module is imported when its command runs, so that `weave dns-args` does not load the code of `weave
 launch`. The summaries repeat the first line of each command's help; a test compares them.
@@ -14,7 +14,7 @@ from weave_cli.base.errors import UsageError
 
 
 class Entry(NamedTuple):
-    """Where a command is, and its line in `weave help`."""
+    """The location of a command's function, and its summary in `weave help`."""
 
     module: str
     function: str
@@ -73,10 +73,8 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
     "Mesh": {
         "connect": Entry("commands.peers", "connect", "Add peers to connect to"),
         "forget": Entry("commands.peers", "forget", "Stop trying to connect to peers"),
-        "rmpeer": Entry(
-            "commands.peers", "rmpeer", "Take over the addresses of hosts that are gone for good"
-        ),
-        "rejoin": Entry("commands.rejoin", "rejoin", "Bring a copied or removed host back into the mesh"),
+        "rmpeer": Entry("commands.peers", "rmpeer", "Take over the addresses of permanently removed hosts"),
+        "rejoin": Entry("commands.peers", "rejoin", "Bring a copied or removed host back into the mesh"),
         "prime": Entry("commands.peers", "prime", "Wait until addresses can be allocated"),
     },
     "Service": {
@@ -95,7 +93,7 @@ COMMANDS: Final[Mapping[str, Entry]] = {
     name: entry for group in GROUPS.values() for name, entry in group.items()
 }
 
-#: Commands that `weave help` does not list: steps of other commands, and retired ones that say so.
+#: Commands that `weave help` does not list: steps of other commands, and removed commands.
 HIDDEN: Final[Mapping[str, Entry]] = {
     "setup-cni": Entry("commands.hidden", "setup_cni"),
     "create-bridge": Entry("commands.hidden", "create_bridge"),
@@ -128,22 +126,22 @@ ALIASES: Final[Mapping[str, str]] = {
 
 
 def suggest_command(name: str) -> str | None:
-    """The command line that was probably meant, such as `weave status`."""
+    """Return the command line that the user probably meant, such as `weave status`."""
     name = name.lower()
     if name in ("log", "logs"):
         return "docker logs weave"
-    meant = ALIASES.get(name)
-    if meant is None:
+    match = ALIASES.get(name)
+    if match is None:
         from difflib import get_close_matches  # only typos need it
 
         close = get_close_matches(name, list(COMMANDS), n=1, cutoff=0.7)
-        meant = close[0] if close else None
-    return None if meant is None else f"weave {meant}"
+        match = close[0] if close else None
+    return None if match is None else f"weave {match}"
 
 
 def unknown_command(name: str) -> UsageError:
-    """The error for a command that does not exist."""
-    meant = suggest_command(name)
-    suggestion = f"Did you mean '{meant}'?\n" if meant else ""
+    """Build the error for an unknown command."""
+    suggested = suggest_command(name)
+    suggestion = f"Did you mean '{suggested}'?\n" if suggested else ""
     hint = f"{suggestion}Run 'weave --help' for a list of commands."
     return UsageError(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)

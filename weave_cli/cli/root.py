@@ -1,4 +1,4 @@
-"""The command `weave`: runs a subcommand, and turns errors into messages and exit statuses."""
+"""The `weave` command group: runs a subcommand, and turns errors into messages and exit statuses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from weave_cli.base.interrupts import Interrupted
 from weave_cli.base.settings import wants_trace
 from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, help_option
 from weave_cli.cli.framework.output_options import asks_for_json, get_output, output_option
-from weave_cli.cli.output.console import DEFECT_HINT, describe_defect, tell, tell_defect
+from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug, tell
 from weave_cli.cli.output.result import Output
 from weave_cli.cli.registry import COMMANDS, GROUPS, HIDDEN, unknown_command
 
@@ -67,23 +67,23 @@ class CommandTree(click.Group):
         return super().resolve_command(ctx, [args[0].lower(), *args[1:]])
 
 
-def _refuse_missing(context: click.Context) -> NoReturn:
+def _fail_missing_command(context: click.Context) -> NoReturn:
     if get_output(context).is_json:
         raise UsageError("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
     tell(context.get_help())
     context.exit(ExitStatus.FAILURE)
 
 
-def _show_version(context: click.Context, _: click.Parameter, is_asked: bool) -> None:
-    if is_asked and not context.resilient_parsing:
+def _show_version(context: click.Context, _: click.Parameter, is_set: bool) -> None:
+    if is_set and not context.resilient_parsing:
         from weave_cli.cli.setup import show_versions
 
         show_versions(needs_docker=False)
         context.exit(ExitStatus.SUCCESS)
 
 
-def _set_local(context: click.Context, _: click.Parameter, is_asked: bool) -> None:
-    context.meta[LOCAL] = is_asked
+def _set_local(context: click.Context, _: click.Parameter, is_set: bool) -> None:
+    context.meta[LOCAL] = is_set
 
 
 @click.group(
@@ -117,7 +117,7 @@ def weave(context: click.Context) -> None:
     Run 'weave COMMAND --help' for details of a command.
     """
     if context.invoked_subcommand is None:
-        _refuse_missing(context)
+        _fail_missing_command(context)
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -130,18 +130,18 @@ def run(arguments: Sequence[str]) -> int:
         sys.stdout.flush()
         return status
     except BrokenPipeError:
-        # The reader is gone. The interpreter flushes stdout once more when it exits.
+        # The pipe was closed. Redirect stdout, which the interpreter flushes again at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return ExitStatus.FAILURE
     except OSError as error:
-        # The interpreter flushes stdout once more when it exits, which would fail again.
+        # Redirect stdout, or the interpreter's flush at exit would fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         tell(f"cannot write output: {error.strerror or error}")
         return ExitStatus.FAILURE
 
 
 def _open_closed_streams() -> None:
-    """With `>&-` in a shell, Python sets the stream to None: discard what is written."""
+    """Replace streams that the shell closed (`>&-`), which Python sets to None, with /dev/null."""
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))
@@ -164,22 +164,22 @@ def _run(arguments: Sequence[str], output: Output) -> int:
         return ExitStatus.INTERRUPTED
     except BrokenPipeError:
         raise
-    except Interrupted as end:
-        output.fail(WeaveError(f"interrupted: {end.outcome}", code=Code.INTERRUPTED))
-        return end.status
+    except Interrupted as interrupt:
+        output.fail(WeaveError(f"interrupted: {interrupt.outcome}", code=Code.INTERRUPTED))
+        return interrupt.status
     except UnicodeEncodeError as error:
-        word = ascii(error.object[error.start : error.end])
-        output.fail(UsageError(f"argument is not valid UTF-8: {word}"))
-    except Exception as defect:  # users see a traceback only with WEAVE_DEBUG
+        text = ascii(error.object[error.start : error.end])
+        output.fail(UsageError(f"argument is not valid UTF-8: {text}"))
+    except Exception as error:  # users see a traceback only with WEAVE_DEBUG
         if output.is_json:
-            output.fail(WeaveError(describe_defect(defect), hint=DEFECT_HINT, code=Code.DEFECT))
+            output.fail(WeaveError(describe_bug(error), hint=BUG_HINT, code=Code.DEFECT))
         if not output.is_json or wants_trace():
-            tell_defect(defect, wants_trace=wants_trace())
+            print_bug(error, wants_trace=wants_trace())
     return ExitStatus.FAILURE
 
 
-def _report_usage_error(problem: click.UsageError, output: Output) -> None:
-    usage = None if problem.ctx is None else problem.ctx.get_usage()
-    help_hint = None if problem.ctx is None else f"Try '{problem.ctx.command_path} --help'."
+def _report_usage_error(error: click.UsageError, output: Output) -> None:
+    usage = None if error.ctx is None else error.ctx.get_usage()
+    help_hint = None if error.ctx is None else f"Try '{error.ctx.command_path} --help'."
     hint = "\n".join(line for line in (usage, help_hint) if line)
-    output.fail(UsageError(problem.format_message(), hint=hint or None))
+    output.fail(UsageError(error.format_message(), hint=hint or None))

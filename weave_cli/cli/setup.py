@@ -1,4 +1,4 @@
-"""The commands setup, version, completion and help."""
+"""The setup, version, completion and help commands."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from weave_cli.cli.registry import unknown_command
 def setup() -> None:
     """Build the image for the router, plugin and proxy.
 
-    It is built from this installation; nothing is downloaded. 'weave launch' and 'weave stop' do this by
-    themselves if the image is missing or outdated.
+    The image is built from this installation; nothing is downloaded. 'weave launch' and 'weave stop' do this
+    automatically if the image is missing or outdated.
     """
     with any_docker_session() as (docker, _, progress):
         from weave_cli.cli.launch.supervisors import ensure_image
@@ -34,13 +34,13 @@ def setup() -> None:
 def version() -> None:
     """Show the versions of weave and its daemons.
 
-    Also reports daemons that run another build than this command, even if the version is the same.
+    Also reports daemons that run a different build than this command, even if the version is the same.
     """
     show_versions()
 
 
 def show_versions(*, needs_docker: bool = True) -> None:
-    """Print all versions; needs_docker: fail if Docker does not answer."""
+    """Print all versions. With needs_docker, fail if Docker is unreachable."""
     output = get_output()
     output.show(f"weave script {__version__}")
     versions: dict[str, str | None] = {
@@ -56,21 +56,20 @@ def show_versions(*, needs_docker: bool = True) -> None:
     except WeaveError:
         if needs_docker:
             raise
-    output.answer("Versions", {**versions, "outdated": outdated})
+    output.emit("Versions", {**versions, "outdated": outdated})
 
 
 def _read_versions(output: Output, versions: dict[str, str | None]) -> list[str]:
     """Print and store the daemons' versions, and return the keys of outdated ones.
 
-    Raises WeaveError if Docker does not answer.
-
-    The router's line is as in Weave Net 2, since programs read it. Others follow only if they differ.
+    The router's line has Weave Net 2's format, because programs parse it. Other daemons are printed only if
+    their version differs. Raises WeaveError if Docker is unreachable.
     """
     from weave_cli.deploy.builds import SWARM_PLUGIN, warn_of_outdated
     from weave_cli.deploy.status import list_versions
 
     settings, keys = read_settings(), {SWARM_PLUGIN: "swarmPlugin"}
-    with Progress(output.tell) as progress:
+    with Progress(output.notice) as progress:
         for component, number in list_versions(settings, progress):
             versions[keys.get(component, component)] = number
             if component == "router":
@@ -87,7 +86,7 @@ def completion(*, shell: str) -> None:
     from weave_cli.cli.completion import render
 
     script = render(shell)
-    get_output().answer("CompletionScript", {"text": script}, text=script)
+    get_output().emit("CompletionScript", {"text": script}, text=script)
 
 
 @command("help", needs=Needs.NOTHING)
@@ -99,14 +98,14 @@ def show_help(context: click.Context, *, name: str | None) -> None:
     """Show help for weave or a command."""
     root = context.find_root()
     if name is None:
-        _answer_help(root.get_help())
+        _emit_help(root.get_help())
         return
     assert isinstance(root.command, click.Group)
-    found = root.command.get_command(root, name)
-    if found is None:
+    subcommand = root.command.get_command(root, name)
+    if subcommand is None:
         raise unknown_command(name)
-    _answer_help(found.get_help(click.Context(found, info_name=name, parent=root)))
+    _emit_help(subcommand.get_help(click.Context(subcommand, info_name=name, parent=root)))
 
 
-def _answer_help(text: str) -> None:
-    get_output().answer("Help", {"text": text}, text=f"{text}\n")
+def _emit_help(text: str) -> None:
+    get_output().emit("Help", {"text": text}, text=f"{text}\n")

@@ -1,12 +1,12 @@
-"""Makes the router's report from the state of its parts.
+"""Builds the router's report from the state of its components.
 
-Texts that peers choose are escaped here: status pages, logs and shells are made from the report.
+Text that peers control is escaped here, because it ends up in status pages, logs and shells.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -25,22 +25,26 @@ from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.options import Options
 from weave_cli.router.peers import peer_contacts
 from weave_cli.router.wire.intro import HIGHEST_VERSION
-from weave_cli.router_api.report.other_hosts import RefusedHost, SilentPeer
+from weave_cli.router_api.report import legacy_texts
+from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.reports import (
     NO_VERSION_CHECK,
     ROUND_TRIP,
     Dns,
     Ipam,
     LocalConnection,
+    PeerLabel,
+    RefusedHost,
     Report,
     Router,
+    SilentPeer,
+    Storage,
 )
-from weave_cli.router_api.report.storage import Storage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportSources:
-    """Parts of the router that the report covers."""
+    """The router components that the report covers."""
 
     options: Options
     name: PeerName
@@ -62,7 +66,7 @@ class ReportSources:
     old_password_users: Sequence[PeerName] | None = None
     """None if this host accepts one password only."""
     storage: Storage | None = None
-    """What is wrong with the router's disk."""
+    """None unless the router's disk has a problem."""
 
 
 def make_report(sources: ReportSources) -> Report:
@@ -83,7 +87,7 @@ def make_report(sources: ReportSources) -> Report:
 
 def _router(sources: ReportSources) -> Router:
     node, options = sources.node, sources.options
-    # Each of them is in the lists of all others.
+    # Formatted once, because each peer appears in the connection lists of all others.
     names = {peer.name: format_peer_name(peer.name) for peer in node.peers()}
     nicknames = {peer.name: escape_line(peer.nickname) for peer in node.peers()}
     report: Router = {
@@ -123,7 +127,7 @@ def _router(sources: ReportSources) -> Router:
             {"Source": format_peer_name(name), "Via": [*map(format_peer_name, node.frame_broadcast(name))]}
             for name in sorted(peer.name for peer in node.peers())
         ],
-        "Connections": _connections(sources),
+        "Connections": [*_list_connections(sources), *_list_targets(sources)],
         "TerminationCount": sources.terminations,
         "Targets": list(sources.targets),
         "OverlayDiagnostics": sources.dataplane.connections.diagnostics(),
@@ -132,13 +136,13 @@ def _router(sources: ReportSources) -> Router:
         "CaptureStats": None,
         "UnreachablePeers": [
             {
-                "Name": format_peer_name(one.name),
-                "NickName": escape_line(one.nickname),
-                "Address": one.address,
-                "Seconds": one.seconds,
-                "Refusal": escape_line(one.refusal),
+                "Name": format_peer_name(peer.name),
+                "NickName": escape_line(peer.nickname),
+                "Address": peer.address,
+                "Seconds": peer.seconds,
+                "Refusal": escape_line(peer.refusal),
             }
-            for one in sources.unreachable
+            for peer in sources.unreachable
         ],
         "SilentPeers": list(sources.silent),
         "RefusedHosts": list(sources.refused),
@@ -147,96 +151,101 @@ def _router(sources: ReportSources) -> Router:
                 "Mac": mac.hex(":"),
                 "Name": format_peer_name(peer),
                 "NickName": escape_line(node.nickname_of(peer)),
-                "LastSeen": datetime.fromtimestamp(seen, UTC).isoformat().replace("+00:00", "Z"),
+                "LastSeen": datetime.fromtimestamp(last_seen, UTC).isoformat().replace("+00:00", "Z"),
             }
-            for mac, (peer, seen) in sorted(sources.dataplane.macs.seen().items())
+            for mac, (peer, last_seen) in sorted(sources.dataplane.macs.seen().items())
         ],
     }
     if sources.old_password_users is not None:
-        report["OldPasswordUsers"] = [
-            {"Name": format_peer_name(peer), "NickName": escape_line(node.nickname_of(peer))}
-            for peer in sources.old_password_users
-        ]
+        report["OldPasswordUsers"] = [_label_peer(node, name) for name in sources.old_password_users]
     if sources.name_conflicts:
         report["NameConflicts"] = [
             {
-                "Name": format_peer_name(one.name),
-                "NickName": escape_line(one.nickname),
-                "Original": one.original,
-                "Copy": one.copy,
+                "Name": format_peer_name(conflict.name),
+                "NickName": escape_line(conflict.nickname),
+                "Original": conflict.original,
+                "Copy": conflict.copy,
             }
-            for one in sources.name_conflicts
+            for conflict in sources.name_conflicts
         ]
     return report
 
 
-def _connections(sources: ReportSources) -> list[LocalConnection]:
-    """Live connections first, then targets without one."""
-    lines: list[LocalConnection] = []
-    for one in sources.node.connections():
-        # They tell of refusals in the peer's words.
+def _list_connections(sources: ReportSources) -> Iterator[LocalConnection]:
+    overlays, has_password = sources.dataplane.connections, sources.options.password_file is not None
+    for connection in sources.node.connections():
+        conn_id = connection.conn_id
+        # Attribute values can contain text from the peer.
         attributes = {
             key: escape_line(value) if isinstance(value, str) else value
-            for key, value in sources.dataplane.connections.attributes(one.conn_id).items()
+            for key, value in overlays.attributes(conn_id).items()
         }
-        overlay = attributes.get("name", "none") if one.established else "none"
-        sealing = ""
-        if sources.options.password_file is not None:
-            is_encrypted = sources.is_encrypted(one.conn_id)
-            sealing = f"{'encrypted' if is_encrypted else 'unencrypted':<11} "
-            if is_encrypted and attributes:
-                attributes = {**attributes, "encrypted": True}
-        round_trip_us = sources.round_trip_us(one.conn_id)
+        overlay = attributes.get("name", "none") if connection.established else "none"
+        is_encrypted = has_password and sources.is_encrypted(conn_id)
+        encryption = f"{'encrypted' if is_encrypted else 'unencrypted':<11} " if has_password else ""
+        if is_encrypted and attributes:
+            attributes["encrypted"] = True
+        round_trip_us = sources.round_trip_us(conn_id)
         if round_trip_us is not None and attributes:
-            attributes = {**attributes, ROUND_TRIP: round_trip_us}
-        who = f"{format_peer_name(one.remote)}({escape_line(sources.node.nickname_of(one.remote))})"
-        lines.append(
-            {
-                "Address": one.address,
-                "Outbound": one.outbound,
-                "State": "established" if one.established else "pending",
-                "Info": f"{sealing}{overlay:<6} {who}",
-                "Attrs": attributes or None,
-                "Seconds": sources.dataplane.connections.seconds_unchanged(one.conn_id),
-            }
-        )
+            attributes[ROUND_TRIP] = round_trip_us
+        peer = _label_peer(sources.node, connection.remote)
+        entry: LocalConnection = {
+            "Address": connection.address,
+            "Outbound": connection.outbound,
+            "State": "established" if connection.established else "pending",
+            "Info": f"{encryption}{overlay:<6} {peer['Name']}({peer['NickName']})",
+            "Attrs": attributes or None,
+            "Seconds": overlays.seconds_unchanged(conn_id),
+            "Peer": peer,
+            "Encrypted": is_encrypted,
+        }
+        if fallback := legacy_texts.parse_fallback(attributes):
+            entry["Fallback"] = fallback
+        yield entry
+
+
+def _list_targets(sources: ReportSources) -> Iterator[LocalConnection]:
+    """Yield the targets that have no connection."""
     for target in sources.node.targets():
-        lines.append(
-            {
-                "Address": target.address,
-                "Outbound": True,
-                "State": target.state,
-                "Info": escape_line(_target_info(target)),
-                "Attrs": None,
-                "Seconds": max(0, int(sources.now - target.since)),
-            }
-        )
+        entry: LocalConnection = {
+            "Address": target.address,
+            "Outbound": True,
+            "State": target.state,
+            "Info": escape_line(_target_info(target)),
+            "Attrs": None,
+            "Seconds": max(0, int(sources.now - target.since)),
+        }
         if target.next_try is not None:
-            lines[-1]["RetrySeconds"] = max(0, math.ceil(target.next_try - sources.now))
-    return lines
+            entry["RetrySeconds"] = max(0, math.ceil(target.next_try - sources.now))
+        failure = target.failure if target.state in ("failed", "retrying") else None
+        yield {**entry, "Error": escape_line(str(failure or "")), **format_failure(failure)}
+
+
+def _label_peer(node: MeshNode, name: PeerName) -> PeerLabel:
+    return {"Name": format_peer_name(name), "NickName": escape_line(node.nickname_of(name))}
 
 
 def _target_info(target: TargetStatus) -> str:
-    """The text for a target without a connection, as Go routers have it."""
+    """Describe a target in the Go router's format."""
     match target.state:
         case "failed":
-            return f"{target.last_error}, retry: {_moment(target.next_try)}"
+            return f"{target.failure}, retry: {_format_time(target.next_try)}"
         case "waiting":
-            return f"until: {_moment(target.next_try)}"
+            return f"until: {_format_time(target.next_try)}"
         case "retrying":
-            return target.last_error or ""
+            return str(target.failure or "")
     return ""
 
 
-def _moment(when: float | None) -> str:
-    """A time in Go's default format."""
+def _format_time(when: float | None) -> str:
+    """Format a time like Go's `time.Time.String`."""
     if when is None:
         return "never"
     return f"{datetime.fromtimestamp(when, UTC):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
 
 
 def report_addresses(allocator: Allocator) -> Ipam:
-    """The allocator's part of the report."""
+    """Build the allocator's section of the report."""
     view = allocator.view()
     report: Ipam = {
         "Paxos": {"Elector": view.is_voter, "KnownNodes": view.known_nodes, "Quorum": view.quorum}
@@ -260,13 +269,14 @@ def report_addresses(allocator: Allocator) -> Ipam:
         or None,
         "PendingClaims": [
             {
-                "Ident": one.ident,
-                "CIDR": {"Addr": format_address(one.cidr.address), "PrefixLen": one.cidr.prefix_len},
+                "Ident": claim.ident,
+                "CIDR": {"Addr": format_address(claim.cidr.address), "PrefixLen": claim.cidr.prefix_len},
             }
-            for one in view.pending_claims
+            for claim in view.pending_claims
         ]
         or None,
-        "PendingAllocates": [f"{one.ident} {one.subnet}" for one in view.pending_allocations] or None,
+        "PendingAllocates": [f"{request.ident} {request.subnet}" for request in view.pending_allocations]
+        or None,
     }
     if (refusal := allocator.why_not()) is not None:
         report["Refusal"] = escape_line(refusal)

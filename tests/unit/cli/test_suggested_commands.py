@@ -1,4 +1,4 @@
-"""Text from peers and users stays text in the commands that weave suggests."""
+"""Text from peers and users cannot inject shell code into the commands that weave suggests."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file
 from weave_cli.cli.doctor.checks.daemons import check_allocator
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
-from weave_cli.router_api.report.connection_advice import explain_error
+from weave_cli.router_api.report.advice import explain_failure
 from weave_cli.router_api.report.host_states import GONE_AFTER_S, list_hosts
 
 OWNER = "7a:42:00:00:ff:ff"
@@ -35,23 +36,24 @@ def test_rmpeer_gets_the_peer_name_unless_the_nickname_is_harmless(nickname: str
         {"Name": OWNER, "NickName": nickname, "Address": "", "Seconds": GONE_AFTER_S, "Refusal": ""}
     ]
     (finding,) = check_allocator(report["IPAM"])
-    for fix in (finding.mend, list_hosts(report)[0].fix):
+    for fix in (finding.fix, list_hosts(report)[0].fix):
         assert fix.endswith(f": weave rmpeer {argument}")
 
 
-def test_owners_with_one_nickname_are_told_apart() -> None:
+def test_owners_with_the_same_nickname_are_distinguished() -> None:
     ipam = mesh_report(2, gone=["twin", "twin"])["IPAM"]
     assert ipam["Entries"]
     ipam["Entries"][0]["Peer"] = "7a:42:00:00:ff:fe"
-    assert [finding.mend.split()[-1] for finding in check_allocator(ipam)] == ["7a:42:00:00:ff:fe", OWNER]
+    assert [finding.fix.split()[-1] for finding in check_allocator(ipam)] == ["7a:42:00:00:ff:fe", OWNER]
 
 
-@pytest.mark.parametrize(("host", "words"), [("$(reboot)", ["'$(reboot)'"]), ("-f", ["--", "-f"])])
-def test_address_that_a_peer_reports_is_one_argument(host: str, words: list[str]) -> None:
-    advice = explain_error("i/o timeout", f"{host}:6783", mesh_report(1)["Router"])
+@pytest.mark.parametrize(("host", "arguments"), [("$(reboot)", ["'$(reboot)'"]), ("-f", ["--", "-f"])])
+def test_address_that_a_peer_reports_is_one_argument(host: str, arguments: list[str]) -> None:
+    timeout = Failure("i/o timeout", FailureCode.DIAL_TIMEOUT)
+    advice = explain_failure(timeout, f"{host}:6783", mesh_report(1)["Router"])
     assert advice is not None
-    assert advice[1].partition(";")[0].split() == ["ping", *words]
-    assert shlex.split(advice[1].partition("weave forget ")[2]) == [*words[:-1], f"{host}:6783"]
+    assert advice[1].partition(";")[0].split() == ["ping", *arguments]
+    assert shlex.split(advice[1].partition("weave forget ")[2]) == [*arguments[:-1], f"{host}:6783"]
 
 
 def test_comment_of_a_firewall_rule_is_not_expanded() -> None:
@@ -66,7 +68,7 @@ def test_comment_of_a_firewall_rule_is_not_expanded() -> None:
         has_bridge=False,
     )
     *_, finding = check_firewall(state)
-    assert finding.mend.endswith("""--comment '$(reboot) "now"' -j DROP""")
+    assert finding.fix.endswith("""--comment '$(reboot) "now"' -j DROP""")
 
 
 def test_path_of_the_password_file_is_one_argument(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""The commands attach and detach."""
+"""The attach and detach commands."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from weave_cli.cli.framework.options import (
     multicast_option,
     split_container,
 )
-from weave_cli.cli.framework.output_options import answer_addresses, dry_run_option, print_dry_run
+from weave_cli.cli.framework.output_options import dry_run_option, emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import docker_session
 
 
@@ -23,8 +23,8 @@ from weave_cli.cli.framework.session import docker_session
 @add_host_option
 @multicast_option
 @click.option("--without-dns", is_flag=True, help="Do not add its name to weaveDNS")
-@click.option("--or-die", is_flag=True, hidden=True, help="Kill the container if that fails")
-@click.option("--or-kill", is_flag=True, hidden=True, help="Kill its process instead")
+@click.option("--or-die", is_flag=True, hidden=True, help="Kill the container if attaching fails")
+@click.option("--or-kill", is_flag=True, hidden=True, help="Kill the container's process if attaching fails")
 @addresses_and_container
 def attach_command(
     *,
@@ -54,10 +54,10 @@ def attach_command(
             wants_dns=not without_dns,
             on_failure=(OnFailure.KILL if or_die else OnFailure.KILL_PROCESS if or_kill else OnFailure.LEAVE),
         )
-        # 'weave run' on another machine has started it, and passes --or-die.
+        # --or-die comes from a 'weave run' on another machine, which has just started the container.
         with explaining_early_exit(container) if or_die else nullcontext():
             cidrs = attach(docker, settings, container, specs, options, progress)
-    answer_addresses(cidrs)
+    emit_addresses(cidrs)
 
 
 @command("detach")
@@ -66,8 +66,8 @@ def attach_command(
 def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
     """Remove weave addresses from a running container.
 
-    Prints the addresses. Use the same ADDRESS as for 'weave attach'. Without any address left, the container
-    loses its weave interface.
+    Prints the addresses. Use the same ADDRESS as for 'weave attach'. Removing the last address also removes
+    the container's weave interface.
     """
     specs, container = split_container(arguments)
     with docker_session() as (docker, settings, progress):
@@ -79,17 +79,17 @@ def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
         from weave_cli.attach.container import detach
 
         cidrs = detach(docker, settings, container, specs, progress)
-    answer_addresses(cidrs)
+    emit_addresses(cidrs)
 
 
 @contextmanager
 def explaining_early_exit(name: str) -> Iterator[None]:
-    """Say that a container ended as soon as it was started; to start it again would not help."""
+    """Report that a container exited right after starting, without advising to start it again."""
     from weave_cli.engine.facts import NotRunning
 
     try:
         yield
     except NotRunning as error:
         raise NotRunning(
-            f"{name} container ended as soon as it was started.", hint=f"See 'docker logs {name}'."
+            f"{name} container exited immediately after starting.", hint=f"See 'docker logs {name}'."
         ) from error

@@ -1,4 +1,4 @@
-"""The commands dns-args, dns-add, dns-remove and dns-lookup."""
+"""The dns-args, dns-add, dns-remove and dns-lookup commands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
-from weave_cli.cli.framework.suggestions import ips_then_container, known_names, one_of, whole_names
+from weave_cli.cli.framework.suggestions import ips_then_container, known_names, one_of, qualified_names
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.router_call import RouterStopped, call_router
 from weave_cli.net.addresses import Address, format_address, split_addresses
@@ -44,75 +44,75 @@ def dns_args(*, arguments: tuple[str, ...]) -> None:
     from weave_cli.attach.dns import make_dns_arguments
 
     output = get_output()
-    with Progress(output.tell) as progress:
+    with Progress(output.notice) as progress:
         text = make_dns_arguments(arguments, read_settings(), progress)
-    output.answer("DockerArguments", {"arguments": text.split()}, text=text)
+    output.emit("DockerArguments", {"arguments": text.split()}, text=text)
 
 
-_NAMED = click.argument(
+_addresses_and_container = click.argument(
     "arguments", nargs=-1, metavar="[ADDRESS]... [CONTAINER]", shell_complete=ips_then_container
 )
 
 
 @command("dns-add")
 @click.option("-h", "fqdn", metavar="FQDN", help="Name to add (default: the container's hostname)")
-@_NAMED
+@_addresses_and_container
 def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
     """Add a name to weaveDNS.
 
-    The name points to each ADDRESS, or to CONTAINER's weave addresses if there is none. It is removed when
-    the container stops; without CONTAINER, it stays until 'weave dns-remove'.
+    The name points to each ADDRESS, by default to CONTAINER's weave addresses. It is removed when the
+    container stops; without CONTAINER, it stays until 'weave dns-remove'.
     """
     from weave_cli.router_api.dns_question import BadName, make_question
 
-    addresses, container = _split_named(arguments, fqdn)
+    addresses, container = _split_arguments(arguments, fqdn)
     api, domain = _get_router()
-    found = _find_container(container)
-    fqdn = found.fqdn if fqdn is None and found is not None else fqdn
+    running = _find_container(container)
+    fqdn = running.fqdn if fqdn is None and running is not None else fqdn
     suffix = (domain or DEFAULT_DOMAIN).strip(".")
     if fqdn is None:
         return report_no_effect(
             f"the hostname of {container} has no domain, so no name was added.\nUse -h NAME.{suffix}."
         )
     if domain is not None and not _is_in_domain(fqdn, domain):
-        meant = f"{fqdn.partition('.')[0]}.{suffix}"
+        suggested = f"{fqdn.partition('.')[0]}.{suffix}"
         return report_no_effect(
-            f"{fqdn} is not in the domain {suffix}, so it was not added.\nUse -h {meant}."
+            f"{fqdn} is not in the domain {suffix}, so it was not added.\nUse -h {suggested}."
         )
     try:
         make_question(fqdn, 0)
     except BadName as error:
-        get_output().tell(f"WARNING: most programs cannot look up {fqdn}: {error}.")
-    named = addresses or _list_addresses(found)
-    if not named:
+        get_output().notice(f"WARNING: most programs cannot look up {fqdn}: {error}.")
+    targets = addresses or _list_addresses(running)
+    if not targets:
         return report_no_effect(f"{container} has no weave address, so the name was not added.")
-    owner, refusals = found.id if found else EXTERN_OWNER, []
-    for address in named:
+    owner, errors = running.id if running else EXTERN_OWNER, []
+    for address in targets:
         try:
-            api.add_name(owner, address, fqdn, check_alive=found is not None, keep=found is not None)
+            api.add_name(owner, address, fqdn, check_alive=running is not None, keep=running is not None)
         except RouterError as error:
-            refusals.append(f"cannot add {fqdn} for {format_address(address)}: {error.message}")
-    if refusals and domain is not None:  # a disabled weaveDNS was reported above
-        return report_no_effect("\n".join(refusals))
+            errors.append(f"cannot add {fqdn} for {format_address(address)}: {error.message}")
+    if errors and domain is not None:  # a disabled weaveDNS was reported above
+        return report_no_effect("\n".join(errors))
     return ExitStatus.SUCCESS
 
 
 @command("dns-remove")
 @click.option(
-    "-h", "fqdn", metavar="FQDN", shell_complete=one_of(whole_names), help="Name to remove (default: all)"
+    "-h", "fqdn", metavar="FQDN", shell_complete=one_of(qualified_names), help="Name to remove (default: all)"
 )
-@_NAMED
+@_addresses_and_container
 def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
     """Remove names from weaveDNS.
 
     Use the same arguments as for 'weave dns-add'.
     """
-    addresses, container = _split_named(arguments, fqdn)
+    addresses, container = _split_arguments(arguments, fqdn)
     api, _ = _get_router()
-    found = _find_container(container)
-    for address in addresses or _list_addresses(found):
+    running = _find_container(container)
+    for address in addresses or _list_addresses(running):
         with suppress(RouterError):
-            api.remove_names(found.id if found else EXTERN_OWNER, address, fqdn=fqdn)
+            api.remove_names(running.id if running else EXTERN_OWNER, address, fqdn=fqdn)
 
 
 @command("dns-lookup", needs=Needs.ROUTER)
@@ -120,19 +120,19 @@ def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
 def dns_lookup(*, name: str) -> None:
     """Look up a name in weaveDNS.
 
-    Prints one address per line, nothing for an unknown name. The domain of weaveDNS may be left out.
+    Prints one address per line, and nothing for an unknown name. The weaveDNS domain may be omitted.
     """
     addresses = look_up_name(name, read_settings())
     if not addresses:
-        get_output().tell(
+        get_output().notice(
             f"weaveDNS does not know {name}; 'weave status dns' lists all names.", NoticeCode.NOTHING_TO_DO
         )
     text = "".join(f"{address}\n" for address in addresses)
-    get_output().answer("Lookup", {"name": name, "addresses": list(addresses)}, text=text)
+    get_output().emit("Lookup", {"name": name, "addresses": list(addresses)}, text=text)
 
 
 def look_up_name(name: str, settings: Settings) -> Sequence[str]:
-    """Addresses of a name. The domain may be left out, as `weave status dns` does."""
+    """Resolve a name. The domain may be omitted, as in `weave status dns`."""
     from weave_cli.attach.dns import find_dns_server
     from weave_cli.router_api.dns_question import BadAnswer, BadName, ask_addresses
     from weave_cli.router_api.responses import NoDns
@@ -142,72 +142,74 @@ def look_up_name(name: str, settings: Settings) -> Sequence[str]:
         raise NoDns
     server, port = find_dns_server(settings)
 
-    def ask(asked: str) -> list[str]:
-        """Other servers are asked for IPv4 only."""
-        is_ours = "." not in asked.strip(".") or _is_in_domain(asked, domain)
-        ask_for = partial(ask_addresses, asked, server, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
-        return [*ask_for(), *(ask_for(ipv6=True) if is_ours else ())]
+    def query(qname: str) -> list[str]:
+        """Query IPv4 addresses, and IPv6 addresses only for names in weaveDNS."""
+        is_weave_name = "." not in qname.strip(".") or _is_in_domain(qname, domain)
+        resolve = partial(ask_addresses, qname, server, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
+        return [*resolve(), *(resolve(ipv6=True) if is_weave_name else ())]
 
     try:
-        found = ask(name)
-        if not found and "." in name.strip(".") and not name.endswith("."):
+        addresses = query(name)
+        if not addresses and "." in name.strip(".") and not name.endswith("."):
             # The router adds the domain only to names without a dot.
-            found = ask(f"{name}.{domain}")
-        return found
+            addresses = query(f"{name}.{domain}")
+        return addresses
     except BadName as error:
         raise UsageError(f"cannot look up {name!r}: {error}") from error
     except (OSError, BadAnswer) as error:
         reason = f": {getattr(error, 'strerror', None) or error}"
         raise RouterError(
-            f"weaveDNS does not answer at {server}{'' if isinstance(error, TimeoutError) else reason}",
-            hint="See 'weave status', and 'docker logs weave'.",
+            f"weaveDNS does not respond at {server}{'' if isinstance(error, TimeoutError) else reason}",
+            hint="See 'weave status' and 'docker logs weave'.",
             code=Code.DNS_UNREACHABLE,
         ) from error
 
 
 def warn_if_not_added(fqdn: str) -> None:
-    """Say why weaveDNS does not answer to a name that `weave expose` gave it, if that is so."""
-    tell = partial(get_output().tell, code=NoticeCode.NOTHING_TO_DO)
+    """Warn if weaveDNS will not resolve a name that was passed to `weave expose`."""
+    warn = partial(get_output().notice, code=NoticeCode.NOTHING_TO_DO)
     try:
         _, domain = _get_router()
     except RouterError as error:
-        tell(f"{fqdn} was not added to weaveDNS: {error.message}")
+        warn(f"{fqdn} was not added to weaveDNS: {error.message}")
     else:
         if domain is not None and not _is_in_domain(fqdn, domain):
-            tell(f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.")
+            warn(f"{fqdn} is not in the domain {domain}, so weaveDNS ignores it.")
 
 
 def _get_router() -> tuple[RouterClient, str | None]:
-    """The router and its DNS domain, None if weaveDNS is disabled; raises RouterError without answer."""
+    """Return a router client and the DNS domain (None if disabled); raises RouterError if unreachable."""
     try:
         api, domain = call_router(lambda api: (api, api.find_domain()), read_settings())
     except RouterStopped as error:
         error.exit_status = ExitStatus.NOT_RUNNING
         raise
     if domain is None:
-        get_output().tell("WARNING: weaveDNS is disabled, so the name has no effect.", NoticeCode.DNS_OFF)
+        get_output().notice("WARNING: weaveDNS is disabled, so the name has no effect.", NoticeCode.DNS_OFF)
     return api, domain
 
 
 def _find_container(name: str | None) -> RunningContainer | None:
     if name is None:
         return None
-    from weave_cli.engine import fast_lookup
+    from weave_cli.engine import lookup
 
-    return fast_lookup.get_running(read_settings(), name)
+    return lookup.get_running(read_settings(), name)
 
 
-def _list_addresses(found: RunningContainer | None) -> list[int]:
-    """Weave addresses of a container, however it was attached."""
+def _list_addresses(container: RunningContainer | None) -> list[int]:
+    """Return a container's weave addresses, regardless of how it was attached."""
     from weave_cli.host.netlink.netns import read_guest_addresses
 
-    if found is None or found.is_on_host:
+    if container is None or container.is_on_host:
         return []
     try:
-        return [cidr.address for cidr in read_guest_addresses(found.pid)]
+        return [cidr.address for cidr in read_guest_addresses(container.pid)]
     except ProcessLookupError as error:
         raise HostError(
-            f"Container {found.name} died", hint=f"See 'docker logs {found.name}'.", code=Code.CONTAINER_DIED
+            f"Container {container.name} died",
+            hint=f"See 'docker logs {container.name}'.",
+            code=Code.CONTAINER_DIED,
         ) from error
 
 
@@ -215,7 +217,7 @@ def _is_in_domain(fqdn: str, domain: str) -> bool:
     return f".{fqdn.rstrip('.')}".lower().endswith(f".{domain.strip('.')}".lower())
 
 
-def _split_named(arguments: tuple[str, ...], fqdn: str | None) -> tuple[tuple[Address, ...], str | None]:
+def _split_arguments(arguments: tuple[str, ...], fqdn: str | None) -> tuple[tuple[Address, ...], str | None]:
     """Split into addresses and container; the container may be missing if there are addresses and a name."""
     addresses, rest = split_addresses(arguments)
     if len(rest) > 1:

@@ -20,7 +20,7 @@ _GRACE_S: Final = 1.0
 
 
 class DockerCommandFailed(DockerError):
-    """docker has printed the reason to stderr."""
+    """The docker command failed, and has already printed the reason on stderr."""
 
     def __init__(self, subcommand: str, status: int) -> None:
         super().__init__(f"docker {subcommand} failed with status {status}", code=Code.DOCKER_COMMAND)
@@ -28,12 +28,12 @@ class DockerCommandFailed(DockerError):
 
 
 def new_run_label() -> str:
-    """A unique label, to find the container before its name or id is known."""
+    """Return a unique label, to find the container before its name or ID is known."""
     return f"{RUN_LABEL}={uuid.uuid4().hex}"
 
 
 def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str] = ()) -> str:
-    """Run `docker OPTIONS run -d ARGUMENTS` and return the container's id. Its messages go to stderr.
+    """Run `docker OPTIONS run -d ARGUMENTS` and return the container's ID. Its messages go to stderr.
 
     An interrupt may leave a container with this label. Raises DockerCommandFailed with the exit status, and
     DockerError if there is no docker command.
@@ -43,19 +43,19 @@ def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str]
     try:
         # An interrupt during Popen would leave an untracked process.
         with uninterruptible():
-            # Ctrl-C must not reach it: a session of its own.
+            # A separate session keeps Ctrl-C from reaching it.
             process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True)
         output, _ = process.communicate()
     except OSError as error:
         raise DockerError(
             f"cannot run {_PROGRAM}: {error.strerror}",
-            hint="Install Docker's command line.",
+            hint="Install the Docker CLI.",
             code=Code.DOCKER_COMMAND,
         ) from error
     except BaseException as error:
         if process is not None:
             with undoing(error):
-                _end(process)
+                _stop_process(process)
         raise
     if process.returncode != 0:
         raise DockerCommandFailed("run", process.returncode)
@@ -74,8 +74,8 @@ def removed_on_interrupt(client: Docker, label: str) -> Iterator[None]:
         raise
 
 
-def _end(process: subprocess.Popen[str]) -> None:
-    """Wait, as Docker finishes creating a container after its client has gone; a pull is cancelled."""
+def _stop_process(process: subprocess.Popen[str]) -> None:
+    """Let docker finish, because the daemon completes a create without its client; cancel a slow pull."""
     try:
         process.communicate(timeout=_GRACE_S)
     except subprocess.TimeoutExpired:

@@ -27,39 +27,45 @@ from weave_cli.router_api.sync import RouterClient
 
 
 def plan_takeover(
-    settings: Settings, peers: Sequence[str], tell: Callable[[str], None]
+    settings: Settings, peers: Sequence[str], on_notice: Callable[[str], None]
 ) -> Iterator[PlannedAction]:
-    """Raises RouterError for a peer that is still in the mesh."""
+    """Plan `weave rmpeer`; raises RouterError for a peer that is still in the mesh."""
     report = read_report(settings)
     for peer in dict.fromkeys(peers):
         size, name = _find_owned(report, peer)
         if size:
             yield PlannedAction(act="take over", kind=f"{size} addresses", name=f"of {peer}", of=f"({name})")
         else:
-            tell(f"{peer} owns no addresses.")
+            on_notice(f"{peer} owns no addresses.")
 
 
 def plan_detach(
     client: Docker, settings: Settings, name: str, specs: Sequence[AddressSpec]
 ) -> Iterator[PlannedAction]:
-    found = lookup.get_running(client, name)
+    container = lookup.get_running(client, name)
     api = RouterClient(settings.http_address)
-    allocated, cidrs = find_addresses(api, found.id, specs, settings)
-    with naming_container(found.pid, name):
-        there = None if is_in_our_namespace(found.pid) else read_guest(found.pid)
-    taken = [cidr for cidr in cidrs if cidr in (there or ())]
-    yield from (removal("address", str(cidr), f"from container {name}") for cidr in taken)
-    if there is not None and set(there) <= set(cidrs):
+    allocated, cidrs = find_addresses(api, container.id, specs, settings)
+    with naming_container(container.pid, name):
+        current = None if is_in_our_namespace(container.pid) else read_guest(container.pid)
+    removed = [cidr for cidr in cidrs if cidr in (current or ())]
+    yield from (removal("address", str(cidr), f"from container {name}") for cidr in removed)
+    if current is not None and set(current) <= set(cidrs):
         yield removal("interface", GUEST_LINK, f"of container {name}")
-    yield from _plan_address_release(api, settings, found.id, cidrs, allocated, list_names(api, found))
+    yield from _plan_address_release(
+        api, settings, container.id, cidrs, allocated, list_names(api, container)
+    )
 
 
 def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[PlannedAction]:
     api = RouterClient(settings.http_address)
     allocated, cidrs = find_addresses(api, EXPOSE_OWNER, specs, settings)
     before = read_exposures()
-    after = tuple(one for one in before if one.cidr not in cidrs)
-    yield from (removal("address", str(one.cidr), f"from {BRIDGE}") for one in before if one not in after)
+    after = tuple(exposure for exposure in before if exposure.cidr not in cidrs)
+    yield from (
+        removal("address", str(exposure.cidr), f"from {BRIDGE}")
+        for exposure in before
+        if exposure not in after
+    )
     kept = {chain.name: chain.rules for chain in wanted_chains(firewall_facts(settings, after))}
     for chain in wanted_chains(firewall_facts(settings, before)):
         for rule in chain.rules:
@@ -69,25 +75,25 @@ def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[Plan
 
 
 def _find_owned(report: Report, peer: str) -> tuple[int, str]:
-    """Size and name of a peer's share. Of two with the same name, the unreachable one, as in the router."""
+    """Return a peer's address count and name. Like the router, prefer the unreachable of two matches."""
     own = report["Router"]["Name"]
     owners = list_owners(report["IPAM"], own) if "IPAM" in report else []
-    meant = [owner for owner in owners if peer in (owner.nickname, owner.name) and owner.name != own]
-    found = min(meant, key=lambda owner: owner.is_reachable, default=None)
-    if found is None:
+    matches = [owner for owner in owners if peer in (owner.nickname, owner.name) and owner.name != own]
+    owner = min(matches, key=lambda match: match.is_reachable, default=None)
+    if owner is None:
         return 0, ""
-    if found.is_reachable:
+    if owner.is_reachable:
         raise RouterError(
             f"{peer} is in the mesh, and its addresses may be in use",
             hint="Reset or stop it first, and wait until 'weave status peers' no longer shows it.",
         )
-    for one in report["Router"].get("UnreachablePeers", ()):
-        if one["Name"] == found.name and one["Refusal"]:
+    for unreachable in report["Router"].get("UnreachablePeers", ()):
+        if unreachable["Name"] == owner.name and (refusal := unreachable["Refusal"]):
             raise RouterError(
-                f"{peer} runs, and its addresses may be in use, but it cannot connect: {one['Refusal']}",
+                f"{peer} is running and its addresses may be in use, but it cannot connect: {refusal}",
                 hint="Launch it with the password of this host.",
             )
-    return found.size, found.name
+    return owner.size, owner.name
 
 
 def _plan_address_release(
@@ -98,7 +104,7 @@ def _plan_address_release(
     allocated: Iterable[Cidr],
     names: Collection[str] = (),
 ) -> Iterator[PlannedAction]:
-    """Remove the owner's names for the addresses, then release the addresses."""
+    """Plan removing the owner's DNS names for the addresses, then releasing the addresses."""
     if not cidrs or not api.is_ready():
         return
     report = call_router(lambda _: read_report(settings), settings)
@@ -106,8 +112,8 @@ def _plan_address_release(
     is_container = owner != EXPOSE_OWNER
     for entry in living_names(report["DNS"]) if "DNS" in report else ():
         is_ours = entry["ContainerID"] == owner and entry["Origin"] == report["Router"]["Name"]
-        is_meant = not is_container or entry["Hostname"].rstrip(".") in names
-        if is_ours and is_meant and entry["Address"] in addresses:
+        is_selected = not is_container or entry["Hostname"].rstrip(".") in names
+        if is_ours and is_selected and entry["Address"] in addresses:
             yield removal("name", entry["Hostname"], f"of {entry['Address']}")
     owned = set(allocated)
     for cidr in cidrs:

@@ -1,7 +1,7 @@
-"""The commands expose and hide.
+"""The expose and hide commands.
 
-The router does the work, and restores it after a reboot. If no router runs, these commands add and remove
-fixed addresses themselves, and the next router takes them over.
+The router does the work, and restores it after a reboot. If no router is running, these commands add and
+remove fixed addresses themselves, and the next router adopts them.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 import click
 
@@ -19,10 +20,13 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.options import addresses_argument, split_addresses_only
-from weave_cli.cli.framework.output_options import answer_addresses, dry_run_option, print_dry_run
+from weave_cli.cli.framework.output_options import dry_run_option, emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import explain_unreachable, is_router_down
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet
+
+if TYPE_CHECKING:
+    from weave_cli.host.firewall.rules import Exposure
 
 
 @command("expose")
@@ -33,7 +37,7 @@ def expose(*, arguments: tuple[str, ...], fqdn: str | None, without_masquerade: 
     """Give this host addresses on the weave network.
 
     Prints the addresses. ADDRESS is the same as for 'weave attach'. The host can then reach containers in
-    those subnets, and they can reach other networks through it. Addresses and names stay across
+    those subnets, and they can reach other networks through it. Addresses and names persist across
     reboots until 'weave hide'. Repeat the command to add more names.
     """
     specs = split_addresses_only(arguments)
@@ -43,7 +47,7 @@ def expose(*, arguments: tuple[str, ...], fqdn: str | None, without_masquerade: 
         from weave_cli.cli.commands.dns import warn_if_not_added
 
         warn_if_not_added(fqdn)
-    answer_addresses(cidrs)
+    emit_addresses(cidrs)
 
 
 @command("hide")
@@ -62,7 +66,7 @@ def hide(*, arguments: tuple[str, ...], dry_run: bool) -> None:
             print_dry_run(plan_hide(settings, specs))
             return
         cidrs = remove_addresses(settings, specs, progress)
-    answer_addresses(cidrs)
+    emit_addresses(cidrs)
 
 
 def add_addresses(
@@ -76,10 +80,9 @@ def add_addresses(
     """Give the host the addresses, and return them in the order of the specs."""
     from weave_cli.attach import address_claims
     from weave_cli.base import lock
-    from weave_cli.host.devices.bridge import read_exposed
     from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
-    api = RouterClient(settings.http_address)
+    api, bridge = RouterClient(settings.http_address), HostBridge(settings)
 
     def undo(before: Sequence[Cidr]) -> None:
         for cidr in address_claims.find_obtained(api, EXPOSE_OWNER, specs):
@@ -87,11 +90,11 @@ def add_addresses(
                 with suppress(RouterError):
                     api.hide(cidr)
                 with suppress(HostError):
-                    _hide_here(settings, cidr)
+                    _hide_without_router(bridge, cidr)
                 with suppress(RouterError):
                     api.release(EXPOSE_OWNER, cidr.address)
 
-    with lock.owner_lock(EXPOSE_OWNER, reporter), undone_by(partial(undo, read_exposed() or ())):
+    with lock.owner_lock(EXPOSE_OWNER, reporter), undone_by(partial(undo, bridge.list_addresses())):
         cidrs = address_claims.claim_addresses(
             api, EXPOSE_OWNER, specs, settings, reporter, check_alive=False
         )
@@ -104,58 +107,85 @@ def add_addresses(
                 except RouterUnreachable as error:
                     if isinstance(spec, FromSubnet) or not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
-                    _expose_here(settings, cidr, reporter, masquerades=masquerades)
-                for one in () if fqdn is None else address_claims.with_ipv6(api, [cidr]):
+                    _expose_without_router(bridge, cidr, reporter, masquerades=masquerades)
+                for named in () if fqdn is None else address_claims.with_ipv6(api, [cidr]):
                     with suppress(RouterError):
-                        api.add_name(EXPOSE_OWNER, one.address, fqdn or "", check_alive=False)
+                        api.add_name(EXPOSE_OWNER, named.address, fqdn or "", check_alive=False)
     return cidrs
 
 
 def remove_addresses(
     settings: Settings, specs: Sequence[AddressSpec], reporter: Reporter
 ) -> tuple[Cidr, ...]:
-    """Returns those that the specs mean, whether the host had them or not."""
+    """Remove the addresses that the specs select, and return them even if the host did not have them."""
     from weave_cli.attach import address_claims
     from weave_cli.base import lock
-    from weave_cli.host.devices.bridge import read_exposed
     from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
-    api = RouterClient(settings.http_address)
+    api, bridge = RouterClient(settings.http_address), HostBridge(settings)
     with lock.owner_lock(EXPOSE_OWNER, reporter):
         allocated, cidrs = address_claims.find_addresses(api, EXPOSE_OWNER, specs, settings)
         with lock.host_lock(reporter), uninterruptible(FINISHED):
-            had = (*allocated, *(read_exposed() or ()))
+            present = (*allocated, *bridge.list_addresses())
             for cidr in cidrs:
                 try:
                     api.hide(cidr)
                 except RouterUnreachable as error:
                     if not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
-                    _hide_here(settings, cidr)
+                    _hide_without_router(bridge, cidr)
                 with suppress(RouterError):
                     api.remove_names(EXPOSE_OWNER, cidr.address)
             address_claims.release_all(api, EXPOSE_OWNER, allocated, cidrs)
-    address_claims.warn_of_missing_addresses("This host", EXPOSE_OWNER, cidrs, had, reporter)
+    address_claims.warn_of_missing_addresses("This host", EXPOSE_OWNER, cidrs, present, reporter)
     return cidrs
 
 
-def _expose_here(settings: Settings, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
-    from weave_cli.attach.bridge import ensure_bridge, firewall_facts
-    from weave_cli.host.devices import bridge
-    from weave_cli.host.firewall import iptables, rules
+def _expose_without_router(bridge: HostBridge, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
+    from weave_cli.host.firewall.rules import Exposure
 
-    ensure_bridge(settings, reporter)
-    others = [one for one in bridge.read_exposures() if one.cidr != cidr]
-    bridge.ensure_exposed([cidr])
-    exposures = (*others, rules.Exposure(cidr, masquerades))
-    iptables.ensure_rules_without_router(firewall_facts(settings, exposures))
+    bridge.add(cidr, reporter)
+    others = [exposure for exposure in bridge.list_exposures() if exposure.cidr != cidr]
+    bridge.set_rules((*others, Exposure(cidr, masquerades)))
 
 
-def _hide_here(settings: Settings, cidr: Cidr) -> None:
-    from weave_cli.attach.bridge import firewall_facts
-    from weave_cli.host.devices import bridge
-    from weave_cli.host.firewall import iptables
+def _hide_without_router(bridge: HostBridge, cidr: Cidr) -> None:
+    others = tuple(exposure for exposure in bridge.list_exposures() if exposure.cidr != cidr)
+    if bridge.remove(cidr):
+        bridge.set_rules(others)
 
-    others = tuple(one for one in bridge.read_exposures() if one.cidr != cidr)
-    if bridge.remove_exposed(cidr):
-        iptables.ensure_rules_without_router(firewall_facts(settings, others))
+
+class HostBridge:
+    """The weave bridge's addresses and their firewall rules. Imports late, to keep `--help` fast."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+
+    def list_addresses(self) -> tuple[Cidr, ...]:
+        from weave_cli.host.devices.bridge import read_exposed
+
+        return tuple(read_exposed() or ())
+
+    def list_exposures(self) -> tuple[Exposure, ...]:
+        from weave_cli.host.devices.bridge import read_exposures
+
+        return read_exposures()
+
+    def add(self, cidr: Cidr, reporter: Reporter) -> None:
+        from weave_cli.attach.bridge import ensure_bridge
+        from weave_cli.host.devices.bridge import ensure_exposed
+
+        ensure_bridge(self._settings, reporter)
+        ensure_exposed([cidr])
+
+    def remove(self, cidr: Cidr) -> bool:
+        """Return whether the bridge had the address."""
+        from weave_cli.host.devices.bridge import remove_exposed
+
+        return remove_exposed(cidr)
+
+    def set_rules(self, exposures: tuple[Exposure, ...]) -> None:
+        from weave_cli.attach.bridge import firewall_facts
+        from weave_cli.host.firewall.iptables import ensure_rules_without_router
+
+        ensure_rules_without_router(firewall_facts(self._settings, exposures))

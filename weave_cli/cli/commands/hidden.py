@@ -1,4 +1,4 @@
-"""Commands that `weave help` does not list: steps of other commands, and retired commands."""
+"""Commands that `weave help` does not list: steps of other commands, and removed commands."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from weave_cli.deploy.router_call import call_router
 
 _DEVICES: Final = Path("/sys/class/net")
 _GO_DATAPATH: Final = "datapath"
-_LONGEST_NAME: Final = 15  # for network devices
+_MAX_DEVICE_NAME: Final = 15
 
 
 class RemovedCommand(WeaveCommand):
-    """Succeeds with any arguments, as in Weave Net, so that scripts go on."""
+    """Succeeds with any arguments, as in Weave Net, so that scripts continue."""
 
     allow_extra_args = True
     ignore_unknown_options = True
@@ -32,16 +32,16 @@ class RemovedCommand(WeaveCommand):
 @command("bridge-type", needs=Needs.ROUTER, hidden=True)
 def bridge_type() -> int:
     """Print the type of the weave bridge; exit status 1 if there is none."""
-    found = find_bridge_type()
-    text = "" if found is None else f"{found}\n"
-    get_output().answer("BridgeType", {"type": found}, text=text)
-    return ExitStatus.FAILURE if found is None else ExitStatus.SUCCESS
+    type_name = find_bridge_type()
+    text = "" if type_name is None else f"{type_name}\n"
+    get_output().emit("BridgeType", {"type": type_name}, text=text)
+    return ExitStatus.FAILURE if type_name is None else ExitStatus.SUCCESS
 
 
 def find_bridge_type(*, devices: Path = _DEVICES) -> str | None:
-    """`bridge`, or `fastdp` or `bridged_fastdp` left by Weave Net; None without a bridge.
+    """Return `bridge`, or `fastdp` or `bridged_fastdp` if left by Weave Net; None without a bridge.
 
-    Raises HostError if they are mixed.
+    Raises HostError if the devices are inconsistent.
     """
     is_bridge = (devices / BRIDGE / "bridge").is_dir()
     if (devices / _GO_DATAPATH).exists():
@@ -63,11 +63,11 @@ def docker_bridge_ip() -> None:
     from weave_cli.attach.dns import get_dns_address
 
     address = get_dns_address(read_settings())
-    get_output().answer("BridgeAddress", {"address": address}, text=address)
+    get_output().emit("BridgeAddress", {"address": address}, text=address)
 
 
 @command("create-bridge", hidden=True)
-@click.option("--force", is_flag=True, hidden=True, expose_value=False, help="No effect; 1.9 asked for it")
+@click.option("--force", is_flag=True, hidden=True, expose_value=False, help="Ignored; for Weave Net 1.9")
 def create_bridge() -> None:
     """Create the weave bridge, as 'weave launch' and 'weave attach' do."""
     with root_session() as (settings, progress):
@@ -91,10 +91,10 @@ def attach_bridge(*, bridge: str | None) -> None:
         from weave_cli.router_api.sync import RouterClient
 
         other = settings.docker_bridge if bridge is None else bridge
-        if len(JOINT_PREFIX + other) > _LONGEST_NAME:
+        if len(JOINT_PREFIX + other) > _MAX_DEVICE_NAME:
             raise UsageError(
-                f"the bridge's name is too long: {other}",
-                hint=f"No more than {_LONGEST_NAME - len(JOINT_PREFIX)} characters fit.",
+                f"bridge name is too long: {other}",
+                hint=f"The limit is {_MAX_DEVICE_NAME - len(JOINT_PREFIX)} characters.",
             )
         with host_lock(progress):
             if find_bridge_type() is None:
@@ -124,7 +124,7 @@ def attach_router() -> None:
 def setup_cni() -> None:
     """Explain that there is no CNI plugin."""
     raise UsageError(
-        "There is no CNI plugin in this weave.",
+        "This version of weave has no CNI plugin.",
         hint="Docker's network plugin needs no setup: 'weave launch' starts it.",
         code=Code.RETIRED,
     )
@@ -132,8 +132,8 @@ def setup_cni() -> None:
 
 @command("launch-dns", kind=RemovedCommand, needs=Needs.NOTHING, hidden=True)
 def launch_dns() -> None:
-    """Say that the command was removed."""
-    get_output().tell(
+    """Report that the command was removed."""
+    get_output().notice(
         "The 'launch-dns' command has been removed; DNS is launched as part of 'launch' and 'launch-router'.",
         NoticeCode.DEPRECATED,
     )
@@ -141,8 +141,8 @@ def launch_dns() -> None:
 
 @command("stop-dns", kind=RemovedCommand, needs=Needs.NOTHING, hidden=True)
 def stop_dns() -> None:
-    """Say that the command was removed."""
-    get_output().tell(
+    """Report that the command was removed."""
+    get_output().notice(
         "The 'stop-dns' command has been removed; DNS is stopped as part of 'stop' and 'stop-router'.",
         NoticeCode.DEPRECATED,
     )

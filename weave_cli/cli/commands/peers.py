@@ -1,4 +1,4 @@
-"""The commands connect, forget, rmpeer and prime."""
+"""The connect, forget, rmpeer, rejoin and prime commands."""
 
 from __future__ import annotations
 
@@ -18,15 +18,17 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import dry_run_option, get_output, print_dry_run, report_no_effect
-from weave_cli.cli.framework.suggestions import known_targets, lost_owners, new_targets, one_of
-from weave_cli.cli.output.result import describe_problem
+from weave_cli.cli.framework.session import exclusive_session
+from weave_cli.cli.framework.suggestions import known_targets, new_targets, one_of, unreachable_owners
+from weave_cli.cli.output.result import describe_error
 from weave_cli.deploy.router_call import call_router
 from weave_cli.net.addresses import normalize_ip, split_host_port
 
-#: The plugin looks for changes of the host's /etc/hosts every other second, and copies them for the router.
-_COPY_LIMIT_S: Final = 5.0
+#: The plugin checks the host's /etc/hosts every 2 s and copies changes for the router.
+_HOSTS_FILE_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.5
 
+#: Weave Net's error text for a peer name that does not resolve.
 _NOT_FOUND: Final = re.compile(r"lookup ([^:\s]+): .*")
 
 
@@ -36,18 +38,17 @@ _NOT_FOUND: Final = re.compile(r"lookup ([^:\s]+): .*")
 def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     """Add peers to connect to.
 
-    PEER is an address or a name, with :PORT if that is not 6783; an IPv6 address has brackets then. The
-    router keeps trying to connect until 'weave forget'.
+    PEER is an address or a name, with :PORT if the port is not 6783. Put an IPv6 address in brackets before
+    :PORT. The router keeps trying to connect until 'weave forget'.
     """
-
     if not peers and not replace:
         raise UsageError("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
-    deadline = time.monotonic() + _COPY_LIMIT_S
+    deadline = time.monotonic() + _HOSTS_FILE_TIMEOUT_S
     while True:
         try:
             return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
         except RouterError as error:
-            if time.monotonic() > deadline or not _lacks_only_new_hosts(error.message):
+            if time.monotonic() > deadline or not _is_waiting_for_hosts_file(error.message):
                 raise
         time.sleep(_POLL_S)
 
@@ -58,7 +59,7 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
 def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
     """Stop trying to connect to peers.
 
-    Use the same PEER as for 'weave launch' or 'weave connect'. Existing connections stay.
+    Use the same PEER as for 'weave launch' or 'weave connect'. Existing connections stay open.
     """
     from weave_cli.base.plan import PlannedAction
     from weave_cli.deploy.status import read_report
@@ -69,7 +70,7 @@ def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
     peers = tuple(dict.fromkeys(find_target(peer, targets, router["Port"]) or peer for peer in peers))
     for peer in peers:
         if peer not in targets:
-            _tell_unknown(f"{peer} is not a target; 'weave status targets' lists them.")
+            _report_unknown_peer(f"{peer} is not a target; 'weave status targets' lists them.")
     if dry_run:
         print_dry_run(
             PlannedAction(act="forget", kind="target", name=peer) for peer in peers if peer in targets
@@ -79,18 +80,20 @@ def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
 
 
 @command("rmpeer", needs=Needs.SOCKETS)
-@click.argument("peers", nargs=-1, required=True, metavar="PEER...", shell_complete=one_of(lost_owners))
+@click.argument(
+    "peers", nargs=-1, required=True, metavar="PEER...", shell_complete=one_of(unreachable_owners)
+)
 @dry_run_option
 def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
-    """Take over the addresses of hosts that are gone for good.
+    """Take over the addresses of permanently removed hosts.
 
     PEER is the nickname or the peer name from 'weave status ipam'. Run this on one host only, and only if
-    the other host never comes back: otherwise its addresses are allocated twice.
+    the other host will never come back; otherwise its addresses are allocated twice.
     """
     if dry_run:
         from weave_cli.cli.commands.dry_run import plan_takeover
 
-        print_dry_run(plan_takeover(read_settings(), peers, _tell_unknown))
+        print_dry_run(plan_takeover(read_settings(), peers, _report_unknown_peer))
         return ExitStatus.SUCCESS
 
     from weave_cli.router_api.sync import RouterClient
@@ -100,37 +103,50 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
     statuses = [ExitStatus.SUCCESS]
     for peer in peers:
         try:
-            sentence = call_router(partial(RouterClient.take_over, peer=peer), settings)
+            message = call_router(partial(RouterClient.take_over, peer=peer), settings)
         except RouterError as error:
             output.fail(error)
             statuses.append(ExitStatus.FAILURE)
-            takeovers.append({"peer": peer, "message": None, "error": describe_problem(error)})
+            takeovers.append({"peer": peer, "message": None, "error": describe_error(error)})
         else:
-            output.show(sentence)
-            if sentence.startswith("0 "):
+            output.show(message)
+            if message.startswith("0 "):  # Weave Net's "N IPs taken over from PEER"
                 reason = f"no other host named {peer} owns addresses; see 'weave status ipam'."
                 statuses.append(report_no_effect(reason))
-            takeovers.append({"peer": peer, "message": sentence, "error": None})
-    output.answer("Takeovers", {"takeovers": takeovers})
+            takeovers.append({"peer": peer, "message": message, "error": None})
+    output.emit("Takeovers", {"takeovers": takeovers})
     return max(statuses)
+
+
+@command("rejoin")
+def rejoin() -> None:
+    """Bring a copied or removed host back into the mesh.
+
+    For clones of another host, hosts removed by 'weave rmpeer', and hosts restored from an old backup, whose
+    name or addresses now belong to other hosts. 'weave status' says when to run this. Containers keep running
+    and keep their addresses. If an address is in use elsewhere, the command prints how to replace it.
+    """
+    from weave_cli.cli.commands.rejoin import rejoin_mesh
+
+    with exclusive_session() as (docker, settings, progress):
+        rejoin_mesh(docker, settings, progress)
 
 
 @command("prime", needs=Needs.ROUTER)
 def prime() -> None:
     """Wait until addresses can be allocated.
 
-    That is when the hosts have agreed who allocates which part of the range. Prints nothing.
+    Returns once the hosts have agreed on how to divide the allocation range. Prints nothing.
     """
-
     call_router(lambda api: api.wait_for_ring(), read_settings())
 
 
-def _tell_unknown(text: str) -> None:
-    get_output().tell(text, NoticeCode.NOTHING_TO_DO)
+def _report_unknown_peer(text: str) -> None:
+    get_output().notice(text, NoticeCode.NOTHING_TO_DO)
 
 
-def _lacks_only_new_hosts(message: str) -> bool:
-    """Whether the router misses nothing but names that are in /etc/hosts."""
+def _is_waiting_for_hosts_file(message: str) -> bool:
+    """Whether all names that the router failed to resolve are in the host's /etc/hosts."""
     missing = [_NOT_FOUND.fullmatch(line) for line in message.splitlines()]
     try:
         lines = on_host("/etc/hosts").read_text("utf-8", errors="replace").lower().splitlines()
@@ -141,16 +157,16 @@ def _lacks_only_new_hosts(message: str) -> bool:
 
 
 def find_target(peer: str, targets: Sequence[str], port: int) -> str | None:
-    """The target that a user means, who may have its address and port from `weave status connections`.
+    """Find the target that `peer` refers to, perhaps as ADDRESS:PORT from `weave status connections`.
 
-    port: that of targets without one.
+    `port` is the default for targets without one.
     """
 
     def split(text: str) -> tuple[str, str]:
-        host, given = split_host_port(text.lower())
-        with suppress(UsageError):  # a name
+        host, explicit_port = split_host_port(text.lower())
+        with suppress(UsageError):  # a host name
             host = normalize_ip(host)
-        return host, given or str(port)
+        return host, explicit_port or str(port)
 
     if peer in targets:
         return peer

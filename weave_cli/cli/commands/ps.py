@@ -1,4 +1,4 @@
-"""The command ps."""
+"""The ps command."""
 
 from __future__ import annotations
 
@@ -40,42 +40,44 @@ def ps(*, names: tuple[str, ...]) -> int:
     """
     output = get_output()
     interfaces, rows = [], []
-    for found in list_attached_interfaces(names, read_settings()):
-        addresses = [str(cidr) for cidr in found.addresses]
-        interfaces.append({"owner": found.owner, "mac": found.mac, "addresses": addresses})
+    for interface in list_attached_interfaces(names, read_settings()):
+        addresses = [str(cidr) for cidr in interface.addresses]
+        interfaces.append({"owner": interface.owner, "mac": interface.mac, "addresses": addresses})
         if sys.stdout.isatty():
-            rows.append((found.owner, found.name or "(this host)", found.mac, " ".join(addresses)))
+            rows.append(
+                (interface.owner, interface.name or "(this host)", interface.mac, " ".join(addresses))
+            )
         else:
-            output.show(" ".join([found.owner, found.mac, *addresses]))
+            output.show(" ".join([interface.owner, interface.mac, *addresses]))
     table = format_list(("CONTAINER", "NAME", "MAC ADDRESS", "IP ADDRESSES"), rows) if rows else ""
-    output.answer("Interfaces", {"interfaces": interfaces}, text=table)
+    output.emit("Interfaces", {"interfaces": interfaces}, text=table)
     exit_status = ExitStatus.SUCCESS
     for name in names:
-        if not any(one["owner"] == name for one in interfaces):
+        if not any(entry["owner"] == name for entry in interfaces):
             exit_status = report_no_effect(f"{name} is not a running container on the weave network.")
     return exit_status
 
 
-def list_attached_interfaces(wanted: Sequence[str], settings: Settings) -> Iterator[AttachedInterface]:
-    """Interfaces of the given containers; by default, of this host and all running containers.
+def list_attached_interfaces(names: Sequence[str], settings: Settings) -> Iterator[AttachedInterface]:
+    """List the interfaces of the given containers; by default, of this host and all running containers.
 
-    Leaves out containers that are unknown, stopped, on the host network, or not attached.
+    Omits containers that are unknown, stopped, on the host network, or not attached.
     """
-    from weave_cli.engine import fast_lookup
+    from weave_cli.engine import lookup
     from weave_cli.engine.facts import SHORT_ID_LENGTH
 
-    if not wanted:
+    if not names:
         yield from _list_interfaces(None, EXPOSE_OWNER)
-        for running in fast_lookup.list_running(settings):
+        for running in lookup.list_running(settings):
             if not running.is_on_host:
                 yield from _list_interfaces(running.pid, running.id[:SHORT_ID_LENGTH], running.name)
-    for name in wanted:
+    for name in names:
         if name == EXPOSE_OWNER:
             yield from _list_interfaces(None, name)
             continue
-        found = fast_lookup.find_running(settings, name)
-        if found is not None and not found.is_on_host:
-            yield from _list_interfaces(found.pid, name, found.name)
+        container = lookup.find_running(settings, name)
+        if container is not None and not container.is_on_host:
+            yield from _list_interfaces(container.pid, name, container.name)
 
 
 def _list_interfaces(pid: int | None, owner: str, name: str = "") -> Iterator[AttachedInterface]:

@@ -1,20 +1,77 @@
-"""The command rejoin."""
+"""The steps of `weave rejoin`, for a host whose name or addresses now belong to another host."""
 
 from __future__ import annotations
 
-from weave_cli.cli.framework.command import command
-from weave_cli.cli.framework.session import exclusive_session
+import json
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from weave_cli.attach.router_restore import registering_addresses
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import RouterError
+from weave_cli.base.reporter import Reporter
+from weave_cli.base.settings import Settings
+from weave_cli.cli.launch.stop import find_component
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.router_call import call_router
+from weave_cli.engine.client import Docker
+from weave_cli.host.system import systemd
+from weave_cli.router_api.rejoin import rejoin
+from weave_cli.router_api.rejoin_contract import Rejoined
+from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.sync import RouterClient
+
+_POLL_S: Final = 0.2
+_START_TIMEOUT_S: Final = 60.0
+_JOIN_TIMEOUT_S: Final = 60.0
 
 
-@command("rejoin")
-def rejoin() -> None:
-    """Bring a copied or removed host back into the mesh.
+def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
+    """Reclaim the containers' addresses and report those that were lost; False if there was nothing to do."""
+    outcome = call_router(lambda api: api.send(rejoin()), settings)
+    if outcome is Rejoined.NOTHING:
+        reporter.notice("Nothing to do: this host has its own name and addresses.", NoticeCode.NOTHING_TO_DO)
+        return False
+    api = RouterClient(settings.http_address)
+    with registering_addresses(client, api, reporter):
+        if outcome is Rejoined.RENAMED:
+            _restart_router(client, settings, reporter)
+            _wait(api.is_ready, _START_TIMEOUT_S, "the router is not ready")
+        reporter.progress("waiting for another host")
+        _wait(lambda: _has_joined(api), _JOIN_TIMEOUT_S, "no other host is connected")
+    return True
 
-    For copies of another host, hosts that 'weave rmpeer' removed, and hosts restored from an old backup:
-    their name or addresses belong to other hosts. 'weave status' says when to run this. Containers keep
-    running, and keep their addresses unless they are in use elsewhere; it prints how to give those new ones.
-    """
-    from weave_cli.cli.commands.rejoin_steps import rejoin_mesh
 
-    with exclusive_session() as (docker, settings, progress):
-        rejoin_mesh(docker, settings, progress)
+def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> None:
+    router = find_component(client, settings.router_container)
+    if router is None:
+        raise RouterError("the router is not running", hint="Start it with 'weave launch'.")
+    reporter.progress("restarting the router")
+    if router.is_service:
+        systemd.control("restart", router.id)
+    else:
+        own_containers.restart_container(client, router.id)
+
+
+def _has_joined(api: RouterClient) -> bool:
+    """Whether another host is connected and the address ring is known."""
+    with suppress(RouterError):
+        report: Report = json.loads(api.get_report())
+        is_connected = any(
+            connection["State"] == "established" for connection in report["Router"]["Connections"]
+        )
+        return is_connected and ("IPAM" not in report or bool(report["IPAM"]["Entries"]))
+    return False
+
+
+def _wait(condition: Callable[[], bool], timeout_s: float, failure: str) -> None:
+    deadline = time.monotonic() + timeout_s
+    while not condition():
+        if time.monotonic() > deadline:
+            raise RouterError(
+                f"after {timeout_s:.0f} s, {failure}",
+                hint="See 'weave status connections'. To add a host, run 'weave connect HOST'.",
+            )
+        time.sleep(_POLL_S)

@@ -1,4 +1,4 @@
-"""The commands run, start and restart."""
+"""The run, start and restart commands."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.options import addresses_and_stopped, multicast_option, split_container
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
-from weave_cli.cli.framework.suggestions import docker_run_words, one_of, running_containers
+from weave_cli.cli.framework.suggestions import docker_run_arguments, one_of, running_containers
 from weave_cli.net.addresses import Fixed, check_assignable, is_address_spec, split_address_specs
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     nargs=-1,
     metavar="[ADDRESS]... DOCKER-RUN-ARGUMENT...",
     type=click.UNPROCESSED,
-    shell_complete=docker_run_words,
+    shell_complete=docker_run_arguments,
 )
 def run(
     *,
@@ -56,21 +56,21 @@ def run(
     arguments for 'docker run -d'. The container is killed if it cannot be attached.
     """
     if with_dns:
-        get_output().tell("Warning: --with-dns is deprecated; it is on by default", NoticeCode.DEPRECATED)
-    specs, words = split_address_specs(arguments)
+        get_output().notice("Warning: --with-dns is deprecated; it is on by default", NoticeCode.DEPRECATED)
+    specs, docker_args = split_address_specs(arguments)
     check_assignable(specs)
-    if not words:
+    if not docker_args:
         raise click.UsageError("missing image")
-    extra_hosts = tuple(_find_extra_hosts(words))
+    extra_hosts = tuple(_find_extra_hosts(docker_args))
     settings = read_settings()
     if not click.get_current_context().meta.get(LOCAL) and runs_remotely(Needs.HOST, settings):
-        attaching = [
-            *arguments[: -len(words)],
+        attach_args = [
+            *arguments[: -len(docker_args)],
             *([] if no_rewrite_hosts else ["--rewrite-hosts"]),
             *(["--no-multicast-route"] if no_multicast_route else []),
-            *(f"--add-host={one.name}:{one.address}" for one in extra_hosts),
+            *(f"--add-host={host.name}:{host.address}" for host in extra_hosts),
         ]
-        _answer(_run_elsewhere(settings, words, attaching, without_dns=without_dns))
+        _emit_container(_run_on_remote_host(settings, docker_args, attach_args, without_dns=without_dns))
         return
     with docker_session() as (docker, settings, progress):
         from weave_cli.attach.container import AttachOptions, OnFailure, attach
@@ -82,54 +82,59 @@ def run(
             extra_hosts=extra_hosts,
             on_failure=OnFailure.KILL,
         )
-        dns = "" if without_dns else make_dns_arguments(words, settings, progress)
-        with _docker_run(docker, settings, [*dns.split(), *words]) as started, explaining_early_exit(started):
-            attach(docker, settings, started, specs, options, progress)
-    _answer(started)
+        dns = "" if without_dns else make_dns_arguments(docker_args, settings, progress)
+        with (
+            _docker_run(docker, settings, [*dns.split(), *docker_args]) as container_id,
+            explaining_early_exit(container_id),
+        ):
+            attach(docker, settings, container_id, specs, options, progress)
+    _emit_container(container_id)
 
 
-def _run_elsewhere(
-    settings: Settings, words: Sequence[str], attaching: Sequence[str], *, without_dns: bool
+def _run_on_remote_host(
+    settings: Settings, docker_args: Sequence[str], attach_args: Sequence[str], *, without_dns: bool
 ) -> str:
-    """docker runs here, where its files are, and `weave attach` on the Docker host."""
+    """Run `docker run` locally, where its files are, and `weave attach` on the Docker host."""
     from weave_cli.cli.framework.remote import run_remotely
     from weave_cli.deploy.own_containers import kill_container
     from weave_cli.engine.client import open_docker
 
     docker = open_docker(settings)
-    dns = "" if without_dns else run_remotely(settings, Needs.ROUTER, ["dns-args", *words])
-    with _docker_run(docker, settings, [*dns.split(), *words]) as started:
+    dns = "" if without_dns else run_remotely(settings, Needs.ROUTER, ["dns-args", *docker_args])
+    with _docker_run(docker, settings, [*dns.split(), *docker_args]) as container_id:
         # The remote command may not have run at all.
-        with undone_by(partial(kill_container, docker, started)):
-            run_remotely(settings, Needs.HOST, ["attach", *attaching, "--or-die", started])
-    return started
+        with undone_by(partial(kill_container, docker, container_id)):
+            run_remotely(settings, Needs.HOST, ["attach", *attach_args, "--or-die", container_id])
+    return container_id
 
 
 @contextmanager
-def _docker_run(docker: Docker, settings: Settings, words: Sequence[str]) -> Iterator[str]:
+def _docker_run(docker: Docker, settings: Settings, docker_args: Sequence[str]) -> Iterator[str]:
     """Run `docker run -d`, and yield the ID of the container. An interrupt removes it."""
     from weave_cli.cli.commands import docker_command
 
     # WEAVE_CIDR=none tells the proxy to leave the container alone.
-    arguments, label = ["--env=WEAVE_CIDR=none", *words], docker_command.new_run_label()
+    arguments, label = ["--env=WEAVE_CIDR=none", *docker_args], docker_command.new_run_label()
     with docker_command.removed_on_interrupt(docker, label):
         try:
-            started = docker_command.run_detached(arguments, label=label, options=settings.client_arguments)
+            container_id = docker_command.run_detached(
+                arguments, label=label, options=settings.client_arguments
+            )
         except docker_command.DockerCommandFailed as error:
-            # Docker takes an address behind its options for the image, and says nothing of addresses.
-            if late := next(filter(is_address_spec, words), None):
-                error.hint = f"Addresses for the container come first: weave run {late} ..."
+            # Docker treats an address after its options as the image name, and its error does not say so.
+            if misplaced := next(filter(is_address_spec, docker_args), None):
+                error.hint = f"Addresses for the container come first: weave run {misplaced} ..."
             raise
-        yield started
+        yield container_id
 
 
-def _find_extra_hosts(words: Sequence[str]) -> Iterator[ExtraHost]:
-    """Values of `--add-host` among arguments of `docker run`."""
+def _find_extra_hosts(docker_args: Sequence[str]) -> Iterator[ExtraHost]:
+    """Yield the values of `--add-host` among the arguments of `docker run`."""
     from weave_cli.attach.hosts_file import parse_extra_host
 
-    rest = iter(words)
-    for word in rest:
-        option, equals, value = word.partition("=")
+    rest = iter(docker_args)
+    for argument in rest:
+        option, equals, value = argument.partition("=")
         if option == "--add-host":
             yield parse_extra_host(value if equals else next(rest, ""))
 
@@ -157,12 +162,12 @@ def start(*, arguments: tuple[str, ...]) -> None:
             with explaining_early_exit(container):
                 attach(docker, settings, container, specs, AttachOptions(), progress)
         except BaseException as error:
-            # Kill it, as the original script did, unless it ran before and the user interrupts us.
+            # Kill it, as the original script did, unless it was already running and we were interrupted.
             with undoing(error):
                 if not (was_running and isinstance(error, Interrupted)):
                     own_containers.kill_container(docker, container_id)
             raise
-    _answer(container)
+    _emit_container(container)
 
 
 @command("restart")
@@ -188,8 +193,8 @@ def restart(*, container: str) -> None:
             if specs:
                 with explaining_early_exit(container):
                     attach(docker, settings, container, specs, options, progress)
-    _answer(container)
+    _emit_container(container)
 
 
-def _answer(container: str) -> None:
-    get_output().answer("Container", {"container": container}, text=f"{container}\n")
+def _emit_container(container: str) -> None:
+    get_output().emit("Container", {"container": container}, text=f"{container}\n")

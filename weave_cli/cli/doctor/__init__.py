@@ -1,1 +1,1 @@
-"""`weave doctor`: examination.py runs the checks in checks/."""
+"""`weave doctor`: runner.py runs the checks in checks/."""

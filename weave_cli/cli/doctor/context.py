@@ -1,4 +1,4 @@
-"""What several categories need: the Docker client, our daemons, and the router's report."""
+"""The state that checks share: the Docker client, weave's daemons, and the router's report."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
+from weave_cli.base.host_port import host_of
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
@@ -24,18 +25,19 @@ if TYPE_CHECKING:
 
 
 class NeedsDocker(Exception):
-    """Ends a check that cannot go on while Docker does not answer."""
+    """Ends a check that cannot continue while Docker is unreachable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Circumstances:
-    """client: None if Docker does not answer; docker_problem then says why."""
+    """The input of all checks."""
 
     settings: Settings
     report: Report | None
-    """None if no router answers."""
+    """None if the router is unreachable."""
     client: Docker | None = None
-    docker_problem: DockerError | None = None
+    """None if Docker is unreachable; docker_error then has the reason."""
+    docker_error: DockerError | None = None
     router: OurContainer | None = None
     plugin: OurContainer | None = None
     proxy: OurContainer | None = None
@@ -52,7 +54,7 @@ class Circumstances:
 
     @property
     def ipam(self) -> Ipam | None:
-        """None without a router, or without its allocator."""
+        """None if there is no router or address allocation is off."""
         return None if self.report is None else self.report.get("IPAM")
 
     @property
@@ -70,7 +72,7 @@ class Circumstances:
 
     @property
     def clear_sources(self) -> tuple[Cidr, ...] | None:
-        """Networks of hosts that send frames in clear; None for everybody."""
+        """Subnets of the hosts that send unencrypted frames; None if all hosts do."""
         if self.report is None or not self.report["Router"]["Encryption"]:
             return None
         return parse_trusted_subnets(",".join(self.report["Router"]["TrustedSubnets"]))
@@ -80,29 +82,29 @@ class Circumstances:
         return () if self.report is None else tuple(self.report["Router"]["Connections"])
 
 
-def read_circumstances(settings: Settings) -> Circumstances:
-    """Collect them; Docker and the router may be down."""
-    # Docker's SDK is slow to import, and `weave status connections` does without it.
+def read_context(settings: Settings) -> Circumstances:
+    """Collect the context; Docker and the router may be down."""
+    # Imported late: the Docker SDK is slow to import, and `weave status connections` does not need it.
     from weave_cli.deploy.managed_plugin import find_managed
     from weave_cli.engine import lookup
     from weave_cli.engine.client import open_docker
 
     # Services can be examined even if Docker is down.
     router, plugin, proxy = _find_service(settings.router_container), _find_service(PLUGIN_CONTAINER), None
-    client, problem, managed = None, None, None
+    client, docker_error, managed = None, None, None
     try:
         client = open_docker(settings)
         router = router or lookup.find_our_container(client, settings.router_container)
         plugin = plugin or lookup.find_our_container(client, PLUGIN_CONTAINER)
         proxy = lookup.find_our_container(client, PROXY_CONTAINER)
         managed = find_managed(client)
-    except DockerError as caught:
-        client, problem = None, caught
+    except DockerError as error:
+        client, docker_error = None, error
     report = _read_report(settings)
     return Circumstances(
         settings=settings,
         client=client,
-        docker_problem=problem,
+        docker_error=docker_error,
         router=router,
         plugin=plugin,
         proxy=proxy,
@@ -113,7 +115,7 @@ def read_circumstances(settings: Settings) -> Circumstances:
 
 
 def _find_service(name: str) -> OurContainer | None:
-    with suppress(HostError):  # a helper container cannot ask systemd
+    with suppress(HostError):  # a helper container cannot reach systemd
         return find_service(name)
     return None
 
@@ -127,10 +129,10 @@ def _read_report(settings: Settings) -> Report | None:
         return None
 
 
-def read_underlay(around: Circumstances) -> Iterator[tuple[str, int]]:
-    """Name and address of each host that we are, or shall be, connected to; IPv4 addresses only."""
-    for one in around.connections:
+def read_underlay(context: Circumstances) -> Iterator[tuple[str, int]]:
+    """Yield the endpoint and IP address of each connection or target; IPv4 only."""
+    for connection in context.connections:
         try:
-            yield one["Address"], parse_address(one["Address"].rpartition(":")[0])
+            yield connection["Address"], parse_address(host_of(connection["Address"]))
         except UsageError:
             continue

@@ -1,4 +1,4 @@
-"""The result of a check: verdict, what was seen, why it matters, and how to fix it. No I/O."""
+"""The result of a check: verdict, message, why it matters, and how to fix it. No I/O."""
 
 from __future__ import annotations
 
@@ -16,44 +16,50 @@ class Verdict(IntEnum):
     FAILURE = 3
 
     @property
-    def word(self) -> str:
+    def label(self) -> str:
         return self.name.lower()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One line of the report.
-
-    code: identifies the check for scripts, and never changes. mend: commands that fix it, if necessary with a
-    note. why and mend are empty if all is well.
-    """
+    """One line of doctor's output."""
 
     code: str
+    """Identifies the check for scripts, and never changes."""
     verdict: Verdict
-    seen: str
+    message: str
     why: str = ""
-    mend: str = ""
+    fix: str = ""
+    """Commands that fix the problem, with a note where necessary."""
+
+    @property
+    def mend(self) -> str:
+        return self.fix
+
+    @property
+    def seen(self) -> str:
+        return self.message
 
 
-#: By category.
+#: Findings by category.
 Findings = Mapping[str, Sequence[Finding]]
 
 
-def ok(code: str, seen: str) -> Finding:
-    return Finding(code=code, verdict=Verdict.OK, seen=seen)
+def ok(code: str, message: str) -> Finding:
+    return Finding(code=code, verdict=Verdict.OK, message=message)
 
 
-def note(code: str, seen: str, *, why: str = "", mend: str = "") -> Finding:
-    return Finding(code=code, verdict=Verdict.NOTE, seen=seen, why=why, mend=mend)
+def note(code: str, message: str, *, why: str = "", fix: str = "") -> Finding:
+    return Finding(code=code, verdict=Verdict.NOTE, message=message, why=why, fix=fix)
 
 
-def warning(code: str, seen: str, *, why: str, mend: str) -> Finding:
-    return Finding(code=code, verdict=Verdict.WARNING, seen=seen, why=why, mend=mend)
+def warning(code: str, message: str, *, why: str, fix: str) -> Finding:
+    return Finding(code=code, verdict=Verdict.WARNING, message=message, why=why, fix=fix)
 
 
-def failure(code: str, seen: str, *, why: str, mend: str) -> Finding:
-    return Finding(code=code, verdict=Verdict.FAILURE, seen=seen, why=why, mend=mend)
+def failure(code: str, message: str, *, why: str, fix: str) -> Finding:
+    return Finding(code=code, verdict=Verdict.FAILURE, message=message, why=why, fix=fix)
 
 
-def find_worst(seen: Findings) -> Verdict:
-    return max((one.verdict for found in seen.values() for one in found), default=Verdict.OK)
+def find_worst(results: Findings) -> Verdict:
+    return max((finding.verdict for group in results.values() for finding in group), default=Verdict.OK)

@@ -1,4 +1,4 @@
-"""The firewall of this host: its rules, and what they let through, which is tried."""
+"""Reads this host's firewall rules and probes what they let through."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from contextlib import suppress
 from dataclasses import replace
 
 from weave_cli.attach.bridge import firewall_facts
-from weave_cli.base.errors import DockerError, HostError
+from weave_cli.base.errors import DockerError, HostError, WeaveError
+from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
-from weave_cli.cli.doctor.checks.firewall import FirewallState
+from weave_cli.base.settings import Settings
+from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.host.devices.bridge import read_bridge, read_exposures
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
@@ -20,39 +23,45 @@ from weave_cli.host.firewall.probe_results import Port, PortTrial
 from weave_cli.host.firewall.probes import Path, find_path, try_bridge, try_ports
 from weave_cli.host.firewall.rules import DNS_PORT, with_router_facts
 from weave_cli.host.netlink.interfaces import find_interface_address
-from weave_cli.net.addresses import (
-    Cidr,
-    format_address,
-    is_in_subnets,
-    parse_address,
-    parse_cidr,
-    split_host_port,
-)
+from weave_cli.net.addresses import Cidr, format_address, is_in_subnets, parse_address, parse_cidr
 from weave_cli.net.kernel_ports import choose_ports, list_kernel_ports
-from weave_cli.router_api.report.report_states import is_ourself
+from weave_cli.router_api.report.connections import is_self
 from weave_cli.router_api.report.reports import Report
 
 
-def read_firewall(around: Circumstances) -> FirewallState:
+def find_firewall_problems(settings: Settings, report: Report) -> tuple[Finding, ...]:
+    """Return warnings and failures for `weave status connections`.
+
+    Must be fast, so it queries neither Docker nor other hosts. Returns nothing if the firewall cannot be
+    read, which `weave doctor` reports.
+    """
+    try:
+        state = read_firewall(Circumstances(settings=settings, report=report))
+    except (WeaveError, OSError):
+        return ()
+    return tuple(finding for finding in check_firewall(state) if finding.verdict >= Verdict.WARNING)
+
+
+def read_firewall(context: Circumstances) -> FirewallState:
     backend = iptables.find_backend()
     listing = tuple(iptables.list_rules(backend))
-    # As the router that runs was told, as far as it tells.
+    # Use the running router's settings where its report has them.
     wanted = replace(
-        firewall_facts(around.settings, read_exposures()),
-        mesh_port=around.port,
-        clear_sources=around.clear_sources,
-        dns_listens=find_guarded_address(around.report, listing),
+        firewall_facts(context.settings, read_exposures()),
+        mesh_port=context.port,
+        clear_sources=context.clear_sources,
+        dns_listens=find_guarded_address(context.report, listing),
     )
     listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
-    if not around.router_runs:
+    if not context.router_runs:
         wanted = with_router_facts(wanted, listing, listing6)
-    port = around.port
-    kernel_ports = (("udp", each) for each in list_kernel_ports(port, around.clear_sources))
-    # Our own rules close the VXLAN port to strangers, and without the router no trusted peer is known.
-    is_guarded = not around.router_runs and wanted.clear_sources
+    port = context.port
+    kernel_ports = (("udp", number) for number in list_kernel_ports(port, context.clear_sources))
+    # Our rules close the VXLAN port to untrusted hosts, and without the router no trusted peer is known.
+    is_guarded = not context.router_runs and wanted.clear_sources
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
-    port_trial, untried = _try_ports(around, ports, ipv6=False)
+    port_probe, probe_error = _probe_ports(context, ports, ipv6=False)
     state = FirewallState(
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
@@ -60,108 +69,108 @@ def read_firewall(around: Circumstances) -> FirewallState:
         repairs=tuple(iptables.find_repairs(wanted, backend)),
         listing=listing,
         ports=ports,
-        router_runs=around.router_runs,
+        router_runs=context.router_runs,
         has_bridge=has_bridge,
-        bridge_trial=try_bridge(_read_subnet(around)) if has_bridge else None,
-        port_trial=port_trial,
-        untried=untried,
-        dns_trial=_try_dns(around),
-        docker_bridges=(around.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
-        zone=_find_blocking_zone(port_trial),
-        drops_bridged_ipv6=_has_ipv6_networks(around) and drops_bridged_ipv6(),
+        bridge_probe=try_bridge(_read_subnet(context)) if has_bridge else None,
+        port_probe=port_probe,
+        probe_error=probe_error,
+        dns_probe=_probe_dns(context),
+        docker_bridges=(context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
+        zone=_find_blocking_zone(port_probe),
+        drops_bridged_ipv6=_has_ipv6_networks(context) and drops_bridged_ipv6(),
     )
-    uses_ipv6 = (port_trial is None and not untried) or bool(_list_peers(around, ipv6=True))
-    port_trial, untried = _try_ports(around, ports, ipv6=True)
-    if port_trial is None and not untried:
+    uses_ipv6 = (port_probe is None and not probe_error) or bool(_list_peers(context, ipv6=True))
+    port_probe, probe_error = _probe_ports(context, ports, ipv6=True)
+    if port_probe is None and not probe_error:
         return state
     ipv6 = replace(
         state,
         backend=iptables.for_ipv6(backend),
         repairs=tuple(iptables.find_repairs(wanted, backend, ipv6=True)),
         listing=listing6,
-        port_trial=port_trial,
-        untried=untried,
-        zone=_find_blocking_zone(port_trial),
+        port_probe=port_probe,
+        probe_error=probe_error,
+        zone=_find_blocking_zone(port_probe),
     )
     return replace(state, ipv6=ipv6, uses_ipv6=uses_ipv6)
 
 
-def _has_ipv6_networks(around: Circumstances) -> bool:
-    if around.client is None:
+def _has_ipv6_networks(context: Circumstances) -> bool:
+    if context.client is None:
         return False
     from weave_cli.engine.attachments import list_driver_networks
 
     with suppress(DockerError):
-        networks = list_driver_networks(around.client)
-        return any(one.subnet6 and one.driver in (MESH_DRIVER, GLOBAL_DRIVER) for one in networks)
+        networks = list_driver_networks(context.client)
+        return any(network.subnet6 and network.driver in (MESH_DRIVER, GLOBAL_DRIVER) for network in networks)
     return False
 
 
-def _find_blocking_zone(trial: PortTrial | None) -> str:
-    return find_zone(trial.device) if trial and _is_blocked_by_firewalld(trial) else ""
+def _find_blocking_zone(result: PortTrial | None) -> str:
+    return find_zone(result.device) if result and _is_blocked_by_firewalld(result) else ""
 
 
-def _list_peers(around: Circumstances, *, ipv6: bool) -> list[str]:
-    """Addresses of hosts that we are, or shall be, connected to."""
-    found = (
-        split_host_port(entry["Address"])[0] for entry in around.connections if not is_ourself(entry["Info"])
-    )
-    return [ip for ip in found if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
+def _list_peers(context: Circumstances, *, ipv6: bool) -> list[str]:
+    """Return the IP addresses of connections and targets in one address family."""
+    hosts = (host_of(entry["Address"]) for entry in context.connections if not is_self(entry))
+    return [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
 
 
 def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
-    """Where weaveDNS listens, if it is on Docker's bridge: the router then has rules for it, else none."""
+    """Return weaveDNS's address if it is on Docker's bridge; only then does the router have rules for it."""
     if report is None or "DNS" not in report or "-N WEAVE-DNS-GUARD" not in listing:
         return ""
-    return report["DNS"]["Address"].rpartition(":")[0]
+    return host_of(report["DNS"]["Address"])
 
 
-def _try_ports(around: Circumstances, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortTrial | None, str]:
-    """The trial, or why there is none.
+def _probe_ports(
+    context: Circumstances, ports: Sequence[Port], *, ipv6: bool
+) -> tuple[PortTrial | None, str]:
+    """Return the probe's result, or None and the error.
 
-    With trusted subnets our own rules close the VXLAN port to all other hosts. It is probed only from a
+    With trusted subnets, our own rules close the VXLAN port to all other hosts. It is probed only from a
     trusted address, and the remaining ports from an untrusted peer if there is one.
     """
-    trusted = around.clear_sources or ()
-    peers = sorted(_list_peers(around, ipv6=ipv6), key=lambda ip: is_in_subnets(ip, trusted))
+    trusted = context.clear_sources or ()
+    peers = sorted(_list_peers(context, ipv6=ipv6), key=lambda ip: is_in_subnets(ip, trusted))
     path = find_path(next(iter(peers), None), ipv6=ipv6)
     if path is None:
         return None, ""
     try:
         if not trusted or is_in_subnets(path.other, trusted):
             return try_ports(ports, path), ""
-        vxlan = ("udp", choose_ports(around.port, trusted).vxlan)
-        trial = try_ports([port for port in ports if port != vxlan], path)
+        vxlan = ("udp", choose_ports(context.port, trusted).vxlan)
+        result = try_ports([port for port in ports if port != vxlan], path)
         if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], ipv6=ipv6)):
             second = try_ports([vxlan], path)
             # The device selects the firewalld zone that the fix names.
-            device = trial.device if trial.blocked else second.device
-            trial = trial._replace(device=device, blocked=trial.blocked + second.blocked)
-        return trial, ""
+            device = result.device if result.blocked else second.device
+            result = result._replace(device=device, blocked=result.blocked + second.blocked)
+        return result, ""
     except HostError as error:
         return None, error.message
 
 
-def _try_dns(around: Circumstances) -> PortTrial | None:
-    """As a container of the plugin's networks asks, from its gateway bridge, which may be still to come."""
-    own = find_interface_address(around.settings.docker_bridge)
-    if own is None or around.report is None or "DNS" not in around.report:
+def _probe_dns(context: Circumstances) -> PortTrial | None:
+    """Probe like a container on a plugin network, from the gateway bridge, which may not exist yet."""
+    own = find_interface_address(context.settings.docker_bridge)
+    if own is None or context.report is None or "DNS" not in context.report:
         return None
     gateway = find_interface_address(DOCKER_GATEWAY_BRIDGE)
-    with suppress(HostError):  # which `untried` tells already
+    with suppress(HostError):  # already reported through `probe_error`
         path = Path(DOCKER_GATEWAY_BRIDGE, own, format_address(parse_address(gateway or own) + 1))
-        trial = try_ports([("udp", DNS_PORT)], path)
-        # Docker puts the bridge into its zone of firewalld when it creates it.
-        return None if gateway is None and _is_blocked_by_firewalld(trial) else trial
+        result = try_ports([("udp", DNS_PORT)], path)
+        # Docker adds the bridge to its firewalld zone when it creates it.
+        return None if gateway is None and _is_blocked_by_firewalld(result) else result
     return None
 
 
-def _is_blocked_by_firewalld(trial: PortTrial) -> bool:
-    return any(one.dropper is not None and one.dropper.is_firewalld for one in trial.blocked)
+def _is_blocked_by_firewalld(result: PortTrial) -> bool:
+    return any(entry.dropper is not None and entry.dropper.is_firewalld for entry in result.blocked)
 
 
-def _read_subnet(around: Circumstances) -> Cidr:
-    """Where containers have their addresses."""
-    if around.report is None or "IPAM" not in around.report:
+def _read_subnet(context: Circumstances) -> Cidr:
+    """Return the default subnet for containers."""
+    if context.report is None or "IPAM" not in context.report:
         return parse_cidr(DEFAULT_RANGE)
-    return parse_cidr(around.report["IPAM"]["DefaultSubnet"])
+    return parse_cidr(context.report["IPAM"]["DefaultSubnet"])

@@ -1,4 +1,4 @@
-"""What other routers report about themselves; ignores impossible values."""
+"""What other routers report about themselves. Invalid values are ignored."""
 
 from __future__ import annotations
 
@@ -26,24 +26,24 @@ class PeerFacts:
     skew_s: float | None
     overlaps: tuple[tuple[Cidr, str], ...] = ()
     """Its routes that overlap with the allocation range, with their devices."""
-    tells: bool = False
-    """Whether it answers questions about itself."""
+    responds: bool = False
+    """Whether it responds to inquiries."""
 
 
 def read_peers(settings: Settings) -> Iterator[PeerFacts]:
-    """All peers. Go routers do not answer, which takes a few seconds."""
+    """Query all peers. This takes a few seconds if there are Go routers, which never respond."""
     try:
-        answers = RouterClient(settings.http_address).inquire("facts")
+        responses = RouterClient(settings.http_address).inquire("facts")
     except RouterError:
         return
-    for answer in answers:
-        content: dict[str, Any] = answer["content"] or {}
+    for response in responses:
+        content: dict[str, Any] = response["content"] or {}
         yield PeerFacts(
-            name=answer["name"],
-            nickname=escape_line(answer["nickname"] or answer["name"]),
+            name=response["name"],
+            nickname=escape_line(response["nickname"] or response["name"]),
             skew_s=_find_skew(content),
             overlaps=tuple(_parse_overlaps(content.get("overlappingRoutes"))),
-            tells=answer["content"] is not None,
+            responds=response["content"] is not None,
         )
 
 
@@ -52,9 +52,9 @@ def _find_skew(content: dict[str, Any]) -> float | None:
     return float(skew_s) if isinstance(skew_s, int | float) and math.isfinite(skew_s) else None
 
 
-def _parse_overlaps(told: Any) -> Iterator[tuple[Cidr, str]]:
-    for one in told if isinstance(told, list) else ():
-        match one:
+def _parse_overlaps(routes: Any) -> Iterator[tuple[Cidr, str]]:
+    for entry in routes if isinstance(routes, list) else ():
+        match entry:
             case {"route": str(route), "device": str(device)} if _DEVICE.fullmatch(device):
                 try:
                     yield parse_cidr(route), device

@@ -1,4 +1,4 @@
-"""Rewrites typed words that click would not parse: options without value, `--flag=false`, blanks."""
+"""Rewrites arguments that click cannot parse: optional values, `--flag=false`, surrounding whitespace."""
 
 from __future__ import annotations
 
@@ -10,85 +10,85 @@ import click
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-#: What Go's flag parser, and so scripts for Weave Net, write for switches.
-_SWITCHED: Final = {
+#: Boolean values that Go's flag parser accepts, and that scripts for Weave Net therefore use.
+_BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
 
-#: Options in whose values blanks count.
-_EXACT: Final = frozenset({"--password", "-f", "--hostname-match", "--hostname-replacement"})
+#: Options whose values keep their whitespace.
+_VERBATIM_OPTIONS: Final = frozenset({"--password", "-f", "--hostname-match", "--hostname-replacement"})
 
 
 class OptionalValue(click.Option):
-    """An option whose value may be left out: `--wait`, `--wait=1m` and `--wait 1m`.
+    """An option with an optional value: `--wait`, `--wait=1m` and `--wait 1m`.
 
-    click alone would take any following argument, such as a peer, for the value.
+    Plain click would take any following argument, such as a peer, as the value.
     """
 
     def __init__(self, *arguments: Any, bare: str, takes: Callable[[str], bool], **attributes: Any) -> None:
-        """bare: the value if none is given; takes: whether the next argument is the value."""
+        """`bare` is the value if none is given; `takes` decides whether the next argument is the value."""
         super().__init__(*arguments, **attributes)
         self.bare = bare
         self.takes = takes
-        self.completes_itself = "shell_complete" in attributes
+        self.has_completer = "shell_complete" in attributes
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
-        """A metavar such as `=false` is part of the option: after a space it would be an argument."""
+        """Attach a metavar such as `=false` to the option: after a space it would be an argument."""
         record = super().get_help_record(ctx)
         return None if record is None else (record[0].replace(" =", "="), record[1])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        if self.completes_itself:
+        if self.has_completer:
             return super().shell_complete(ctx, incomplete)
         # The option may be complete already, so offer the command's arguments.
-        arguments = [one for one in ctx.command.params if isinstance(one, click.Argument)]
+        arguments = [param for param in ctx.command.params if isinstance(param, click.Argument)]
         return arguments[0].shell_complete(ctx, incomplete) if arguments else []
 
 
 def list_options(command: click.Command) -> dict[str, click.Option]:
-    """The command's options by each of their names."""
-    return {name: one for one in command.params if isinstance(one, click.Option) for name in one.opts}
+    """Return the command's options, keyed by each of their names."""
+    return {name: param for param in command.params if isinstance(param, click.Option) for name in param.opts}
 
 
 def normalize_words(command: click.Command, arguments: Sequence[str]) -> list[str]:
-    """Rewrite what click would not parse.
+    """Rewrite arguments into a form that click can parse.
 
-    Each OptionalValue becomes `--option=value`. Switches may have a value, as in Weave Net. Blanks and line
-    breaks around a word, perhaps from a file, are removed, as the shell did for the original script.
+    Each OptionalValue becomes `--option=value`. Flags may have a value, as in Weave Net. Whitespace around an
+    argument (perhaps read from a file) is stripped, as the shell did for the original script.
     """
     options = list_options(command)
     result: list[str] = []
     rest = list(arguments)
     while rest:
-        word = rest.pop(0)
-        if word == "--":
-            return [*result, word, *map(_trim, rest)]
-        name, equals, text = word.partition("=")
+        argument = rest.pop(0)
+        if argument == "--":
+            return [*result, argument, *map(_trim, rest)]
+        name, equals, text = argument.partition("=")
         option = options.get(name)
         if isinstance(option, OptionalValue):
             if not equals:
                 text = rest.pop(0) if rest and option.takes(rest[0]) else option.bare
             result.append(f"{name}={_trim(text)}")
         elif option is not None and option.is_flag:
-            is_on = _SWITCHED.get(_trim(text)) if equals else True
-            # click explains what is no truth value.
-            result += [word] if is_on is None else [name] if is_on else []
+            is_on = _BOOLEANS.get(_trim(text)) if equals else True
+            # Pass an invalid boolean through, so that click reports it.
+            result += [argument] if is_on is None else [name] if is_on else []
         elif option is not None:
             value = text if equals else rest.pop(0) if rest else None
-            if value is not None and not _is_exact(option):
+            if value is not None and not _is_verbatim(option):
                 value = _trim(value)
-            # click takes -H=VALUE for -H with the value =VALUE.
+            # click parses -H=VALUE as -H with the value "=VALUE".
             result += [name] if value is None else [f"{name}={value}"] if name[:2] == "--" else [name, value]
         else:
-            result.append(word if word.startswith("-") else _trim(word))
+            result.append(argument if argument.startswith("-") else _trim(argument))
     return result
 
 
-def _is_exact(option: click.Option) -> bool:
-    return isinstance(option.type, click.Path) or not _EXACT.isdisjoint(option.opts)
+def _is_verbatim(option: click.Option) -> bool:
+    return isinstance(option.type, click.Path) or not _VERBATIM_OPTIONS.isdisjoint(option.opts)
 
 
-def _trim(word: str) -> str:
-    """Without blanks around it; of blanks only, nothing becomes something else."""
-    return word.strip() or word
+def _trim(argument: str) -> str:
+    """Strip whitespace, unless that would leave an empty argument."""
+    return argument.strip() or argument

@@ -1,4 +1,4 @@
-"""The decorator `command`, which declares a weave command, and the click classes behind it."""
+"""The `command` decorator, which declares a weave command, and its click classes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from weave_cli.base.settings import docker_config_warning, read_settings
 from weave_cli.cli.framework.arguments import normalize_words
 from weave_cli.cli.framework.location import Needs, RemoteCommand, runs_remotely
 from weave_cli.cli.framework.output_options import get_output, output_option
-from weave_cli.cli.output.console import show, tell_wrapped
+from weave_cli.cli.output.console import print_wrapped, show
 from weave_cli.cli.output.result import DONE_KIND
 
 #: Keys of click's `Context.meta`: the arguments of `weave`, and whether `--local` was given.
@@ -22,15 +22,15 @@ LOCAL: Final = "weave.local"
 Function = Callable[..., Any]
 
 
-def _show_help(context: click.Context, _parameter: click.Parameter, is_asked: bool) -> None:
-    if is_asked and not context.resilient_parsing:
+def _show_help(context: click.Context, _parameter: click.Parameter, is_set: bool) -> None:
+    if is_set and not context.resilient_parsing:
         show(context.get_help())
         context.exit(0)
 
 
 def help_option(function: Function, *, is_short: bool = True) -> Function:
     """Add `--help`, and `-h` unless the command uses it for something else. Help goes to stdout, for grep."""
-    taken = {name for one in getattr(function, "__click_params__", ()) for name in one.opts}
+    taken = {name for param in getattr(function, "__click_params__", ()) for name in param.opts}
     return click.option(
         *(("-h", "--help") if is_short and "-h" not in taken else ("--help",)),
         is_flag=True,
@@ -42,7 +42,10 @@ def help_option(function: Function, *, is_short: bool = True) -> Function:
 
 
 class WeaveCommand(click.Command):
-    """Runs here or on the Docker host, shows examples in its help, and always has a JSON answer."""
+    """Runs locally or on the Docker host, shows examples in its help, and always has a JSON result."""
+
+    needs: Needs = Needs.HOST
+    """Determines where the command runs; see location.py."""
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         from weave_cli.cli.framework.examples import EXAMPLES
@@ -50,8 +53,8 @@ class WeaveCommand(click.Command):
         examples = EXAMPLES.get(self.name or "", ())
         if examples:
             with formatter.section("Example" if len(examples) == 1 else "Examples"):
-                for line, meaning in examples:
-                    formatter.write_text(f"# {meaning}")
+                for line, description in examples:
+                    formatter.write_text(f"# {description}")
                     formatter.write(f"{'':{formatter.current_indent}}{line}\n")
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -60,11 +63,8 @@ class WeaveCommand(click.Command):
                 args = normalize_words(self, args)
             return super().parse_args(ctx, args)
         except click.UsageError as error:
-            error.ctx = error.ctx or ctx  # click leaves it out if an option lacks its value
+            error.ctx = error.ctx or ctx  # click omits it if an option lacks its value
             raise
-
-    needs: Needs = Needs.HOST
-    """Decides whether it can run here; see location.py."""
 
     def invoke(self, ctx: click.Context) -> Any:
         warning = docker_config_warning()
@@ -74,35 +74,35 @@ class WeaveCommand(click.Command):
                 from weave_cli.cli.framework.remote import forward
 
                 if warning:  # on stderr, because a JSON document comes from the remote command
-                    tell_wrapped(warning)
+                    print_wrapped(warning)
                 return forward(settings, self.needs, self.make_remote_command(ctx))
         output = get_output(ctx)
         if warning:
-            output.tell(warning, NoticeCode.IGNORED)
+            output.notice(warning, NoticeCode.IGNORED)
         status = super().invoke(ctx)
-        if not output.has_answer:
-            output.answer(DONE_KIND, {"command": self.name})
+        if not output.has_result:
+            output.emit(DONE_KIND, {"command": self.name})
         return status
 
     def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
-        """The command line for the Docker host, without local files."""
+        """Return the command line for the Docker host, without references to local files."""
         return RemoteCommand(arguments=ctx.meta[ARGUMENTS])
 
 
 def replace_file(arguments: Sequence[str], option: str) -> tuple[str, ...]:
-    """Replace the files that an option names by one `-`, which is stdin or stdout."""
+    """Replace the file names given for an option with a single `-` (stdin or stdout)."""
     result: list[str] = []
-    standard = f"{option}=-"
+    dash_option = f"{option}=-"
     rest = iter(arguments)
     for argument in rest:
         if argument == "--":
             return (*result, argument, *rest)
         if argument == option:
             next(rest, None)
-            argument = standard
+            argument = dash_option
         elif argument.startswith(f"{option}="):
-            argument = standard
-        if argument != standard or standard not in result:
+            argument = dash_option
+        if argument != dash_option or dash_option not in result:
             result.append(argument)
     return tuple(result)
 
@@ -112,17 +112,17 @@ def command(
 ) -> Callable[[Function], WeaveCommand]:
     """Like `click.command`, with the options --output and --help.
 
-    A command that passes its arguments on to `docker run` has neither -h nor --output.
+    A command that passes its arguments to `docker run` has neither -h nor --output.
     """
-    passes_on = bool(attributes.get("context_settings", {}).get("ignore_unknown_options"))
+    is_passthrough = bool(attributes.get("context_settings", {}).get("ignore_unknown_options"))
 
     def declare(function: Function) -> WeaveCommand:
-        helped = help_option(function, is_short=not passes_on)
-        made = click.command(name, cls=kind, add_help_option=False, **attributes)(helped)
-        made.needs = needs
-        for parameter in made.params:
+        with_help = help_option(function, is_short=not is_passthrough)
+        declared = click.command(name, cls=kind, add_help_option=False, **attributes)(with_help)
+        declared.needs = needs
+        for parameter in declared.params:
             if isinstance(parameter.type, click.Choice):
                 parameter.type.case_sensitive = False
-        return made if passes_on else output_option(made)
+        return declared if is_passthrough else output_option(declared)
 
     return declare

@@ -1,4 +1,4 @@
-"""Repeats steps that fail because Docker restarts, for commands that must not stop half-way."""
+"""Retries steps that fail while Docker restarts, for commands that must not stop halfway."""
 
 from __future__ import annotations
 
@@ -14,64 +14,64 @@ from weave_cli.engine.client import Docker, is_reachable, open_docker
 
 T = TypeVar("T")
 
-#: How long one command waits for Docker in total.
-_LIMIT_S: Final = 20.0
+#: Total time that one command waits for Docker.
+_TIMEOUT_S: Final = 20.0
 _POLL_S: Final = 0.2
-#: A Docker that shuts down refuses requests before it stops answering; fail only after this many errors.
-_REFUSALS: Final = 3
-_AFTER_REFUSAL_S: Final = 0.5
+#: While shutting down, Docker rejects requests before it becomes unreachable, so allow a few errors.
+_MAX_ERRORS: Final = 3
+_RETRY_DELAY_S: Final = 0.5
 
-_AWAY: Final = "Docker does not answer. Waiting for it to come back."
+_WAITING_NOTICE: Final = "Cannot connect to the Docker daemon. Waiting for it to come back."
 
 
 def wait_for_docker(settings: Settings, reporter: Reporter) -> Docker:
-    """Open a client as soon as Docker answers; raises DockerError after the limit."""
-    ends_at = time.monotonic() + _LIMIT_S
-    is_told = False
+    """Open a client as soon as Docker is reachable; raises DockerError on timeout."""
+    deadline = time.monotonic() + _TIMEOUT_S
+    is_reported = False
     while True:
         try:
             return open_docker(settings)
         except DockerError as error:
-            if error.code != Code.DOCKER_UNREACHABLE or time.monotonic() > ends_at:
+            if error.code != Code.DOCKER_UNREACHABLE or time.monotonic() > deadline:
                 raise
-        if not is_told:
-            reporter.notice(_AWAY, NoticeCode.DOCKER_AWAY)
-            is_told = True
+        if not is_reported:
+            reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_AWAY)
+            is_reported = True
         time.sleep(_POLL_S)
 
 
 class DockerRetry:
-    """Runs the steps of one command; they share one time limit."""
+    """Runs the steps of one command under a shared timeout."""
 
-    def __init__(self, client: Docker, reporter: Reporter, *, limit_s: float = _LIMIT_S) -> None:
+    def __init__(self, client: Docker, reporter: Reporter, *, limit_s: float = _TIMEOUT_S) -> None:
         self._client = client
         self._reporter = reporter
-        self._left_s = limit_s
+        self._remaining_s = limit_s
 
     def run(self, step: Callable[[], T]) -> T:
-        """Run a step, and repeat it while Docker restarts; raises DockerError if it keeps failing."""
-        refusals = 0
+        """Run a step, retrying while Docker restarts; raises DockerError if it keeps failing."""
+        errors = 0
         while True:
             try:
                 return step()
             except DockerError as error:
                 if error.code not in (Code.DOCKER, Code.DOCKER_UNREACHABLE):
-                    raise  # one of our own errors
+                    raise  # raised by weave, not by Docker
                 if is_reachable(self._client):
-                    refusals += 1
-                    if refusals == _REFUSALS:
+                    errors += 1
+                    if errors == _MAX_ERRORS:
                         raise
-                    time.sleep(_AFTER_REFUSAL_S)
-                elif not self._wait_for_return():
+                    time.sleep(_RETRY_DELAY_S)
+                elif not self._wait_until_reachable():
                     raise
 
-    def _wait_for_return(self) -> bool:
-        self._reporter.notice(_AWAY, NoticeCode.DOCKER_AWAY)
-        while self._left_s > 0:
-            began = time.monotonic()
+    def _wait_until_reachable(self) -> bool:
+        self._reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_AWAY)
+        while self._remaining_s > 0:
+            started = time.monotonic()
             if is_reachable(self._client):
                 return True
             time.sleep(_POLL_S)
             # A request to a hanging Docker can take minutes.
-            self._left_s -= time.monotonic() - began
+            self._remaining_s -= time.monotonic() - started
         return False

@@ -19,7 +19,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     ),
     "launch-router": (("weave launch-router --no-dns host1", "a router without weaveDNS"),),
     "launch-plugin": (
-        ("weave launch-plugin --mesh-network-name=mesh", "call the Docker network 'mesh'"),
+        ("weave launch-plugin --mesh-network-name=mesh", "name the Docker network 'mesh'"),
         ("weave launch-plugin --managed", "for a swarm, on each of its hosts"),
     ),
     "launch-proxy": (
@@ -70,21 +70,21 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     ),
     "doctor": (
         ("weave doctor", "before a launch, or when something does not work"),
-        ("weave doctor --wait 60s -o json", "for scripts: wait up to a minute until all is well"),
+        ("weave doctor --wait 60s -o json", "for scripts: wait up to a minute for all checks to pass"),
     ),
     "connectivity": (
         ("weave connectivity test", "between two containers on this host"),
         ("weave connectivity test --hosts", "also to all other hosts"),
         ("weave connectivity test --hosts host2,host3", "also to these two hosts"),
     ),
-    "report": (("weave report -f '{{.Router.NickName}}'", "print the display name of this host"),),
+    "report": (("weave report -f '{{.Router.NickName}}'", "print the nickname of this host"),),
     "connect": (
         ("weave connect host3", "add host3"),
         ("weave connect --replace host3 host4:7000", "connect to these two only"),
     ),
     "forget": (("weave forget host3", "do not reconnect to host3"),),
     "rmpeer": (("weave rmpeer host3", "take over the addresses of host3"),),
-    "rejoin": (("weave rejoin", "on the copy of a host, when 'weave status' says so"),),
+    "rejoin": (("weave rejoin", "on a cloned host, when 'weave status' asks for it"),),
     "prime": (("weave prime", "wait before the first container is started"),),
     "install-service": (
         ("weave install-service", "after 'weave launch', with the same options"),
@@ -95,7 +95,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "version": (("weave version", "versions of the command and of running daemons"),),
     "completion": (
         ("source <(weave completion bash)", "in this shell; add it to ~/.bashrc to keep it"),
-        ("weave completion fish | source", "the same in fish"),
+        ("weave completion fish | source", "in this fish shell"),
     ),
     "help": (("weave help launch", "help for 'weave launch'"),),
 }

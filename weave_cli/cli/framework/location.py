@@ -1,4 +1,4 @@
-"""Decides whether a command runs on this machine or in a container on the host that Docker is on."""
+"""Decides whether a command runs locally or in a container on the Docker host."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from weave_cli.base.settings import Settings
 
 
 class Needs(Enum):
-    """What a command needs of the Docker host."""
+    """What a command needs from the Docker host."""
 
     NOTHING = auto()
-    """At most Docker's API."""
+    """At most the Docker API."""
     ROUTER = auto()
-    """To read from the router's HTTP API or weaveDNS, which every user of the host can reach."""
+    """Read access to the router's HTTP API or weaveDNS, which any user of the host has."""
     SOCKETS = auto()
-    """The same, and the sockets of Docker, the plugin and, for changes, the router."""
+    """ROUTER, plus the sockets of Docker and the plugin, and the router's control socket."""
     HOST = auto()
     """Root, with the host's network, processes and files."""
 
@@ -37,9 +37,9 @@ class RemoteCommand:
 def must_run_remotely(
     needs: Needs, *, is_socket: bool, is_linux: bool, is_root: bool, may_use_docker: bool
 ) -> bool:
-    """Decide from the facts; is_socket: Docker listens on a unix socket of this machine.
+    """Whether the command must run on the Docker host. is_socket: Docker listens on a local unix socket.
 
-    Without root and without access to Docker, the command runs here and reports what is missing.
+    Without root and without access to Docker, the command runs locally and reports what is missing.
     """
     if needs is Needs.NOTHING:
         return False
@@ -49,7 +49,7 @@ def must_run_remotely(
 
 
 def runs_remotely(needs: Needs, settings: Settings) -> bool:
-    """Decide for this process."""
+    """Whether this process must run the command on the Docker host."""
     return must_run_remotely(
         needs,
         is_socket=settings.endpoint.is_socket,

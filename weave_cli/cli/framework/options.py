@@ -21,7 +21,7 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 def parsed_by(parse: Callable[[str], object]) -> Callable[[click.Context, click.Parameter, Any], object]:
-    """A callback that parses the value of an option, and names the option in errors."""
+    """Return a callback that parses an option's value and names the option in errors."""
 
     def callback(_: click.Context, option: click.Parameter, text: str | None) -> object:
         try:
@@ -34,14 +34,14 @@ def parsed_by(parse: Callable[[str], object]) -> Callable[[click.Context, click.
 
 
 def duration_option(name: str, *, bare: str, help: str) -> Callable[[Function], Function]:  # noqa: A002
-    """An option for a duration in seconds; bare: the value if the option is given without one."""
+    """Declare an option for a duration in seconds; `bare` is used if it is given without a value."""
     return click.option(
         name,
         cls=OptionalValue,
         bare=bare,
         takes=looks_like_duration,
         metavar="[TIME]",
-        # At least 0.1, so that nobody polls the router without pause.
+        # At least 0.1 s, to avoid polling the router in a busy loop.
         callback=parsed_by(lambda text: max(0.1, parse_duration(text))),
         help=help,
     )
@@ -78,10 +78,10 @@ def split_container(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ...], 
         first, *others = rest
         if advice := explain_invalid_address(first):
             raise UsageError(f"invalid address: {first}", hint=advice)
-        behind = [word for word in others if is_address_spec(word)]
-        if behind == others:
-            line = f"weave {click.get_current_context().info_name} {' '.join(behind)} {first}"
-            raise UsageError(f"address after the container: {others[0]}", hint=f"Type: {line}")
+        trailing = [argument for argument in others if is_address_spec(argument)]
+        if trailing == others:
+            line = f"weave {click.get_current_context().info_name} {' '.join(trailing)} {first}"
+            raise UsageError(f"address after the container: {others[0]}", hint=f"Use: {line}")
         raise click.UsageError(f"more than one container: {' '.join(rest)}", click.get_current_context())
     return specs, rest[0]
 

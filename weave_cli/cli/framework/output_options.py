@@ -1,4 +1,4 @@
-"""The options --output and --dry-run, and the Output object that collects what a command prints."""
+"""The --output and --dry-run options, and results that several commands share."""
 
 from __future__ import annotations
 
@@ -18,37 +18,37 @@ if TYPE_CHECKING:
 
 
 _FORMATS: Final = ("text", "json")
-_SPELLINGS: Final = ("-o", "--output")
+_OPTION_NAMES: Final = ("-o", "--output")
 
 
 def get_output(context: click.Context | None = None) -> Output:
-    """The Output of the running command; a new one if none is running."""
-    found = context or click.get_current_context(silent=True)
-    return Output() if found is None else found.find_root().ensure_object(Output)
+    """Return the Output of the running command, or a new one outside a command."""
+    context = context or click.get_current_context(silent=True)
+    return Output() if context is None else context.find_root().ensure_object(Output)
 
 
-def _choose(context: click.Context, _parameter: click.Parameter, wanted: str | None) -> None:
-    if wanted is not None:
-        get_output(context).is_json = wanted == "json"
+def _set_format(context: click.Context, _parameter: click.Parameter, format_name: str | None) -> None:
+    if format_name is not None:
+        get_output(context).is_json = format_name == "json"
 
 
 output_option = click.option(
-    *_SPELLINGS,
+    *_OPTION_NAMES,
     type=click.Choice(_FORMATS, case_sensitive=False),
     is_eager=True,
     expose_value=False,
-    callback=_choose,
+    callback=_set_format,
     help="Output format (default text)",
 )
 
 
 def asks_for_json(arguments: Iterable[str]) -> bool:
-    """Whether a command line asks for JSON, even if it cannot be parsed: its error is then JSON too."""
-    before = ""
+    """Whether a command line asks for JSON. Works on invalid ones, whose error must also be JSON."""
+    previous = ""
     for argument in map(str.lower, arguments):
-        if argument in ("-ojson", "--output=json") or (argument == "json" and before in _SPELLINGS):
+        if argument in ("-ojson", "--output=json") or (argument == "json" and previous in _OPTION_NAMES):
             return True
-        before = argument
+        previous = argument
     return False
 
 
@@ -63,37 +63,37 @@ def answer_launched(
     swarm_plugin: str | None = None,
     text: str = "",
 ) -> None:
-    """The ids of what runs now; None for what was not asked for."""
+    """Emit the IDs of the running components; None for those that were not requested."""
     containers = {"router": router, "plugin": plugin, "proxy": proxy}
-    data = {part: {"container": found} if found else None for part, found in containers.items()}
+    data = {name: {"container": id_} if id_ else None for name, id_ in containers.items()}
     data["swarmPlugin"] = {"plugin": swarm_plugin} if swarm_plugin else None
-    get_output().answer("Launched", data, text=text)
+    get_output().emit("Launched", data, text=text)
 
 
-def answer_addresses(cidrs: Sequence[Cidr]) -> None:
-    """As text, on one line without prefix lengths, as the original script did."""
+def emit_addresses(cidrs: Sequence[Cidr]) -> None:
+    """Emit addresses. The text is one line without prefix lengths, as in the original script."""
     from weave_cli.net.addresses import format_address
 
-    found = [{"address": format_address(one.address), "prefixLength": one.prefix_len} for one in cidrs]
-    text = " ".join(format_address(one.address) for one in cidrs)
-    get_output().answer("Addresses", {"addresses": found}, text=f"{text}\n")
+    addresses = [{"address": format_address(cidr.address), "prefixLength": cidr.prefix_len} for cidr in cidrs]
+    text = " ".join(format_address(cidr.address) for cidr in cidrs)
+    get_output().emit("Addresses", {"addresses": addresses}, text=f"{text}\n")
 
 
 def print_dry_run(actions: Iterable[PlannedAction]) -> None:
-    """Print planned actions on stdout, one per line, and say on stderr that nothing was done."""
-    found = list(actions)
-    data = {
-        "deeds": [{"act": one.act, "kind": one.kind, "name": one.name, "of": one.of or None} for one in found]
-    }
+    """Print planned actions on stdout, one per line, and a dry-run notice on stderr."""
+    planned = list(actions)
+    rows = [
+        {"act": step.act, "kind": step.kind, "name": step.name, "of": step.of or None} for step in planned
+    ]
     output = get_output()
-    output.answer("Rehearsal", data, text="".join(f"{one}\n" for one in found))
-    output.tell("Nothing was done: this was a dry run.", NoticeCode.DRY_RUN)
+    output.emit("Rehearsal", {"deeds": rows}, text="".join(f"{step}\n" for step in planned))
+    output.notice("Nothing was done: this was a dry run.", NoticeCode.DRY_RUN)
 
 
 def report_no_effect(reason: str) -> ExitStatus:
-    """Nothing was done: an error on a terminal, but scripts for Weave Net with `set -e` rely on status 0."""
+    """Report a no-op. It fails only on a terminal: Weave Net scripts with `set -e` rely on status 0."""
     if sys.stdout.isatty():
         get_output().fail(WeaveError(f"Error: {reason}", code=Code.NO_EFFECT))
         return ExitStatus.FAILURE
-    get_output().tell(reason, NoticeCode.NOTHING_TO_DO)
+    get_output().notice(reason, NoticeCode.NOTHING_TO_DO)
     return ExitStatus.SUCCESS

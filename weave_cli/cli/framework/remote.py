@@ -1,4 +1,4 @@
-"""Runs a command on the host that Docker is on, with this machine's terminal, input and variables."""
+"""Runs a command on the Docker host, with this machine's terminal, input and environment variables."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 import platform
 import shutil
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 from urllib.parse import quote
@@ -26,7 +26,7 @@ from weave_cli.deploy.helper_request import HelperRequest
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.engine.engine_http import call
 
-#: Machine names of the kernel -> those of Docker.
+#: Kernel machine names -> Docker architecture names.
 _ARCHITECTURES: Final = {
     "x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm", "armv6l": "arm",
 }  # fmt: skip
@@ -42,7 +42,7 @@ class RemoteCommandFailed(DockerError):
         self.exit_status = status
 
 
-def pass_on(stream: int, data: bytes) -> None:
+def relay_output(stream: int, data: bytes) -> None:
     """Write output of the remote command to our stdout (1) or stderr (2)."""
     target = sys.stderr if stream == 2 else sys.stdout
     target.flush()
@@ -51,9 +51,9 @@ def pass_on(stream: int, data: bytes) -> None:
 
 
 def forward(
-    settings: Settings, needs: Needs, command: RemoteCommand, *, on_output: OnOutput = pass_on
+    settings: Settings, needs: Needs, command: RemoteCommand, *, on_output: OnOutput = relay_output
 ) -> int:
-    """Run the command there, show its output here, and return its exit status."""
+    """Run the command on the Docker host, relay its output, and return its exit status."""
     if command.output_path is not None:
         status, output = _capture(settings, needs, replace(command, output_path=None))
         if status == ExitStatus.SUCCESS:
@@ -67,7 +67,7 @@ def forward(
     request = HelperRequest(
         words=tuple(command.arguments), environment=environment, input=command.stdin, terminals=terminals
     )
-    with Progress(get_output().tell) as progress:
+    with Progress(get_output().notice) as progress:
 
         def show(stream: int, data: bytes) -> None:
             progress.clear()
@@ -87,9 +87,9 @@ def run_remotely(settings: Settings, needs: Needs, arguments: Sequence[str]) -> 
 
 
 def run_remotely_as_json(
-    settings: Settings, needs: Needs, arguments: Sequence[str], *, tell: Callable[[str, NoticeCode], None]
+    settings: Settings, needs: Needs, arguments: Sequence[str], *, tell: object = None
 ) -> dict[str, Any]:
-    """Return the data of a command's JSON answer; repeats its notices and raises its error here."""
+    """Return the data of a command's JSON result; relays its notices and raises its error."""
     command = RemoteCommand(arguments=("--output=json", *arguments))
     status, output = _capture(settings, needs, command)
     try:
@@ -97,27 +97,27 @@ def run_remotely_as_json(
     except ValueError:
         raise RemoteCommandFailed(arguments[0], status) from None
     # Another version may use codes that this one does not know.
-    notices, codes = {str(one): one for one in NoticeCode}, {str(one): one for one in Code}
+    notices, codes = {str(code): code for code in NoticeCode}, {str(code): code for code in Code}
     for text, code in zip(document["notices"], document["noticeCodes"], strict=True):
-        tell(text, notices.get(code, NoticeCode.NOTE))
-    problem = document["error"]
-    if problem is not None:
-        raise WeaveError(problem["message"], hint=problem["hint"], code=codes.get(problem["code"]))
+        get_output().notice(text, notices.get(code, NoticeCode.NOTE))
+    error = document["error"]
+    if error is not None:
+        raise WeaveError(error["message"], hint=error["hint"], code=codes.get(error["code"]))
     data: dict[str, Any] = document["data"]
     return data
 
 
 def _capture(settings: Settings, needs: Needs, command: RemoteCommand) -> tuple[int, bytes]:
-    """Exit status and stdout; stderr is shown here."""
-    found: list[bytes] = []
+    """Return the exit status and stdout of a remote command; its stderr is relayed."""
+    chunks: list[bytes] = []
 
-    def take(stream: int, data: bytes) -> None:
+    def collect(stream: int, data: bytes) -> None:
         if stream == STDOUT:
-            found.append(data)
+            chunks.append(data)
         else:
-            pass_on(stream, data)
+            relay_output(stream, data)
 
-    return forward(settings, needs, command, on_output=take), b"".join(found)
+    return forward(settings, needs, command, on_output=collect), b"".join(chunks)
 
 
 def run_on_docker_host(
@@ -125,50 +125,50 @@ def run_on_docker_host(
 ) -> int:
     """Run the request and return its exit status.
 
-    Requests that do not need the whole host run in the plugin's container, which is much faster, if that was
-    made from the same installation.
+    Requests that do not need the whole host run in the plugin's container, which is much faster, provided
+    that it was built from the same installation.
     """
-    content = _find_content()
-    if not needs_host and content is not None and _is_plugin_of(settings, content):
+    content = _find_content_id()
+    if not needs_host and content is not None and _plugin_has_content(settings, content):
         # In that container, Docker's socket is always at the default path.
         environment = {name: text for name, text in request.environment.items() if name != "DOCKER_HOST"}
-        inside = replace(request, environment=environment)
-        status = run_in_container(settings, PLUGIN_CONTAINER, inside, on_output)
+        plugin_request = replace(request, environment=environment)
+        status = run_in_container(settings, PLUGIN_CONTAINER, plugin_request, on_output)
         if status is not None:
             return status
-    image = _find_image(settings, content) or _make_image(settings, content, reporter)
+    image = _find_image(settings, content) or _build_image(settings, content, reporter)
     return run_in_helper(settings, image, request, on_output)
 
 
-def _find_content() -> str | None:
-    """The content ID of the image for this installation; None if this machine cannot build one."""
+def _find_content_id() -> str | None:
+    """Return the content ID of this installation's image; None if this machine cannot build one."""
     try:
         return content_id()
     except HostError:
         return None
 
 
-def _is_plugin_of(settings: Settings, content: str) -> bool:
-    status, facts = call(settings, "GET", f"/containers/{PLUGIN_CONTAINER}/json")
+def _plugin_has_content(settings: Settings, content: str) -> bool:
+    status, plugin = call(settings, "GET", f"/containers/{PLUGIN_CONTAINER}/json")
     return bool(
         status == 200
-        and facts["State"]["Status"] == "running"
-        and (facts["Config"].get("Labels") or {}).get(CONTENT_LABEL) == content
+        and plugin["State"]["Status"] == "running"
+        and (plugin["Config"].get("Labels") or {}).get(CONTENT_LABEL) == content
     )
 
 
 def _find_image(settings: Settings, content: str | None) -> str | None:
-    """The image of this installation; if this machine cannot build one, the image of the same version."""
+    """Find this installation's image or, if this machine cannot build one, an image of the same version."""
     filters: Mapping[str, Any] = (
         {"reference": [image_name()]} if content is None else {"label": [f"{CONTENT_LABEL}={content}"]}
     )
-    status, found = call(settings, "GET", f"/images/json?filters={quote(json.dumps(filters))}")
+    status, images = call(settings, "GET", f"/images/json?filters={quote(json.dumps(filters))}")
     if status != 200:
-        raise DockerError(f"Docker cannot list images: {(found or {}).get('message', status)}")
-    return str(found[0]["Id"]) if found else None
+        raise DockerError(f"Docker cannot list images: {(images or {}).get('message', status)}")
+    return str(images[0]["Id"]) if images else None
 
 
-def _make_image(settings: Settings, content: str | None, reporter: Reporter) -> str:
+def _build_image(settings: Settings, content: str | None, reporter: Reporter) -> str:
     """Build the image here and import it into Docker, over the network if necessary."""
     # Imported late: the Docker SDK is slow to import.
     from weave_cli.deploy.image.builder import build_image
@@ -191,10 +191,10 @@ def _make_image(settings: Settings, content: str | None, reporter: Reporter) -> 
 
 def check_architecture(engine: str, machine: str) -> None:
     """Raise HostError if the Docker host cannot run programs of this machine."""
-    ours = _ARCHITECTURES.get(machine, machine)
-    if engine and engine != ours:
+    local = _ARCHITECTURES.get(machine, machine)
+    if engine and engine != local:
         raise HostError(
-            f"this machine can only build an image for {ours}, but Docker runs on {engine}",
+            f"this machine can only build an image for {local}, but Docker runs on {engine}",
             hint="Run 'weave setup' on that host, with the same version of weave.",
             code=Code.IMAGE,
         )

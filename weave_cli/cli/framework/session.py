@@ -1,4 +1,4 @@
-"""Settings, progress display and Docker client for commands, after checking that this machine qualifies."""
+"""Context managers that check prerequisites and give a command its settings, progress and Docker client."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def root_session() -> Iterator[tuple[Settings, Progress]]:
 
     settings = read_settings()
     interrupts.listen()
-    with Progress(get_output().tell) as progress:
+    with Progress(get_output().notice) as progress:
         check_machine(progress)
         yield settings, progress
         interrupts.finish()
@@ -31,14 +31,14 @@ def root_session() -> Iterator[tuple[Settings, Progress]]:
 
 @contextmanager
 def docker_session() -> Iterator[tuple[Docker, Settings, Progress]]:
-    """For commands that need root and Docker, and take the lock of this host later or not at all."""
+    """For commands that need root and Docker, and take the host lock later or not at all."""
     with root_session() as (settings, progress):
         yield _open_docker(settings), settings, progress
 
 
 @contextmanager
 def exclusive_session(*, waits_for_docker: bool = False) -> Iterator[tuple[Docker, Settings, Progress]]:
-    """The same, holding the lock of this host; waits_for_docker: Docker may be restarting."""
+    """A Docker session that holds the host lock. With waits_for_docker, Docker may be restarting."""
     from weave_cli.base.lock import host_lock
 
     with root_session() as (settings, progress), host_lock(progress):
@@ -55,10 +55,10 @@ def any_docker_session() -> Iterator[tuple[Docker, Settings, Progress]]:
     """For commands that need only Docker, which may be on another host."""
     settings = read_settings()
     if not runs_remotely(Needs.HOST, settings):
-        with exclusive_session() as given:
-            yield given
+        with exclusive_session() as session:
+            yield session
         return
-    with Progress(get_output().tell) as progress:
+    with Progress(get_output().notice) as progress:
         yield _open_docker(settings), settings, progress
 
 

@@ -1,12 +1,12 @@
-"""Completers for arguments and options, and where their values come from: Docker and the router.
+"""Shell completers for arguments and options, with values from Docker and the router.
 
-Errors may be raised: completion.py treats them as no answer, and stops a slow one.
+Completers may raise: completion.py then offers nothing. It also aborts slow ones.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -15,7 +15,7 @@ from weave_cli.base.names import EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER, MESH_
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.net.addresses import split_address_specs, split_addresses
 
-# Only the Tab key needs these.
+# Needed only during completion.
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
@@ -32,11 +32,11 @@ _NETWORK_OPTIONS: Final = ("--net", "--network")
 
 
 def one_of(source: Source) -> Complete:
-    """Complete with the source's values, each once."""
+    """Complete with the source's values, omitting those already given."""
 
-    def complete(context: click.Context, parameter: click.Parameter, begun: str) -> list[CompletionItem]:
+    def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
         given = context.params.get(parameter.name or "") or ()
-        return _offer(source(read_settings()), begun, but=given if isinstance(given, tuple) else ())
+        return _offer(source(read_settings()), incomplete, exclude=given if isinstance(given, tuple) else ())
 
     return complete
 
@@ -44,60 +44,66 @@ def one_of(source: Source) -> Complete:
 def addresses_then_container(source: Source) -> Complete:
     """Complete `ADDRESS... CONTAINER`."""
 
-    def complete(context: click.Context, parameter: click.Parameter, begun: str) -> list[CompletionItem]:
+    def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
         _, rest = split_address_specs(context.params.get(parameter.name or "") or ())
         if rest:
             return []
-        found = list(source(read_settings()))
-        if begun:  # an empty word would otherwise never be completed to the only container
-            found.append(("net:default", "a free address"))
-        return _offer(found, begun)
+        suggestions = list(source(read_settings()))
+        if incomplete:  # an empty word would otherwise never be completed to the only container
+            suggestions.append(("net:default", "a free address"))
+        return _offer(suggestions, incomplete)
 
     return complete
 
 
 def ips_then_container(
-    context: click.Context, parameter: click.Parameter, begun: str
+    context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
     """Complete `[IP]... [CONTAINER]`."""
     _, rest = split_addresses(context.params.get(parameter.name or "") or ())
-    return [] if rest else _offer(running_containers(read_settings()), begun)
+    return [] if rest else _offer(running_containers(read_settings()), incomplete)
 
 
-def docker_run_words(context: click.Context, parameter: click.Parameter, begun: str) -> list[CompletionItem]:
+def docker_run_arguments(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
     """Complete the networks of `weave run --net`."""
     given = context.params.get(parameter.name or "") or ()
-    return _offer(weave_networks(read_settings()), begun) if given and given[-1] in _NETWORK_OPTIONS else []
+    return (
+        _offer(weave_networks(read_settings()), incomplete) if given and given[-1] in _NETWORK_OPTIONS else []
+    )
 
 
 def single_choice(*choices: str) -> Complete:
     """Complete the first argument from fixed choices."""
 
-    def complete(context: click.Context, parameter: click.Parameter, begun: str) -> list[CompletionItem]:
+    def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
         is_given = bool(context.params.get(parameter.name or ""))
-        return [] if is_given else _offer(((choice, "") for choice in choices), begun)
+        return [] if is_given else _offer(((choice, "") for choice in choices), incomplete)
 
     return complete
 
 
-def command_names(_: click.Context, __: click.Parameter, begun: str) -> list[CompletionItem]:
+def command_names(_: click.Context, __: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Complete commands, with their summaries."""
     from weave_cli.cli.registry import COMMANDS
 
-    return _offer(((name, entry.summary) for name, entry in COMMANDS.items()), begun)
+    return _offer(((name, entry.summary) for name, entry in COMMANDS.items()), incomplete)
 
 
-def _offer(found: Iterable[Suggestion], begun: str, *, but: Iterable[str] = ()) -> list[CompletionItem]:
+def _offer(
+    suggestions: Iterable[Suggestion], incomplete: str, *, exclude: Iterable[str] = ()
+) -> list[CompletionItem]:
     from click.shell_completion import CompletionItem
 
-    refused = set(but)
-    # The shell puts the word on the command line as it is.
-    fitting = {
-        word: meaning
-        for word, meaning in found
-        if word.startswith(begun) and word not in refused and is_plain_word(word)
+    excluded = set(exclude)
+    # The shell inserts the value unquoted.
+    matches = {
+        value: description
+        for value, description in suggestions
+        if value.startswith(incomplete) and value not in excluded and is_plain_word(value)
     }
-    return [CompletionItem(word, help=escape_line(meaning) or None) for word, meaning in fitting.items()]
+    return [CompletionItem(value, help=escape_line(text) or None) for value, text in matches.items()]
 
 
 def running_containers(settings: Settings) -> Iterator[Suggestion]:
@@ -114,7 +120,9 @@ def ps_owners(settings: Settings) -> Iterator[Suggestion]:
 
 
 def weave_networks(settings: Settings) -> Iterator[Suggestion]:
-    for row in _ask_docker(settings, "/networks"):
+    from weave_cli.engine.lookup import list_network_rows
+
+    for row in list_network_rows(settings):
         if row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER):
             yield row["Name"], f"{row['Driver']} network"
 
@@ -122,20 +130,20 @@ def weave_networks(settings: Settings) -> Iterator[Suggestion]:
 def known_targets(settings: Settings) -> Iterator[Suggestion]:
     """Peers that `weave forget` accepts."""
     for target in _report(settings)["Router"]["Targets"] or ():
-        yield target, "is connected to"
+        yield target, "target"
 
 
 def new_targets(settings: Settings) -> Iterator[Suggestion]:
     """Addresses of connected peers that are not targets yet."""
     router = _report(settings)["Router"]
     known = set(router["Targets"] or ())
-    found = {
-        one["Address"].removesuffix(f":{MESH_PORT}"): one["NickName"]
+    nicknames = {
+        link["Address"].removesuffix(f":{MESH_PORT}"): link["NickName"]
         for peer in router["Peers"]
-        for one in peer["Connections"] or ()
-        if one["Outbound"] and one["Name"] != router["Name"]
+        for link in peer["Connections"] or ()
+        if link["Outbound"] and link["Name"] != router["Name"]
     }
-    yield from ((address, nickname) for address, nickname in found.items() if address not in known)
+    yield from ((address, nickname) for address, nickname in nicknames.items() if address not in known)
 
 
 def other_hosts(settings: Settings) -> Iterator[Suggestion]:
@@ -145,7 +153,7 @@ def other_hosts(settings: Settings) -> Iterator[Suggestion]:
             yield _name_for_shell(peer["NickName"], peer["Name"]), peer["Name"]
 
 
-def lost_owners(settings: Settings) -> Iterator[Suggestion]:
+def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
     """Peers that own addresses, but are unreachable."""
     from weave_cli.router_api.report.report_states import identify_owner, list_owners
 
@@ -165,23 +173,25 @@ def known_names(settings: Settings) -> Iterator[Suggestion]:
         return
     domain = report["DNS"]["Domain"].strip(".")
     for entry in living_names(report["DNS"]):
-        whole = entry["Hostname"].rstrip(".")
-        yield whole, entry["Address"]
-        if "." not in (short := whole.removesuffix(f".{domain}")):
+        fqdn = entry["Hostname"].rstrip(".")
+        yield fqdn, entry["Address"]
+        if "." not in (short := fqdn.removesuffix(f".{domain}")):
             yield short, entry["Address"]
 
 
-def whole_names(settings: Settings) -> Iterator[Suggestion]:
-    return (one for one in known_names(settings) if "." in one[0])
+def qualified_names(settings: Settings) -> Iterator[Suggestion]:
+    return (suggestion for suggestion in known_names(settings) if "." in suggestion[0])
 
 
 def _name_for_shell(nickname: str, name: str) -> str:
-    """A peer's nickname, if it is one word of a shell."""
+    """Return the nickname if it needs no shell quoting, else the peer name."""
     return nickname if is_plain_word(nickname) else name
 
 
 def _containers(settings: Settings, states: tuple[str, ...]) -> Iterator[Suggestion]:
-    for row in _ask_docker(settings, "/containers/json?all=1"):
+    from weave_cli.engine.lookup import list_container_rows
+
+    for row in list_container_rows(settings, all=True):
         # Containers on the host network cannot be attached.
         has_own_network = (row.get("HostConfig") or {}).get("NetworkMode") != "host"
         if row["State"] in states and has_own_network:
@@ -191,16 +201,10 @@ def _containers(settings: Settings, states: tuple[str, ...]) -> Iterator[Suggest
                     yield name.removeprefix("/"), f"{row.get('Image', '')} {row.get('Status', '')}".strip()
 
 
-def _ask_docker(settings: Settings, path: str) -> list[dict[str, Any]]:
-    from weave_cli.engine import fast_lookup
-
-    return fast_lookup.list_rows(settings, path)
-
-
 def _report(settings: Settings) -> Report:
     import json
 
     from weave_cli.router_api.sync import RouterClient
 
-    found: Report = json.loads(RouterClient(settings.http_address).get_report())
-    return found
+    report: Report = json.loads(RouterClient(settings.http_address).get_report())
+    return report

@@ -1,4 +1,4 @@
-"""Prints to the console: answers on stdout, everything else on stderr."""
+"""Console output: results on stdout, everything else on stderr."""
 
 from __future__ import annotations
 
@@ -6,31 +6,31 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.base.errors import HostError, WeaveError
+from weave_cli.base.errors import REPORT_BUG_HINT, HostError, WeaveError
 from weave_cli.base.escaping import escape_terminal, redact_passwords
 from weave_cli.base.settings import wants_colour
 
-DEFECT_HINT: Final = "This is a defect of weave. WEAVE_DEBUG=1 shows where it happened."
+BUG_HINT: Final = f"This is a bug in weave. {REPORT_BUG_HINT} WEAVE_DEBUG=1 shows a traceback."
 
 
 def show(text: str) -> None:
-    """Print a line of the answer."""
+    """Print a line on stdout."""
     sys.stdout.write(f"{escape_terminal(text)}\n")
 
 
 def show_raw(text: str) -> None:
-    """Print part of the answer without adding a line break."""
+    """Print text on stdout without adding a newline."""
     sys.stdout.write(escape_terminal(text))
 
 
 def write_file(path: str, content: bytes) -> None:
-    """Write the answer to a file that the user named."""
+    """Write a result to a file that the user named."""
     try:
         with open(path, "wb") as file:
             file.write(content)
     except OSError as error:
         raise HostError(
-            f"cannot write {path}: {error.strerror}", hint="Name another file, or - for stdout."
+            f"cannot write {path}: {error.strerror}", hint="Choose another file, or - for stdout."
         ) from error
 
 
@@ -39,8 +39,8 @@ def tell(text: str) -> None:
     sys.stderr.write(f"{escape_terminal(redact_passwords(text))}\n")
 
 
-def tell_wrapped(text: str) -> None:
-    """Print sentences on stderr; on a terminal, lines break between words."""
+def print_wrapped(text: str) -> None:
+    """Print a message on stderr, word-wrapped on a terminal."""
     if sys.stderr.isatty():
         from weave_cli.cli.output.wrapping import wrap_message
 
@@ -48,32 +48,32 @@ def tell_wrapped(text: str) -> None:
     tell(text)
 
 
-def tell_problem(problem: WeaveError) -> None:
-    """Print what failed, then what to do about it."""
-    tell_wrapped(problem.message)
-    if problem.hint:
-        tell_wrapped(problem.hint)
+def tell_problem(error: WeaveError) -> None:
+    """Print an error's message and hint."""
+    print_wrapped(error.message)
+    if error.hint:
+        print_wrapped(error.hint)
 
 
-def tell_defect(defect: BaseException, *, wants_trace: bool) -> None:
-    """Print an unexpected error: one line and how to learn more, or the whole traceback."""
+def print_bug(error: BaseException, *, wants_trace: bool) -> None:
+    """Print an unexpected exception: one line and a hint, or the whole traceback."""
     if wants_trace:
         import traceback  # slow to import
 
-        tell("".join(traceback.format_exception(defect)).rstrip())
+        tell("".join(traceback.format_exception(error)).rstrip())
         return
-    tell_wrapped(describe_defect(defect))
-    tell(DEFECT_HINT)
+    print_wrapped(describe_bug(error))
+    tell(BUG_HINT)
 
 
-def describe_defect(defect: BaseException) -> str:
-    """That line."""
-    reason = str(defect).strip().partition("\n")[0]
-    return f"unexpected {type(defect).__name__}{': ' + reason if reason else ''}"
+def describe_bug(error: BaseException) -> str:
+    """Describe an unexpected exception in one line."""
+    reason = str(error).strip().partition("\n")[0]
+    return f"unexpected {type(error).__name__}{': ' + reason if reason else ''}"
 
 
 def choose_paint() -> Callable[[str, str], str]:
-    """The `drawing.Colorize` for stdout."""
+    """Return the `drawing.Colorize` to use for stdout."""
     from weave_cli.cli.output.drawing import colorize, plain
 
     return colorize if sys.stdout.isatty() and wants_colour() else plain

@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.escaping import escape_line
 
-#: Colors a text by meaning: one of `_COLOURS`.
+#: Applies a style, which is a key of `_STYLES`, to a text.
 Colorize = Callable[[str, str], str]
 
-_COLOURS: Final[Mapping[str, str]] = {
+_STYLES: Final[Mapping[str, str]] = {
     "good": "32", "warn": "33", "bad": "31", "dim": "2", "strong": "1", "note": "36", "failed": "1;31",
 }  # fmt: skip
 
@@ -23,19 +23,23 @@ class DrawingCharacters(NamedTuple):
     fork: str
     last: str
     trunk: str
-    itself: str
+    diagonal: str
     yes: str
-    half: str
+    partial: str
     no: str
-    trouble: str = "!"
+    alert: str = "!"
 
 
-UNICODE: Final = DrawingCharacters(fork="├─ ", last="└─ ", trunk="│  ", itself="╲", yes="●", half="◐", no="·")
-ASCII: Final = DrawingCharacters(fork="|- ", last="`- ", trunk="|  ", itself="\\", yes="o", half="?", no=".")
+UNICODE: Final = DrawingCharacters(
+    fork="├─ ", last="└─ ", trunk="│  ", diagonal="╲", yes="●", partial="◐", no="·"
+)
+ASCII: Final = DrawingCharacters(
+    fork="|- ", last="`- ", trunk="|  ", diagonal="\\", yes="o", partial="?", no="."
+)
 
 
 def choose_characters(encoding: str | None) -> DrawingCharacters:
-    """The characters that a stream with this encoding can print."""
+    """Return the characters that a stream with this encoding can print."""
     try:
         "├─└│╲●◐·".encode(encoding or "ascii")
     except (UnicodeEncodeError, LookupError):
@@ -43,23 +47,23 @@ def choose_characters(encoding: str | None) -> DrawingCharacters:
     return UNICODE
 
 
-def plain(text: str, _meaning: str) -> str:
+def plain(text: str, _style: str) -> str:
     """A Colorize without colors."""
     return text
 
 
-def colorize(text: str, meaning: str) -> str:
+def colorize(text: str, style: str) -> str:
     """A Colorize for terminals."""
-    return f"\x1b[{_COLOURS[meaning]}m{text}\x1b[0m" if text else text
+    return f"\x1b[{_STYLES[style]}m{text}\x1b[0m" if text else text
 
 
 def clean(text: str) -> str:
-    """Without control characters: other hosts choose their nicknames."""
+    """Replace control characters; nicknames come from other hosts and are untrusted."""
     return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def width_of(text: str) -> int:
-    """Number of terminal columns that a text takes."""
+    """Return the number of terminal columns that a text occupies."""
     wide = sum(unicodedata.east_asian_width(character) in "WF" for character in text)
     marks = sum(unicodedata.combining(character) != 0 for character in text)
     return len(text) + wide - marks
@@ -79,12 +83,12 @@ def align(rows: Sequence[Sequence[str]]) -> list[list[str]]:
 
 
 def format_list(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """A list with a header, as docker prints them."""
+    """Format a table with a header, in the style of the docker command."""
     lines = align([header, *([escape_line(cell) or "-" for cell in row] for row in rows)])
     return "".join("   ".join(line).rstrip() + "\n" for line in lines)
 
 
-#: States in status pages -> their meanings.
+#: States in status pages -> their styles.
 _STATES: Final[Mapping[str, str]] = {
     "established": "good",
     "pending": "warn",

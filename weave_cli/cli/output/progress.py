@@ -1,4 +1,4 @@
-"""A line on stderr that says what is being done; nothing without a terminal."""
+"""A progress line on stderr, shown only on a terminal."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.cli.output.console import tell_wrapped
+from weave_cli.cli.output.console import print_wrapped
 
 if TYPE_CHECKING:
     from rich.status import Status
 
 
 class Progress:
-    """Implements `operations.reporter.Reporter`. A context manager: the line disappears at the end."""
+    """Implements `base.reporter.Reporter`. As a context manager, it clears the line on exit."""
 
-    def __init__(self, tell: Callable[[str, NoticeCode], None] | None = None) -> None:
-        """tell receives notices; by default they are printed."""
-        self._tell = tell or _tell_people
+    def __init__(self, on_notice: Callable[[str, NoticeCode], None] | None = None) -> None:
+        """Notices go to on_notice, by default to stderr."""
+        self._on_notice = on_notice or (lambda text, _code: print_wrapped(text))
         self._is_terminal = sys.stderr.isatty()
         self._status: Status | None = None
 
@@ -33,7 +33,7 @@ class Progress:
         if not self._is_terminal:
             return
         if self._status is None:
-            # imported late, as only slow commands need it
+            # Imported late: only slow commands need it.
             from rich.console import Console
 
             self._status = Console(stderr=True).status("")
@@ -43,16 +43,12 @@ class Progress:
         self._status.update(Text(f"{text} ..."))
 
     def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
-        """Print a line that stays, on a terminal or not."""
+        """Print a permanent line, with or without a terminal."""
         self.clear()
-        self._tell(text, code)
+        self._on_notice(text, code)
 
     def clear(self) -> None:
         """Remove the line."""
         if self._status is not None:
             self._status.stop()
             self._status = None
-
-
-def _tell_people(text: str, _code: NoticeCode) -> None:
-    tell_wrapped(text)

@@ -1,27 +1,26 @@
-"""The answer of a command: text for people at once, or one JSON document for programs at the end.
+"""The result of a command: text that is printed immediately, or one JSON document at the end.
 
-Each run of a command has one Output, which it gets with `commands.output_options.get_output()`:
+Each run of a command has one Output, from `framework.output_options.get_output()`:
 
     output = get_output()
-    output.tell("WARNING: ...")                  # stderr; in JSON: "notices"
+    output.notice("WARNING: ...")                # stderr; in JSON: "notices"
     output.show("a line")                        # stdout; nothing in JSON
-    output.answer("Interfaces", {"interfaces": [...]}, text="7a:... 10.32.0.1/12\n")
+    output.emit("Interfaces", {"interfaces": [...]}, text="7a:... 10.32.0.1/12\n")
 
-A command without an answer needs none of this: its JSON
-document is {"kind": "Done", "data": {"command": "stop"}}. A command that fails raises a WeaveError with a
-code; one that fails in part gives its answer and calls `fail`. The document:
+A command that emits nothing gets the document {"kind": "Done", "data": {"command": "stop"}}. A command that
+fails raises a WeaveError with a code; one that partly fails emits its result and calls `fail`. The document:
 
     {
       "apiVersion": "weave/v1",
-      "kind": "Interfaces",        what data is; "Error" if data is null
+      "kind": "Interfaces",        the type of data; "Error" if data is null
       "data": {"interfaces": []},
       "error": null,               or {"code": "router-absent", "message": "...", "hint": "..." or null}
-      "notices": [],               what people read on stderr although the command succeeds
+      "notices": [],               warnings and notes that would go to stderr
       "noticeCodes": []            the kind of each notice
     }
 
-stdout has exactly one such document, also when the command fails; the exit status is the same as without
-JSON. Each kind has a schema in docs/output-v1, which only ever gets additions.
+stdout has exactly one document, even if the command fails; the exit status is the same as without JSON. Each
+kind has a schema in docs/output-v1, and schemas only ever get additions.
 """
 
 from __future__ import annotations
@@ -51,42 +50,44 @@ class Output:
         self.is_json = is_json
         self._kind = ERROR_KIND
         self._data: Data | None = None
-        self._problem: WeaveError | None = None
+        self._error: WeaveError | None = None
         self._notices: list[tuple[str, NoticeCode]] = []
 
     @property
-    def has_answer(self) -> bool:
-        """Whether there is an answer or a failure."""
-        return self._data is not None or self._problem is not None
+    def has_result(self) -> bool:
+        """Whether a result was emitted or a failure reported."""
+        return self._data is not None or self._error is not None
 
     def show(self, line: str) -> None:
-        """Print a line of the answer at once; nothing with JSON."""
+        """Print a line of text output immediately; does nothing with JSON."""
         if not self.is_json:
             console.show(line)
 
-    def tell(self, line: str, code: NoticeCode = NoticeCode.NOTE) -> None:
-        """Print a notice on stderr; code is for programs."""
+    def notice(self, line: str, code: NoticeCode = NoticeCode.NOTE) -> None:
+        """Print a notice on stderr, or record it with its code for JSON."""
         if self.is_json:
             self._notices.append((redact_passwords(line), code))
         else:
-            console.tell_wrapped(line)
+            console.print_wrapped(line)
 
-    def answer(self, kind: str, data: Data, *, text: str = "") -> None:
-        """The answer: text is printed as it is, data is for JSON."""
+    def emit(self, kind: str, data: Data, *, text: str = "") -> None:
+        """Set the result: print `text` verbatim, or record `data` for JSON."""
         if self.is_json:
             self._kind, self._data = kind, data
         else:
             console.show_raw(text)
 
-    def fail(self, problem: WeaveError) -> None:
-        """Report a failure; of several, the first one counts. An answer that was given stays."""
-        self._problem = self._problem or problem
+    tell, answer = notice, emit
+
+    def fail(self, error: WeaveError) -> None:
+        """Report a failure. JSON has the first of several, next to any result already emitted."""
+        self._error = self._error or error
         if not self.is_json:
-            console.tell_problem(problem)
+            console.tell_problem(error)
 
     def finish(self) -> None:
-        """Write the JSON document, if one is wanted and there is something to say."""
-        if not (self.is_json and self.has_answer):
+        """Write the JSON document, if JSON was requested and there is a result or an error."""
+        if not (self.is_json and self.has_result):
             return
         import json  # imported late: only JSON output needs it
 
@@ -94,13 +95,13 @@ class Output:
             "apiVersion": API_VERSION,
             "kind": self._kind,
             "data": self._data,
-            "error": None if self._problem is None else describe_problem(self._problem),
+            "error": None if self._error is None else describe_error(self._error),
             "notices": [text for text, _ in self._notices],
             "noticeCodes": [str(code) for _, code in self._notices],
         }
-        console.show(json.dumps(document, indent=2))  # in ASCII, which survives every locale
+        console.show(json.dumps(document, indent=2))  # ASCII only, so it works in any locale
 
 
-def describe_problem(problem: WeaveError) -> dict[str, str | None]:
-    """An error as programs read it."""
-    return {"code": str(problem.code), "message": problem.message, "hint": problem.hint}
+def describe_error(error: WeaveError) -> dict[str, str | None]:
+    """Return the JSON form of an error."""
+    return {"code": str(error.code), "message": error.message, "hint": error.hint}

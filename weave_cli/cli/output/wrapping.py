@@ -1,4 +1,4 @@
-"""Breaks lines between words, where a terminal would break them anywhere."""
+"""Word wrapping for terminals that keeps commands intact for copying."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from typing import Final
 
 #: Quoted text stays on one line: a backslash within single quotes would not continue the command.
 _SHELL_WORD: Final = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
-_COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
-_NARROWEST: Final = 20
+_COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
+_MIN_COLUMNS: Final = 20
 
 _MESSAGE_WIDTH: Final = 80
 _PROGRAMS: Final = (
     "weave|docker|sudo|ssh|systemctl|chmod|apt-get|pipx?"
     r"|ip|networkctl|nmcli|iptables\S*|nft|ufw|firewall-cmd"
 )
-#: Messages name a command to copy in quotes, or between a colon and the end of the line. It counts as a word.
+#: A command in a message, either quoted or between a colon and the end of the line, counts as one word.
 _MESSAGE_WORD: Final = re.compile(
     rf"""(?<=[^A-Z]:\ ) (?:{_PROGRAMS}|\(umask) \ .*
     | (?: (?<!\w)'[^']*'(?!\w) | "[^"]*" | `[^`]*` | \S )+""",
@@ -27,9 +27,9 @@ _MESSAGE_WORD: Final = re.compile(
 
 
 def wrap(label: str, text: str, *, is_command: bool = False) -> str:
-    """The label, and the text in a column beside it. A command can still be pasted into a shell."""
-    indent = len(_COLOUR.sub("", label))
-    columns = max(shutil.get_terminal_size().columns - indent, _NARROWEST)
+    """Format a label with the text in a column next to it. A wrapped command can still be pasted."""
+    indent = len(_COLOR.sub("", label))
+    columns = max(shutil.get_terminal_size().columns - indent, _MIN_COLUMNS)
     if len(text) <= columns or not sys.stdout.isatty():  # grep needs whole lines
         return label + text
     words, end = (_SHELL_WORD.findall(text), " \\") if is_command else (text.split(), "")
@@ -37,12 +37,12 @@ def wrap(label: str, text: str, *, is_command: bool = False) -> str:
 
 
 def wrap_message(text: str) -> str:
-    """An error, hint or notice for a terminal. Indented lines and comments quote a file, and stay whole."""
+    """Wrap an error, hint or notice. Indented lines and comments quote a file and are not wrapped."""
     columns = min(shutil.get_terminal_size().columns, _MESSAGE_WIDTH)
     lines = []
     for line in text.split("\n"):
-        stays = len(line) <= columns or line.startswith((" ", "#"))
-        lines += [line] if stays else _fill(_MESSAGE_WORD.findall(line), columns)
+        is_kept = len(line) <= columns or line.startswith((" ", "#"))
+        lines += [line] if is_kept else _fill(_MESSAGE_WORD.findall(line), columns)
     return "\n".join(lines)
 
 

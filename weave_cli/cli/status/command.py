@@ -1,6 +1,6 @@
-"""The command status. Pipes get the router's own pages, which scripts parse; status_json.py has `-o json`.
+"""The status command. Pipes get the router's own pages, which scripts parse; json_output.py has `-o json`.
 
-Tables and drawings are imported late: the plain pages must be fast.
+Tables and drawings are imported late, because the plain pages must be fast.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import click
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
+from weave_cli.base.host_port import join_host_port, split_host_port
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, has_desktop, read_settings, wants_ascii
 from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, command, replace_file
@@ -22,7 +23,7 @@ from weave_cli.cli.framework.location import Needs, RemoteCommand, runs_remotely
 from weave_cli.cli.framework.options import duration_option
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.suggestions import single_choice
-from weave_cli.cli.output.console import choose_paint, show, show_raw, tell, tell_wrapped, write_file
+from weave_cli.cli.output.console import choose_paint, print_wrapped, show, show_raw, tell, write_file
 from weave_cli.cli.output.drawing import choose_characters, color_states
 from weave_cli.cli.output.result import Output
 from weave_cli.deploy.router_call import call_router
@@ -41,7 +42,7 @@ class _StatusCommand(WeaveCommand):
         return RemoteCommand(arguments=replace_file(arguments, "--svg"), output_path=path)
 
     def invoke(self, ctx: click.Context) -> object:
-        if ctx.params["web"]:  # the browser is here, wherever Docker is
+        if ctx.params["web"]:  # the browser is local, wherever Docker is
             ctx.meta[LOCAL] = True
         return super().invoke(ctx)
 
@@ -52,7 +53,7 @@ class _StatusCommand(WeaveCommand):
     "--svg",
     type=click.Path(dir_okay=False, allow_dash=True),
     metavar="FILE",
-    help="Topology: write an SVG picture to FILE; -: stdout",
+    help="Topology: write an SVG image to FILE (- for stdout)",
 )
 @click.option("--dot", is_flag=True, help="Topology: print it in Graphviz format")
 @click.option("--web", is_flag=True, help="Show the whole network in a browser")
@@ -66,10 +67,10 @@ class _StatusCommand(WeaveCommand):
 def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot: bool, web: bool) -> int:
     """Show the state of the router, plugin and proxy.
 
-    On a terminal it begins with the hosts that have problems.
+    On a terminal, hosts with problems are listed first.
 
     Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
-    shows which hosts are missing. Exit status 1 if the router does not answer or is not ready.
+    shows which hosts are missing. Exit status 1 if the router is unreachable or not ready.
     """
     settings, output, page = read_settings(), get_output(), "/".join(topics)
     is_drawn, is_ready = svg is not None or dot, True
@@ -86,9 +87,9 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     if web:
         _open_web_page(settings)
     elif output.is_json:
-        from weave_cli.cli.status.json_output import answer_status
+        from weave_cli.cli.status.json_output import emit_status
 
-        is_ready = answer_status(page, settings, output)
+        is_ready = emit_status(page, settings, output)
     elif watch is not None:
         from weave_cli.cli.status.watch import watch_page
 
@@ -101,51 +102,51 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
         is_ready, text = _read_page(page, settings)
         (show_raw if is_ready else tell)(text)
     else:
-        is_ready, verdict, text = _read_overview(settings)
-        show(verdict)
-        (show if is_ready else tell_wrapped)(text)
+        is_ready, host_table, text = _read_overview(settings)
+        show(host_table)
+        (show if is_ready else print_wrapped)(text)
         show("\n".join([*_list_services(settings), ""]))
-        if "PROBLEMS" in (headline := verdict.partition("\n")[0]):
-            show(headline)  # again: in a small window, the beginning has scrolled away
+        if "PROBLEMS" in (headline := host_table.partition("\n")[0]):
+            show(headline)  # repeated, because the top may have scrolled out of a small window
     if page == "connections" and watch is None:
-        _warn_of_firewall(settings, output)
+        _warn_about_firewall(settings, output)
     return ExitStatus.SUCCESS if is_ready else ExitStatus.FAILURE
 
 
 def _read_overview(settings: Settings) -> tuple[bool, str, str]:
-    """Whether the router is ready, the states of all hosts if a person is reading, and its page or error."""
+    """Return whether the router is ready, the host table (on a terminal), and the router's page or error."""
     try:
         reply = call_router(lambda api: api.get_status(), settings)
     except WeaveError as error:
         return False, "", _describe(error)
-    verdict = ""
+    host_table = ""
     if reply.is_success and sys.stdout.isatty():
-        with suppress(RouterError):  # it has ended just now
-            verdict = _draw("", settings)
-    return reply.is_success, verdict, reply.text.rstrip("\n")
+        with suppress(RouterError):  # the router has just exited
+            host_table = _draw("", settings)
+    return reply.is_success, host_table, reply.text.rstrip("\n")
 
 
 def _list_services(settings: Settings) -> Iterator[str]:
-    """Sections for proxy and plugin, which the original script printed after the router's page."""
-    found = read_services(settings)
-    if found.proxy:
-        yield f"\n        Service: proxy\n        Address: {' '.join(found.proxy)}"
-    if found.has_plugin:
-        leaks = str(found.leaks or "")
+    """Yield the proxy and plugin sections, which the original script printed after the router's page."""
+    services = read_services(settings)
+    if services.proxy:
+        yield f"\n        Service: proxy\n        Address: {' '.join(services.proxy)}"
+    if services.has_plugin:
+        leaks = str(services.leaks or "")
         line = f"\n          Leaks: {leaks}" if leaks else ""
         yield f"\n        Service: plugin\n     DriverName: weave{line}"
-    if found.has_swarm_plugin:
+    if services.has_swarm_plugin:
         yield f"\n        Service: swarm plugin\n     DriverName: {SWARM_DRIVER}"
 
 
 def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
-    """Whether the router is ready, and the text."""
+    """Return whether the router is ready, and the page's text."""
     from weave_cli.router_api.responses import NoAllocator, NoDns
 
     if page == "topology" or (page == "connections" and sys.stdout.isatty()):
         return True, _draw(page, settings)
     reply = call_router(lambda api: api.get_status([page]), settings)
-    if reply.status == 500 and page in ("dns", "ipam"):  # the router runs without that part
+    if reply.status == 500 and page in ("dns", "ipam"):  # that subsystem is disabled
         raise NoDns if page == "dns" else NoAllocator
     if reply.status not in (200, 503):
         raise RouterError(
@@ -157,22 +158,22 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
 
 
 def _read_watched(page: str, settings: Settings) -> str:
-    """--watch goes on while the router is down."""
+    """Return the page or the error, so that --watch continues while the router is down."""
     if not page:
-        _, verdict, text = _read_overview(settings)
-        return "\n".join(filter(None, [verdict, text, *_list_services(settings)]))
+        _, host_table, text = _read_overview(settings)
+        return "\n".join(filter(None, [host_table, text, *_list_services(settings)]))
     try:
         return _read_page(page, settings)[1]
     except RouterError as error:
         return _describe(error)
 
 
-def _describe(problem: WeaveError) -> str:
-    return "\n".join(line for line in (problem.message, problem.hint) if line)
+def _describe(error: WeaveError) -> str:
+    return "\n".join(line for line in (error.message, error.hint) if line)
 
 
 def _draw(page: str, settings: Settings) -> str:
-    """The topology, the table of connections, or that of hosts."""
+    """Draw the topology, the connection table or, without a page, the host table."""
     from shutil import get_terminal_size
 
     report, encoding, paint = read_report(settings), sys.stdout.encoding or "ascii", choose_paint()
@@ -187,7 +188,7 @@ def _draw(page: str, settings: Settings) -> str:
         from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 
         lines = list((draw_connections if page else draw_hosts)(report, width=width, paint=paint))
-    # Replace letters of nicknames that this terminal cannot show.
+    # Replace characters in nicknames that the terminal cannot encode.
     return "\n".join([*lines, ""]).encode(encoding, "replace").decode(encoding)
 
 
@@ -205,37 +206,37 @@ def _draw_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> No
 
 
 def _open_web_page(settings: Settings) -> None:
-    """Print its address, and open it on a desktop."""
-    host, _, port = settings.http_address.rpartition(":")
-    host = "127.0.0.1" if host in ("", "0.0.0.0") else host
-    tunnel = f"ssh -L {port}:{host}:{port} HOST"
+    """Print the web page's URL, and open it if there is a desktop."""
+    host, port = split_host_port(settings.http_address)
+    address = join_host_port("127.0.0.1" if host in ("", "0.0.0.0") else host, port)
+    tunnel = f"ssh -L {port}:{address} HOST"
     if runs_remotely(Needs.ROUTER, settings):
         show(f"http://127.0.0.1:{port}/")
-        tell_wrapped(f"The router is on Docker's host. Open a tunnel to it first: {tunnel}")
+        print_wrapped(f"The router is on the Docker host. Open a tunnel to it first: {tunnel}")
         return
-    if "SilentPeers" not in read_report(settings)["Router"]:  # came with the page
+    if "SilentPeers" not in read_report(settings)["Router"]:  # added together with the web page
         raise RouterError(
-            "the running router is of an earlier version, which has no web page",
+            "the running router is an earlier version, which has no web page",
             hint="Run 'weave stop', then 'weave launch' with the same options as before.",
         )
-    url = f"http://{host}:{port}/"
+    url = f"http://{address}/"
     show(url)
     if sys.stdout.isatty():
         import webbrowser
 
-        # Without a desktop it would start a text browser, which runs no scripts.
+        # Without a desktop, this would start a text browser, which cannot run the page's script.
         if not (has_desktop() and webbrowser.open(url)):
-            tell_wrapped(f"To see it from another machine, open a tunnel there: {tunnel}")
+            print_wrapped(f"To see it from another machine, open a tunnel there: {tunnel}")
 
 
-def _warn_of_firewall(settings: Settings, output: Output) -> None:
-    """Where a connection is missing or slow, tell if this host's firewall is what keeps others away."""
-    from weave_cli.router_api.report.report_states import may_be_blocked
+def _warn_about_firewall(settings: Settings, output: Output) -> None:
+    """If a connection is missing or slow, warn if this host's firewall is the cause."""
+    from weave_cli.router_api.report.connections import may_be_blocked
 
-    with suppress(WeaveError):  # which was told already
+    with suppress(WeaveError):  # already reported
         report = read_report(settings)
         if may_be_blocked(report["Router"]["Connections"]):
-            from weave_cli.cli.doctor.firewall_warnings import examine_firewall
+            from weave_cli.cli.doctor.firewall_facts import find_firewall_problems
 
-            for one in examine_firewall(settings, report):
-                output.tell(f"WARNING: {one.seen}\nTo change that: {one.mend}", NoticeCode.FIREWALL)
+            for finding in find_firewall_problems(settings, report):
+                output.notice(f"WARNING: {finding.message}\nTo fix it: {finding.fix}", NoticeCode.FIREWALL)

@@ -1,4 +1,4 @@
-"""`weave status -o json`, made from the router's report."""
+"""`weave status -o json`, built from the router's report."""
 
 from __future__ import annotations
 
@@ -20,24 +20,23 @@ from weave_cli.router_api.report.report_states import (
     list_owners,
     living_names,
 )
-from weave_cli.router_api.report.reports import Dns, Ipam, Peer, PeerConnection, Report
-from weave_cli.router_api.report.storage import Storage
+from weave_cli.router_api.report.reports import Dns, Ipam, Peer, PeerConnection, Report, Storage
 from weave_cli.router_api.responses import NoAllocator, NoDns
 
 
-def answer_status(page: str, settings: Settings, output: Output) -> bool:
-    """Answer with a page, or the overview; returns whether the router is ready."""
+def emit_status(page: str, settings: Settings, output: Output) -> bool:
+    """Emit a page or the overview, and return whether the router is ready."""
     try:
         report = read_report(settings)
     except RouterError:
-        if not page:  # plugin and proxy may run all the same
-            output.answer("Status", overview(None, read_services(settings)))
+        if not page:  # the plugin and proxy may still be running
+            output.emit("Status", overview(None, read_services(settings)))
         raise
     if page:
         kind, make_data = _PAGES[page]
-        output.answer(kind, make_data(report))
+        output.emit(kind, make_data(report))
     else:
-        output.answer("Status", overview(report, read_services(settings)))
+        output.emit("Status", overview(report, read_services(settings)))
     if not report["Ready"]:
         output.fail(
             RouterError("the router is not ready yet", hint="Try again soon.", code=Code.ROUTER_NOT_READY)
@@ -46,7 +45,7 @@ def answer_status(page: str, settings: Settings, output: Output) -> bool:
 
 
 def overview(report: Report | None, services: Services) -> dict[str, Any]:
-    """`weave status`; parts that are switched off or do not run are null."""
+    """`weave status`; components that are disabled or not running are null."""
     return {
         "ready": report is not None and report["Ready"],
         "version": None if report is None else report["Version"],
@@ -81,27 +80,27 @@ def connections(report: Report) -> dict[str, Any]:
     """`weave status connections`; the peer is null if it is unknown."""
     router = report["Router"]
     known = {
-        (one["Address"], one["Outbound"]): one
+        (link["Address"], link["Outbound"]): link
         for peer in router["Peers"]
         if peer["Name"] == router["Name"]
-        for one in peer["Connections"] or ()
+        for link in peer["Connections"] or ()
     }
-    found = []
-    for one in router["Connections"]:
-        peer = known.get((one["Address"], one["Outbound"]))
-        attributes = dict(one["Attrs"] or {})
-        found.append(
+    rows = []
+    for connection in router["Connections"]:
+        peer = known.get((connection["Address"], connection["Outbound"]))
+        attributes = dict(connection["Attrs"] or {})
+        rows.append(
             {
-                "address": one["Address"],
-                "outbound": one["Outbound"],
-                "state": one["State"],
+                "address": connection["Address"],
+                "outbound": connection["Outbound"],
+                "state": connection["State"],
                 "peer": None if peer is None else _name(peer),
                 "overlay": attributes.pop("name", None),
                 "attributes": attributes,
-                "info": one["Info"],
+                "info": connection["Info"],
             }
         )
-    return {"connections": found}
+    return {"connections": rows}
 
 
 def peers(report: Report) -> dict[str, Any]:
@@ -112,12 +111,12 @@ def peers(report: Report) -> dict[str, Any]:
                 **_name(peer),
                 "connections": [
                     {
-                        "peer": _name(one),
-                        "address": one["Address"],
-                        "outbound": one["Outbound"],
-                        "established": one["Established"],
+                        "peer": _name(link),
+                        "address": link["Address"],
+                        "outbound": link["Outbound"],
+                        "established": link["Established"],
                     }
-                    for one in peer["Connections"] or ()
+                    for link in peer["Connections"] or ()
                 ],
             }
             for peer in report["Router"]["Peers"]
@@ -127,10 +126,10 @@ def peers(report: Report) -> dict[str, Any]:
 
 def dns(report: Report) -> dict[str, Any]:
     """`weave status dns`, without removed names."""
-    if (part := report.get("DNS")) is None:
+    if (section := report.get("DNS")) is None:
         raise NoDns
     return {
-        "domain": part["Domain"],
+        "domain": section["Domain"],
         "entries": [
             {
                 "name": entry["Hostname"],
@@ -138,29 +137,29 @@ def dns(report: Report) -> dict[str, Any]:
                 "container": entry["ContainerID"],
                 "origin": entry["Origin"],
             }
-            for entry in living_names(part)
+            for entry in living_names(section)
         ],
     }
 
 
 def ipam(report: Report) -> dict[str, Any]:
-    """`weave status ipam`: what each peer owns of the range, this host first."""
-    if (part := report.get("IPAM")) is None:
+    """`weave status ipam`: each peer's share of the range, this host first."""
+    if (section := report.get("IPAM")) is None:
         raise NoAllocator
     own_name = report["Router"]["Name"]
     return {
-        "range": part["Range"],
-        "rangeAddresses": part["RangeNumIPs"],
-        "state": str(find_ring_state(part)),
+        "range": section["Range"],
+        "rangeAddresses": section["RangeNumIPs"],
+        "state": str(find_ring_state(section)),
         "owners": [
             {
-                "peer": {"name": one.name, "nickname": one.nickname},
-                "addresses": one.size,
-                "share": one.size / part["RangeNumIPs"],
-                "reachable": one.is_reachable,
-                "active": part["ActiveIPs"] if one.name == own_name else None,
+                "peer": {"name": owner.name, "nickname": owner.nickname},
+                "addresses": owner.size,
+                "share": owner.size / section["RangeNumIPs"],
+                "reachable": owner.is_reachable,
+                "active": section["ActiveIPs"] if owner.name == own_name else None,
             }
-            for one in list_owners(part, own_name)
+            for owner in list_owners(section, own_name)
         ],
     }
 
@@ -175,7 +174,7 @@ def topology(report: Report) -> dict[str, Any]:
             for node in mesh.nodes
         ],
         "links": [_link(link) for link in mesh.links],
-        "absent": [{"label": one.label, "reason": one.reason} for one in mesh.absent],
+        "absent": [{"label": peer.label, "reason": peer.reason} for peer in mesh.absent],
     }
 
 
@@ -195,8 +194,8 @@ def _link(link: Link) -> dict[str, Any]:
 
 def _router(report: Report) -> dict[str, Any]:
     router = report["Router"]
-    states = Counter(one["State"] for one in router["Connections"])
-    links = Counter(one["Established"] for peer in router["Peers"] for one in peer["Connections"] or ())
+    states = Counter(connection["State"] for connection in router["Connections"])
+    links = Counter(link["Established"] for peer in router["Peers"] for link in peer["Connections"] or ())
     return {
         "name": router["Name"],
         "nickname": router["NickName"],
@@ -206,12 +205,12 @@ def _router(report: Report) -> dict[str, Any]:
         "trustedSubnets": list(router["TrustedSubnets"]),
         "nameConflicts": [
             {
-                "name": one["Name"],
-                "nickname": one["NickName"],
-                "original": one["Original"],
-                "copy": one["Copy"],
+                "name": conflict["Name"],
+                "nickname": conflict["NickName"],
+                "original": conflict["Original"],
+                "copy": conflict["Copy"],
             }
-            for one in router.get("NameConflicts", ())
+            for conflict in router.get("NameConflicts", ())
         ],
         "targets": len(router["Targets"] or ()),
         "connections": {
@@ -226,23 +225,23 @@ def _router(report: Report) -> dict[str, Any]:
     }
 
 
-def _ipam_overview(part: Ipam) -> dict[str, Any]:
-    paxos = part["Paxos"]
+def _ipam_overview(section: Ipam) -> dict[str, Any]:
+    paxos = section["Paxos"]
     return {
-        "state": str(find_ring_state(part)),
+        "state": str(find_ring_state(section)),
         "quorum": None if paxos is None else {"needed": paxos["Quorum"], "known": paxos["KnownNodes"]},
-        "refusal": part.get("Refusal"),
-        "range": part["Range"],
-        "defaultSubnet": part["DefaultSubnet"],
+        "refusal": section.get("Refusal"),
+        "range": section["Range"],
+        "defaultSubnet": section["DefaultSubnet"],
     }
 
 
-def _dns_overview(part: Dns) -> dict[str, Any]:
+def _dns_overview(section: Dns) -> dict[str, Any]:
     return {
-        "domain": part["Domain"],
-        "upstream": list(part["Upstream"]),
-        "ttlSeconds": part["TTL"],
-        "entries": sum(1 for _ in living_names(part)),
+        "domain": section["Domain"],
+        "upstream": list(section["Upstream"]),
+        "ttlSeconds": section["TTL"],
+        "entries": sum(1 for _ in living_names(section)),
     }
 
 

@@ -1,16 +1,16 @@
-"""The command report."""
+"""The report command."""
 
 from __future__ import annotations
 
 import click
 
-from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import show_raw
 from weave_cli.deploy.router_call import call_router
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
 
 
 @command("report", needs=Needs.ROUTER)
@@ -23,15 +23,15 @@ def report(*, template: str | None) -> None:
     output = get_output()
     try:
         text = call_router(lambda api: api.get_report(template), read_settings())
-    except RouterError as error:
-        if "during template execution" in error.message:
-            error.hint = "Names are spelt as in 'weave report', such as {{.Router.NickName}}."
+    except RequestRefused as error:
+        if error.reason is Reason.TEMPLATE_FAILED:
+            error.hint = "Use field names as in 'weave report', such as {{.Router.NickName}}."
         raise
     if template is not None:
-        output.answer("RenderedReport", {"text": text}, text=text)
+        output.emit("RenderedReport", {"text": text}, text=text)
     elif output.is_json:
         import json
 
-        output.answer("Report", json.loads(text))
+        output.emit("Report", json.loads(text))
     else:
         show_raw(text)

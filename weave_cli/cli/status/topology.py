@@ -1,6 +1,6 @@
 """The mesh as a graph, read from a router's report.
 
-A router knows all links of the mesh. Overlay, encryption and round trip are known of its own links only.
+A router knows all links in the mesh, but overlay, encryption and round-trip time only for its own links.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from enum import Enum
 from itertools import combinations
 
 from weave_cli.base.durations import describe_duration
-from weave_cli.router_api.report.host_states import Host, HostState, list_hosts, natural
+from weave_cli.router_api.report.connections import find_live_connections, is_encrypted
+from weave_cli.router_api.report.host_states import Host, HostState, list_hosts, natural_key
 from weave_cli.router_api.report.mesh_lines import MeshLines, choose_lines
-from weave_cli.router_api.report.report_states import find_live_connections
 from weave_cli.router_api.report.reports import ROUND_TRIP, LocalConnection, Report
 
 
 class LinkState(Enum):
     ESTABLISHED = "established"
     ONE_SIDED = "one-sided"
-    """Only one end says that it is established: it is just starting or ending."""
+    """Only one end reports it as established, because it is just starting or ending."""
     PENDING = "pending"
 
 
@@ -32,9 +32,9 @@ class Node:
     name: str
     nickname: str
     hops: int | None
-    """Number of links between us and it, 0 for ourselves; None if no established links lead there."""
+    """Number of links from us to it: 0 for this host, None if no established path exists."""
     via: str | None
-    """Name of the neighbour that relays our frames to it; None for ourselves and for neighbours."""
+    """Name of the neighbor that relays our frames to it; None for this host and its neighbors."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class Link:
     address: str
     """Address of the second end as the first one sees it, or the reverse if only that end reports it."""
     overlay: str | None = None
-    """The overlay in use: vxlan or sleeve. This and all below are None if the report does not say."""
+    """The overlay in use. This and the following fields are None if the report lacks them."""
     is_encrypted: bool | None = None
     round_trip_ms: float | None = None
     mtu: int | None = None
@@ -58,7 +58,7 @@ class Link:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MissingPeer:
-    """A peer that should be there but is not."""
+    """A peer that is expected but not in the mesh."""
 
     label: str
     """Address of a target, or nickname of a host that owns addresses."""
@@ -67,13 +67,13 @@ class MissingPeer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Topology:
-    """Nodes, ourselves first, then by nickname; and links, ours first."""
+    """The nodes (this host first, then by nickname) and the links (ours first)."""
 
     nodes: tuple[Node, ...]
     links: tuple[Link, ...]
     absent: tuple[MissingPeer, ...]
     hosts: Mapping[str, Host]
-    """The state of all others, by key."""
+    """The states of all other hosts, by key."""
     lines: MeshLines
 
     @property
@@ -81,12 +81,12 @@ class Topology:
         return self.nodes[0]
 
     @property
-    def most_links(self) -> int:
+    def max_links(self) -> int:
         """Number of links in a full mesh of these nodes."""
         return len(self.nodes) * (len(self.nodes) - 1) // 2
 
     def own_links(self) -> Mapping[str, Link]:
-        """By the name of the other end."""
+        """Return this host's links, keyed by the name of the other end."""
         return {link.ends[1]: link for link in self.links if link.ends[0] == self.own.name}
 
     def count(self, state: LinkState) -> int:
@@ -110,12 +110,12 @@ def read_topology(report: Report) -> Topology:
         )
         for name, nickname in nicknames.items()
     ]
-    nodes.sort(key=lambda node: (node.name != own_name, natural(node.nickname), node.name))
+    nodes.sort(key=lambda node: (node.name != own_name, natural_key(node.nickname), node.name))
     hosts = list_hosts(report)
     return Topology(
         nodes=tuple(nodes),
         links=tuple(links),
-        absent=tuple(_absent(hosts)),
+        absent=tuple(_list_missing(hosts)),
         hosts={host.key: host for host in hosts},
         lines=choose_lines(router, hosts),
     )
@@ -123,87 +123,87 @@ def read_topology(report: Report) -> Topology:
 
 def missing_links(topology: Topology) -> Iterable[tuple[str, str]]:
     """Pairs of nodes without an established link."""
-    there = {frozenset(link.ends) for link in topology.links if link.state is LinkState.ESTABLISHED}
+    established = {frozenset(link.ends) for link in topology.links if link.state is LinkState.ESTABLISHED}
     names = [node.name for node in topology.nodes]
-    return (pair for pair in combinations(names, 2) if frozenset(pair) not in there)
+    return (pair for pair in combinations(names, 2) if frozenset(pair) not in established)
 
 
 def _links(report: Report, names: Iterable[str]) -> list[Link]:
     router = report["Router"]
     own_name = router["Name"]
     order = {
-        name: place for place, name in enumerate(sorted(names, key=lambda name: (name != own_name, name)))
+        name: index for index, name in enumerate(sorted(names, key=lambda name: (name != own_name, name)))
     }
-    told: dict[tuple[str, str], dict[str, tuple[bool, str]]] = {}
+    reported: dict[tuple[str, str], dict[str, tuple[bool, str]]] = {}
     for peer in router["Peers"]:
-        for one in peer["Connections"] or ():
-            if peer["Name"] in order and one["Name"] in order and peer["Name"] != one["Name"]:
-                first, second = sorted((peer["Name"], one["Name"]), key=order.__getitem__)
-                by_end = told.setdefault((first, second), {})
-                is_established = one["Established"] or by_end.get(peer["Name"], (False, ""))[0]
-                by_end[peer["Name"]] = (is_established, one["Address"])
+        for link in peer["Connections"] or ():
+            if peer["Name"] in order and link["Name"] in order and peer["Name"] != link["Name"]:
+                first, second = sorted((peer["Name"], link["Name"]), key=order.__getitem__)
+                by_end = reported.setdefault((first, second), {})
+                is_established = link["Established"] or by_end.get(peer["Name"], (False, ""))[0]
+                by_end[peer["Name"]] = (is_established, link["Address"])
     details = find_live_connections(router)
-    found = []
-    for ends in sorted(told, key=lambda ends: (order[ends[0]], order[ends[1]])):
-        by_end = told[ends]
+    links = []
+    for ends in sorted(reported, key=lambda ends: (order[ends[0]], order[ends[1]])):
+        by_end = reported[ends]
         established = Counter(is_established for is_established, _ in by_end.values())[True]
         state = (LinkState.PENDING, LinkState.ONE_SIDED, LinkState.ESTABLISHED)[established]
         detail = details.get(ends[1]) if ends[0] == own_name else None
         address = by_end[ends[0] if ends[0] in by_end else ends[1]][1]
-        found.append(
+        links.append(
             _own_link(ends, state, detail) if detail else Link(ends=ends, state=state, address=address)
         )
-    return found
+    return links
 
 
-def _own_link(ends: tuple[str, str], state: LinkState, one: LocalConnection) -> Link:
-    attributes = one["Attrs"] or {}
+def _own_link(ends: tuple[str, str], state: LinkState, connection: LocalConnection) -> Link:
+    attributes = connection["Attrs"] or {}
     overlay = attributes.get("name")
     round_trip_us = attributes.get(ROUND_TRIP)
     mtu = attributes.get("mtu")
     path_mtu = attributes.get("path_mtu")
-    own = {"name", "mtu", "path_mtu", "encrypted", ROUND_TRIP}
-    troubles = [f"{key}: {value}" for key, value in attributes.items() if key not in own]
+    known_keys = {"name", "mtu", "path_mtu", "encrypted", ROUND_TRIP}
+    reasons = [f"{key}: {value}" for key, value in attributes.items() if key not in known_keys]
     return Link(
         ends=ends,
         state=state,
-        address=one["Address"],
+        address=connection["Address"],
         overlay=str(overlay) if overlay else None,
-        is_encrypted=one["Info"].startswith("encrypted "),
+        is_encrypted=is_encrypted(connection),
         round_trip_ms=round_trip_us / 1000 if isinstance(round_trip_us, int) else None,
         mtu=mtu if isinstance(mtu, int) else None,
         path_mtu=path_mtu,
-        trouble="; ".join(troubles) or None,
+        trouble="; ".join(reasons) or None,
     )
 
 
 def _count_hops(own_name: str, links: Iterable[Link]) -> dict[str, int]:
     """Distances over links that at least one end reports as established."""
-    beside: dict[str, list[str]] = {}
+    neighbors: dict[str, list[str]] = {}
     for link in links:
         if link.state is not LinkState.PENDING:
-            beside.setdefault(link.ends[0], []).append(link.ends[1])
-            beside.setdefault(link.ends[1], []).append(link.ends[0])
+            neighbors.setdefault(link.ends[0], []).append(link.ends[1])
+            neighbors.setdefault(link.ends[1], []).append(link.ends[0])
     hops = {own_name: 0}
-    waiting = deque([own_name])
-    while waiting:
-        name = waiting.popleft()
-        for other in beside.get(name, ()):
+    queue = deque([own_name])
+    while queue:
+        name = queue.popleft()
+        for other in neighbors.get(name, ()):
             if other not in hops:
                 hops[other] = hops[name] + 1
-                waiting.append(other)
+                queue.append(other)
     return hops
 
 
-def _absent(hosts: Iterable[Host]) -> Iterable[MissingPeer]:
-    """One for each host."""
-    for one in hosts:
-        if one.is_in_mesh:
+def _list_missing(hosts: Iterable[Host]) -> Iterable[MissingPeer]:
+    """Describe each host that is not in the mesh."""
+    for host in hosts:
+        if host.is_in_mesh:
             continue
-        words = [one.reason or one.state]
-        if one.seconds is not None and one.has_problem:
-            state = "gone: not reachable" if one.state is HostState.GONE else "not reachable"
-            words = [f"{state} for {describe_duration(one.seconds)}: {one.reason}"]
-        if one.owned:
-            words.append(f"owns {one.owned} addresses")
-        yield MissingPeer(label=one.label, reason="; ".join(words))
+        parts = [host.reason or host.state]
+        if host.seconds is not None and host.has_problem:
+            state = "gone: not reachable" if host.state is HostState.GONE else "not reachable"
+            parts = [f"{state} for {describe_duration(host.seconds)}: {host.reason}"]
+        if host.owned:
+            parts.append(f"owns {host.owned} addresses")
+        yield MissingPeer(label=host.label, reason="; ".join(parts))

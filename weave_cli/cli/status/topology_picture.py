@@ -12,13 +12,14 @@ from dataclasses import replace
 from typing import Final
 from xml.sax.saxutils import escape
 
+from weave_cli.base.plurals import format_count
 from weave_cli.cli.output.drawing import clean, width_of
 from weave_cli.cli.status.topology import LinkState, Node, Topology
 from weave_cli.cli.status.topology_layout import Point, place_nodes
 from weave_cli.cli.status.topology_text import describe_link, describe_round_trip, label_nodes
 from weave_cli.router_api.report.host_states import HostState
 
-#: With more own links than this their labels would overlap.
+#: With more links from this host, their labels would overlap.
 _MAX_LABELS: Final = 14
 #: More hosts than this are drawn as dots with their names beside them.
 _MAX_BOXES: Final = 24
@@ -26,8 +27,8 @@ _MAX_BOXES: Final = 24
 #: From the middle of a line of text to its baseline; not every viewer can center text vertically.
 _HALF_LINE: Final = 4.5
 #: Width of a character of small text, and the height of its line.
-_CHARACTER: Final = 6.2
-_LINE: Final = 18.0
+_CHARACTER_WIDTH: Final = 6.2
+_LINE_HEIGHT: Final = 18.0
 
 _STYLE: Final = """
     text { font: 13px sans-serif; fill: #1b1f24 }
@@ -52,20 +53,20 @@ def draw_svg(topology: Topology) -> str:
     side = max(360.0, min(1400.0, 90.0 * math.sqrt(count) + 25.0 * min(count, _MAX_BOXES)))
     margin, head = 110.0, 60.0
     width = side + 2 * margin
-    foot = list(_foot(topology, int((width - 60) / _CHARACTER)))
-    height = head + side + margin + _LINE * (len(foot) + 1)
+    legend = list(_list_legend(topology, int((width - 60) / _CHARACTER_WIDTH)))
+    height = head + side + margin + _LINE_HEIGHT * (len(legend) + 1)
     places = place_nodes(count, _pairs(topology))
     points = {
         node.name: (margin + side * x, head + margin / 2 + side * y)
         for node, (x, y) in zip(topology.nodes, places, strict=True)
     }
-    centre = (margin + side / 2, head + margin / 2 + side / 2)
+    center = (margin + side / 2, head + margin / 2 + side / 2)
     body = [
         f'<rect width="{width:.0f}" height="{height:.0f}" fill="#fff"/>',
         _text(20, 32, _title(topology), "title"),
         *_draw_links(topology, points),
-        *_draw_nodes(topology, points, centre),
-        *_draw_foot(foot, head + side + margin),
+        *_draw_nodes(topology, points, center),
+        *_draw_legend(legend, head + side + margin),
     ]
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width:.0f} {height:.0f}"'
@@ -83,32 +84,32 @@ def draw_dot(topology: Topology) -> str:
     for node in topology.nodes:
         extra = ", penwidth=3" if node is topology.own else ", color=red" if node.hops is None else ""
         lines.append(f"  {_quoted(node.name)} [label={_quoted(labels[node.name])}{extra}];")
-    for number, one in enumerate(topology.absent):
-        label = f"{clean(one.label)}\n{clean(one.reason)}"
+    for number, peer in enumerate(topology.absent):
+        label = f"{clean(peer.label)}\n{clean(peer.reason)}"
         lines.append(f'  "absent {number}" [label={_quoted(label)}, color=red, style=dashed];')
     own_name = topology.own.name
     for link in topology.links:
         style = "solid" if link.state is LinkState.ESTABLISHED else "dotted"
         if link.overlay == "sleeve":
             style = "dashed"
-        words = [f"style={style}"]
+        parts = [f"style={style}"]
         if link.ends[0] == own_name:
-            told = f"{describe_link(link, is_mixed=is_mixed)} {describe_round_trip(link)}".strip()
-            words.append(f"label={_quoted(told)}")
-        lines.append(f"  {_quoted(link.ends[0])} -- {_quoted(link.ends[1])} [{', '.join(words)}];")
+            text = f"{describe_link(link, is_mixed=is_mixed)} {describe_round_trip(link)}".strip()
+            parts.append(f"label={_quoted(text)}")
+        lines.append(f"  {_quoted(link.ends[0])} -- {_quoted(link.ends[1])} [{', '.join(parts)}];")
     return "\n".join([*lines, "}", ""])
 
 
 def _pairs(topology: Topology) -> list[tuple[int, int]]:
-    number = {node.name: place for place, node in enumerate(topology.nodes)}
+    number = {node.name: index for index, node in enumerate(topology.nodes)}
     ends = [*(link.ends for link in topology.links), *topology.lines.pairs["missing"]]
-    return [(number[one], number[other]) for one, other in ends]
+    return [(number[first], number[second]) for first, second in ends]
 
 
 def _title(topology: Topology) -> str:
     labels = label_nodes(topology)
     count = len(topology.nodes)
-    return f"{count} host{'s' * (count > 1)} as {labels[topology.own.name]} sees them"
+    return f"{format_count(count, 'host')} as seen from {labels[topology.own.name]}"
 
 
 def _is_mixed(topology: Topology) -> bool:
@@ -116,7 +117,7 @@ def _is_mixed(topology: Topology) -> bool:
 
 
 def _with_absent_hosts(topology: Topology) -> Topology:
-    """Hosts that are not in the mesh become nodes; these and those that do not respond cannot be reached."""
+    """Add nodes for hosts that are not in the mesh, and mark those and silent hosts as unreachable."""
     hosts = topology.hosts.values()
     silent = {host.key for host in hosts if host.state is HostState.NOT_RESPONDING}
     members = (replace(node, hops=None) if node.name in silent else node for node in topology.nodes)
@@ -138,39 +139,39 @@ def _draw_links(topology: Topology, points: Mapping[str, Point]) -> Iterator[str
 def _draw_labels(topology: Topology, points: Mapping[str, Point]) -> Iterator[str]:
     is_mixed = _is_mixed(topology)
     for link in topology.own_links().values():
-        words = [describe_round_trip(link)] if describe_round_trip(link) else []
+        parts = [describe_round_trip(link)] if describe_round_trip(link) else []
         if link.is_encrypted or (is_mixed and link.state is LinkState.ESTABLISHED):
-            words.append("encrypted" if link.is_encrypted else "not encrypted")
+            parts.append("encrypted" if link.is_encrypted else "not encrypted")
         if topology.hosts[link.ends[1]].state is HostState.NOT_RESPONDING:
-            words = [HostState.NOT_RESPONDING]
-        if words:
+            parts = [HostState.NOT_RESPONDING]
+        if parts:
             (x1, y1), (x2, y2) = (points[end] for end in link.ends)
-            # nearer to the other end: there is less space around our own node
-            yield _text(x1 + 0.6 * (x2 - x1), y1 + 0.6 * (y2 - y1), " ".join(words), "trip")
+            # Closer to the other end, because the space around this host's node is crowded.
+            yield _text(x1 + 0.6 * (x2 - x1), y1 + 0.6 * (y2 - y1), " ".join(parts), "trip")
 
 
-def _draw_nodes(topology: Topology, points: Mapping[str, Point], centre: Point) -> Iterator[str]:
+def _draw_nodes(topology: Topology, points: Mapping[str, Point], center: Point) -> Iterator[str]:
     labels = label_nodes(topology)
     for node in reversed(topology.nodes):
         x, y = points[node.name]
-        look = "own" if node is topology.own else "lost" if node.hops is None else "host"
+        css_class = "own" if node is topology.own else "lost" if node.hops is None else "host"
         title = f"<title>{escape(labels[node.name])} {escape(node.name)}</title>"
         if len(topology.nodes) > _MAX_BOXES:
             radius = 7 if node is topology.own else 4
-            yield f'<circle class="{look}" cx="{x:.1f}" cy="{y:.1f}" r="{radius}">{title}</circle>'
-            yield _label_beside(x, y, labels[node.name], centre)
+            yield f'<circle class="{css_class}" cx="{x:.1f}" cy="{y:.1f}" r="{radius}">{title}</circle>'
+            yield _label_beside(x, y, labels[node.name], center)
             continue
         half = 10 + 3.7 * width_of(labels[node.name])
         yield (
-            f'<rect class="{look}" x="{x - half:.1f}" y="{y - 14:.1f}" width="{2 * half:.1f}"'
+            f'<rect class="{css_class}" x="{x - half:.1f}" y="{y - 14:.1f}" width="{2 * half:.1f}"'
             f' height="28" rx="8">{title}</rect>'
         )
         yield _text(x, y + _HALF_LINE, labels[node.name], "name")
 
 
-def _label_beside(x: float, y: float, label: str, centre: Point) -> str:
+def _label_beside(x: float, y: float, label: str, center: Point) -> str:
     """Outside the circle, rotated so that names of adjacent nodes do not overlap."""
-    angle = math.degrees(math.atan2(y - centre[1], x - centre[0]))
+    angle = math.degrees(math.atan2(y - center[1], x - center[0]))
     anchor, shift = "start", 11
     if abs(angle) > 90:
         angle, anchor, shift = angle + 180, "end", -11
@@ -180,28 +181,28 @@ def _label_beside(x: float, y: float, label: str, centre: Point) -> str:
     )
 
 
-def _foot(topology: Topology, length: int) -> Iterator[tuple[str, str]]:
-    """Kinds of links with their meaning, then lines of at most `length` characters without a kind."""
+def _list_legend(topology: Topology, length: int) -> Iterator[tuple[str, str]]:
+    """Yield the legend: each link kind with its label, then wrapped text lines without a kind."""
     yield from ((kind, f"{kind} link") for kind, pairs in topology.lines.pairs.items() if pairs)
     if topology.lines.note:
         yield "note", topology.lines.note
-    for one in topology.absent:
-        text = f"not there: {clean(one.label)}  {clean(one.reason)}"
+    for peer in topology.absent:
+        text = f"missing: {clean(peer.label)}  {clean(peer.reason)}"
         yield from (("", line) for line in textwrap.wrap(text, length, subsequent_indent="      "))
 
 
-def _draw_foot(rows: Iterable[tuple[str, str]], y: float) -> Iterator[str]:
+def _draw_legend(rows: Iterable[tuple[str, str]], y: float) -> Iterator[str]:
     for kind, text in rows:
         if kind:
             yield f'<line class="{kind}" x1="20" y1="{y:.0f}" x2="54" y2="{y:.0f}"/>'
         indent = 5 * (len(text) - len(text.lstrip()))
-        look = "small" if kind else "small lost-text"
-        yield _text(60 if kind else 20 + indent, y + 4, text.lstrip(), look)
-        y += _LINE
+        css_class = "small" if kind else "small lost-text"
+        yield _text(60 if kind else 20 + indent, y + 4, text.lstrip(), css_class)
+        y += _LINE_HEIGHT
 
 
-def _text(x: float, y: float, text: str, look: str) -> str:
-    return f'<text class="{look}" x="{x:.1f}" y="{y:.1f}">{escape(text)}</text>'
+def _text(x: float, y: float, text: str, css_class: str) -> str:
+    return f'<text class="{css_class}" x="{x:.1f}" y="{y:.1f}">{escape(text)}</text>'
 
 
 def _quoted(text: str) -> str:

@@ -1,4 +1,4 @@
-"""`--watch`: prints a page again and again, in place on a terminal, one after the other elsewhere."""
+"""`--watch`: prints a page repeatedly, in place on a terminal and sequentially otherwise."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 
 def watch_page(read: Callable[[], str], *, title: str, every_s: float) -> None:
-    """Print what `read` returns until Ctrl-C; exceptions of `read` end it as well.
+    """Print what `read` returns until Ctrl-C, or until `read` raises.
 
-    On a terminal the page fills the screen, and the last one stays when it ends.
+    On a terminal the page fills the screen, and the last one stays visible afterwards.
     """
     # These raise SystemExit, so that `finally` blocks restore the terminal.
-    before = {number: signal.signal(number, _exit) for number in (signal.SIGTERM, signal.SIGHUP)}
+    previous = {number: signal.signal(number, _exit) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         if sys.stdout.isatty():
             _watch_in_place(read, title, every_s)
@@ -34,7 +34,7 @@ def watch_page(read: Callable[[], str], *, title: str, every_s: float) -> None:
     except KeyboardInterrupt:
         pass
     finally:
-        for number, handler in before.items():
+        for number, handler in previous.items():
             signal.signal(number, signal.SIG_DFL if handler is None else handler)
 
 
@@ -51,8 +51,10 @@ def _watch_in_place(read: Callable[[], str], title: str, every_s: float) -> None
     try:
         with Live(console=console, screen=True, auto_refresh=False) as live:
             while True:
-                head = f"{title}, every {format_duration(every_s)}, {time.strftime('%H:%M:%S')}. Ctrl-C ends."
-                live.update(_fitted(head, page, console.size.height), refresh=True)
+                head = (
+                    f"{title}, every {format_duration(every_s)}, {time.strftime('%H:%M:%S')}. Ctrl-C quits."
+                )
+                live.update(_fit_to_screen(head, page, console.size.height), refresh=True)
                 time.sleep(every_s)
                 page = read()
     finally:
@@ -60,14 +62,14 @@ def _watch_in_place(read: Callable[[], str], title: str, every_s: float) -> None
         sys.stdout.flush()
 
 
-def _fitted(head: str, page: str, height: int) -> Text:
-    """The part that fits the screen, and how many lines are left out."""
+def _fit_to_screen(head: str, page: str, height: int) -> Text:
+    """Return the part of the page that fits the screen, with a count of the omitted lines."""
     from rich.text import Text
 
     lines = page.strip("\n").splitlines()
-    room = max(1, height - 2)
-    if len(lines) > room:
-        lines[room - 1 :] = [f"... {len(lines) - room + 1} more lines; Ctrl-C shows all of them"]
+    max_lines = max(1, height - 2)
+    if len(lines) > max_lines:
+        lines[max_lines - 1 :] = [f"... {len(lines) - max_lines + 1} more lines; Ctrl-C shows all of them"]
     text = Text.from_ansi("\n".join(lines))
     text.no_wrap = True
     text.overflow = "crop"

@@ -1,7 +1,6 @@
-"""Addresses that containers and the host have, compared with what the router has recorded for them. No I/O.
+"""Compares the addresses that containers and the host use with the router's records. No I/O.
 
-The router loses its records with its database. Other containers, here or on other hosts, may then get the
-same addresses.
+If the router loses its database, it may allocate these addresses again, here or on other hosts.
 """
 
 from __future__ import annotations
@@ -19,10 +18,10 @@ RECOVERED_OWNER: Final = "weave:recovered"
 
 
 class GivenBy(Enum):
-    """Who gave the address, and so who can replace it."""
+    """What assigned the address, which determines how to replace it."""
 
     DOCKER = auto()
-    """A Docker network with addresses of the router."""
+    """A Docker network whose addresses come from the router."""
     ATTACH = auto()
     """`weave attach` or the proxy."""
     EXPOSE = auto()
@@ -34,14 +33,14 @@ class UsedAddress:
 
     cidr: Cidr
     owner: str
-    """Under which the router records it."""
+    """The ID under which the router records the address."""
     container: str
-    """Its name; empty for the host."""
+    """The container's name; empty for the host."""
     given_by: GivenBy
     network: str = ""
-    """The Docker network that gave it."""
+    """The Docker network that assigned the address."""
     is_fixed: bool = False
-    """The container was created or connected with `--ip`, and Docker insists on this address."""
+    """The container was created or connected with `--ip`, so Docker keeps this address."""
 
     @property
     def ip(self) -> str:
@@ -53,7 +52,7 @@ class UsedAddress:
 
     @property
     def replacement(self) -> str:
-        """The commands that give the user another address."""
+        """The commands that replace the address with another one."""
         match self.given_by:
             case GivenBy.ATTACH:
                 return f"weave detach {self.cidr} {self.container} && weave attach {self.container}"
@@ -66,7 +65,7 @@ class UsedAddress:
 
     @property
     def registration(self) -> str:
-        """The command that tells the router of the address."""
+        """The command that registers the address with the router."""
         match self.given_by:
             case GivenBy.ATTACH:
                 return f"weave attach {self.cidr} {self.container}"
@@ -77,11 +76,11 @@ class UsedAddress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnrecordedAddress:
-    """An address of the allocation range that is in use here, while the router has no record of that."""
+    """An address in the allocation range that is in use on this host, but unknown to the router."""
 
     used: UsedAddress
     holder: str | None
-    """The other host that this part of the range belongs to; None if it is this host's."""
+    """The other host that owns this part of the range; None if this host owns it."""
 
 
 def find_unrecorded(
@@ -92,20 +91,20 @@ def find_unrecorded(
     *,
     outside: Mapping[Cidr, Cidr],
 ) -> Iterator[UnrecordedAddress]:
-    """None before the range is divided: the router then waits with its records.
+    """Yield nothing before the range is divided, because the router defers its records until then.
 
-    owned: what the router has recorded, by owner. us: the name of this host's router. outside: subnets
-    outside the range, with the part of it that their addresses are allocated from.
+    `owned` has the router's records by owner, and `us` is this router's peer name. `outside` maps subnets
+    outside the range to the part of the range that their addresses are allocated from.
     """
     recorded = {cidr.address for cidrs in owned.values() for cidr in cidrs}
-    whole = parse_cidr(ipam["Range"]).network
-    for one in used:
-        allocated = _find_allocated(one.cidr.address, outside)
-        if allocated in whole and one.cidr.address not in recorded:
+    ip_range = parse_cidr(ipam["Range"]).network
+    for use in used:
+        allocated = _find_allocated(use.cidr.address, outside)
+        if allocated in ip_range and use.cidr.address not in recorded:
             entry = find_entry(ipam, allocated)
             if entry is not None:
                 holder = None if entry["Peer"] == us else entry["Nickname"] or entry["Peer"]
-                yield UnrecordedAddress(used=one, holder=holder)
+                yield UnrecordedAddress(used=use, holder=holder)
 
 
 def _find_allocated(address: int, outside: Mapping[Cidr, Cidr]) -> int:
@@ -116,19 +115,19 @@ def _find_allocated(address: int, outside: Mapping[Cidr, Cidr]) -> int:
 
 
 def find_shared(used: Iterable[UsedAddress]) -> Iterator[tuple[UsedAddress, UsedAddress]]:
-    """Pairs of users on this host with the same address."""
+    """Yield pairs of containers (or the host) that have the same address."""
     first: dict[int, UsedAddress] = {}
-    for one in used:
-        before = first.setdefault(one.cidr.address, one)
-        if before.container != one.container:
-            yield before, one
+    for use in used:
+        earlier = first.setdefault(use.cidr.address, use)
+        if earlier.container != use.container:
+            yield earlier, use
 
 
 def find_entry(ipam: Ipam, address: int) -> RingEntry | None:
-    """The stretch of the range that an address is in; None before the range is divided."""
-    whole = parse_cidr(ipam["Range"]).network
+    """Return the ring entry that contains an address; None before the range is divided."""
+    ip_range = parse_cidr(ipam["Range"]).network
     for entry in ipam["Entries"] or ():
-        # The last stretch may go on at the beginning of the range.
-        if (address - parse_address(entry["Token"])) % whole.size < entry["Size"]:
+        # The last entry may wrap around to the start of the range.
+        if (address - parse_address(entry["Token"])) % ip_range.size < entry["Size"]:
             return entry
     return None

@@ -1,4 +1,4 @@
-"""What was left behind on a host, as the plugin counts it for `weave status`. A leaf: knows no room."""
+"""Counts of leaked resources on a host, which the plugin reports for `weave status`."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-#: In the order in which they are told. Devices: veth pairs that belong to no endpoint and no container.
+#: In display order. Devices are veth pairs that belong to no endpoint and no container.
 KINDS: Final = ("endpoints", "addresses", "devices", "names")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Leaks:
-    """Things left behind on the host, by kind: endpoints, addresses, devices, names."""
+    """Leaked resources by kind (see KINDS)."""
 
     suspected: Mapping[str, int]
-    """Seen at the plugin's last look; removed if they are dead at the next one."""
+    """Found by the plugin's last scan; removed if the next scan confirms them."""
     removed: Mapping[str, int]
-    """Since the plugin started."""
+    """Removed since the plugin started."""
 
     def __str__(self) -> str:
-        """`2 found (1 endpoint, 1 device), 3 removed`; empty: there never were any."""
+        """Such as `2 found (1 endpoint, 1 device), 3 removed`; empty if there never were any."""
         if not any((*self.suspected.values(), *self.removed.values())):
             return ""
         kinds = ", ".join(

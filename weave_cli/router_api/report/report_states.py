@@ -1,29 +1,21 @@
-"""States that have to be derived from the numbers in a report."""
+"""Derives address allocation, DNS and storage states from the router's report."""
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, LocalConnection, NameConflict, Router
+from weave_cli.router_api.report.reports import Dns, DnsEntry, Ipam, NameConflict, Storage
 
 #: States of connections, in the order in which they are listed.
 CONNECTION_STATES: Final = ("established", "pending", "retrying", "failed", "connecting", "waiting")
 
-#: Overlays by which the kernel carries frames; `wireguard` encrypts them.
+#: Overlays in which the kernel forwards frames; `wireguard` also encrypts them.
 KERNEL_OVERLAYS: Final = ("vxlan", "wireguard")
-
-#: Why an address of the router's own host is not dialled again; the Go routers' words. It is no fault: people
-#: give all hosts the same list of peers.
-OURSELF: Final = "cannot connect to ourself"
-
-#: The end of a live connection's Info. A nickname may contain anything, brackets and line breaks included.
-_WHO: Final = re.compile(r"((?:[0-9a-f]{2}:){5}[0-9a-f]{2})\((.*)\)\Z", re.DOTALL)
 
 
 class RingState(StrEnum):
@@ -33,14 +25,14 @@ class RingState(StrEnum):
     PRIMING = "priming"
     AWAITING_CONSENSUS = "awaiting-consensus"
     WAITING = "waiting"
-    """Somebody waits for an address, but none is free."""
+    """A request is waiting for an address, but none is free."""
     UNREACHABLE = "unreachable"
     """The whole range belongs to peers that cannot be reached."""
     READY = "ready"
 
 
 def find_ring_state(ipam: Ipam) -> RingState:
-    """The first state that applies."""
+    """Return the first state that applies."""
     entries = ipam["Entries"] or []
     if entries:
         if not any(entry["IsKnownPeer"] and entry["Size"] for entry in entries):
@@ -52,9 +44,16 @@ def find_ring_state(ipam: Ipam) -> RingState:
 
 
 def describe_conflict(conflict: NameConflict) -> str:
-    """Who has whose name, and what to do."""
+    """Describe a peer name conflict and its fix."""
     copy, original = conflict["Copy"], conflict["Original"]
     return f"{copy} is a copy of {conflict['NickName']} ({original}): run 'weave rejoin' on {copy}"
+
+
+def describe_storage(storage: Storage) -> str:
+    """Such as `disk /dev/vda1 is full: cannot write /weavedb/weave.db`."""
+    free_mb = storage["FreeBytes"] >> 20
+    disk = f"disk {storage['Disk']} has {free_mb} MB left" if free_mb else f"disk {storage['Disk']} is full"
+    return f"{disk}: {storage['Error']}" if storage["Error"] else f"{disk}, {storage['File']} is on it"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,12 +67,6 @@ class Owner:
     is_reachable: bool
 
 
-def find_detour(attributes: Mapping[str, str | int | bool]) -> tuple[str, str] | None:
-    """The kernel's overlay that a connection does not use, and why; None if there is nothing to say."""
-    found = ((name, str(attributes[name])) for name in KERNEL_OVERLAYS if attributes.get(name))
-    return next(found, None)
-
-
 def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
     """The argument for `weave rmpeer`: the nickname, or the peer name if that is unsafe or ambiguous.
 
@@ -85,37 +78,12 @@ def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
 
 
 def is_ourself(info: str) -> bool:
-    """Does a connection's Info say that its address is one of the router's own host?"""
-    return info.startswith(OURSELF)
-
-
-def find_remote(info: str) -> tuple[str, str] | None:
-    """Name and nickname of the peer of a connection, from its Info; None if it has no peer yet."""
-    found = _WHO.search(info)
-    return (found[1], found[2]) if found else None
-
-
-def find_live_connections(router: Router) -> dict[str, LocalConnection]:
-    """Our connections by peer name; if there are several to a peer, the established one."""
-    found: dict[str, LocalConnection] = {}
-    for one in router["Connections"]:
-        remote = find_remote(one["Info"]) if one["State"] in ("established", "pending") else None
-        if remote and (remote[0] not in found or one["State"] == "established"):
-            found[remote[0]] = one
-    return found
-
-
-def may_be_blocked(connections: Sequence[LocalConnection]) -> bool:
-    """Might a firewall be why hosts are not connected, or frames take the slow way?"""
-    others = [one for one in connections if not is_ourself(one["Info"])]
-    return not others or any(
-        one["State"] != "established" or "heartbeats" in str(find_detour(one["Attrs"] or {}))
-        for one in others
-    )
+    """Superseded by `connections.is_self`."""
+    return info.startswith("cannot connect to ourself")
 
 
 def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
-    """This host first, then by name."""
+    """List the peers that own addresses: this host first, then by name."""
     owned: Counter[str] = Counter()
     entry_of = {}
     for entry in ipam["Entries"] or ():
@@ -133,5 +101,5 @@ def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
 
 
 def living_names(dns: Dns) -> Iterator[DnsEntry]:
-    """Names without a tombstone."""
+    """Yield the DNS entries that are not tombstones."""
     return (entry for entry in dns["Entries"] or () if not entry["Tombstone"])

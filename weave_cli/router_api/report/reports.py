@@ -1,19 +1,17 @@
-"""The router's report as typed JSON: what `GET /report` answers.
+"""Types of the router's report, the response to `GET /report`.
 
-Key names and their order are the Go routers', because scripts read them. A leaf: knows no room.
+Key names and their order match the Go router's, because scripts read them. Keys marked NotRequired may be
+absent from the reports of Go routers and earlier versions.
 """
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Any, Final, NotRequired, TypedDict
-
-from weave_cli.router_api.report.other_hosts import PeerLabel, RefusedHost, SilentPeer, UnreachablePeer
-from weave_cli.router_api.report.refusals import RefusedProgram
-from weave_cli.router_api.report.storage import Storage
 
 
 class VersionCheck(TypedDict):
-    """We never ask anybody whether a newer version exists; scripts look for these keys all the same."""
+    """weave never checks for a newer version, but scripts expect these keys."""
 
     Enabled: bool
     Success: bool
@@ -32,7 +30,7 @@ class PeerConnection(TypedDict):
 
 
 class Peer(TypedDict):
-    """A peer that we know, ourselves included."""
+    """A known peer, which may be this host."""
 
     Name: str
     NickName: str
@@ -43,40 +41,119 @@ class Peer(TypedDict):
 
 
 class UnicastRoute(TypedDict):
-    """The next hop towards a peer; `00:00:00:00:00:00` for ourselves."""
+    """The next hop towards a peer; `00:00:00:00:00:00` for this host."""
 
     Dest: str
     Via: str
 
 
 class BroadcastRoute(TypedDict):
-    """The neighbours to whom we pass on what a peer broadcasts."""
+    """The neighbors to which we relay a peer's broadcasts."""
 
     Source: str
     Via: list[str] | None
 
 
-class LocalConnection(TypedDict):
-    """One of our connections, or a target that we have no connection to.
+class FailureFields(TypedDict):
+    """The machine-readable form of a connection error. Added in 0.3.0; read it through connections.py."""
 
-    State: established, pending; for targets waiting, failed, connecting, retrying.
-    Info: overlay and peer, or the error and the time of the next try.
-    Attrs: what the overlay tells of itself (name, mtu in bytes), and ROUND_TRIP.
-    """
+    ErrorCode: NotRequired[str]
+    """A `base.connection_failures.FailureCode`."""
+    ClockSkew: NotRequired[int]
+    """With the code `clock-skew`: the peer's clock minus ours, in seconds."""
+
+
+class FallbackCode(StrEnum):
+    """Why a connection does not use a kernel overlay."""
+
+    OTHER = "other"
+    NOT_OFFERED = "not-offered"
+    """The peer does not offer the overlay."""
+    NOT_ENCRYPTED = "not-encrypted"
+    """The connection needs encryption, which the overlay lacks."""
+    NO_WIREGUARD = "no-wireguard"
+    PORT_MISMATCH = "port-mismatch"
+    BLACK_HOLE = "black-hole"
+    """The path drops large packets."""
+    NO_HEARTBEATS = "no-heartbeats"
+
+    @classmethod
+    def _missing_(cls, value: object) -> FallbackCode:
+        """A newer router may report codes that this version does not know."""
+        return cls.OTHER
+
+
+class OverlayFallback(TypedDict):
+    """A kernel overlay that a connection does not use, and why."""
+
+    Overlay: str
+    Reason: str
+    Code: str
+    """A FallbackCode."""
+    Port: NotRequired[int]
+    """The UDP port that appears to be blocked."""
+
+
+class LocalConnection(FailureFields):
+    """One of our connections, or a target without a connection."""
 
     Address: str
     Outbound: bool
     State: str
+    """`established` or `pending`; for targets `waiting`, `failed`, `connecting` or `retrying`."""
     Info: str
+    """For display, in the Go router's format: overlay and peer, or the error and the next retry."""
     Attrs: dict[str, str | int | bool] | None
+    """The overlay's attributes (name, mtu in bytes), and ROUND_TRIP."""
     Seconds: NotRequired[int]
-    """For how long it has used this overlay, or has been without one or without a connection."""
+    """How long it has had this overlay, no overlay, or no connection."""
     RetrySeconds: NotRequired[int]
-    """Until the next attempt to connect."""
+    """Time until the next attempt to connect."""
+
+    # Added in 0.3.0; read them through connections.py. Targets have Error, connections the other keys.
+    Error: NotRequired[str]
+    """Why the last attempt failed; empty if none did."""
+    Peer: NotRequired[PeerLabel]
+    Encrypted: NotRequired[bool]
+    Fallback: NotRequired[OverlayFallback]
+
+
+class PeerLabel(TypedDict):
+    """A peer's name and nickname."""
+
+    Name: str
+    NickName: str
+
+
+class UnreachablePeer(PeerLabel, FailureFields):
+    """A peer that owns addresses, but is not in the mesh."""
+
+    Address: str
+    """The last IP address of its host; empty if unknown."""
+    Seconds: int
+    """How long it has been unreachable."""
+    Refusal: str
+    """Why its connection was refused in the last few minutes; empty if it was not."""
+
+
+class SilentPeer(PeerLabel):
+    """A neighbor whose host stopped responding `Seconds` ago; its connection may still be open."""
+
+    Address: str
+    Seconds: int
+
+
+class RefusedHost(FailureFields):
+    """An IP address whose router was refused in the last few minutes."""
+
+    Address: str
+    Refusal: str
+    Seconds: int
+    """Time since its first attempt."""
 
 
 class MacHome(TypedDict):
-    """A MAC address that overlay sleeve found at a peer."""
+    """A MAC address that the sleeve overlay has learned from a peer."""
 
     Mac: str
     Name: str
@@ -85,7 +162,7 @@ class MacHome(TypedDict):
 
 
 class NameConflict(TypedDict):
-    """Two hosts with one peer name, by their addresses: the copy has to rejoin with a name of its own."""
+    """The addresses of two hosts with the same peer name; the copy has to rejoin under a new name."""
 
     Name: str
     NickName: str
@@ -101,7 +178,7 @@ class Router(TypedDict):
     ProtocolMaxVersion: int
     Encryption: bool
     OldPasswordUsers: NotRequired[list[PeerLabel]]
-    """Neighbours without our new password; left out unless the router accepts the old one as well."""
+    """Neighbors that lack the new password; absent unless the router also accepts the old one."""
     PeerDiscovery: bool
     Name: str
     NickName: str
@@ -124,7 +201,7 @@ class Router(TypedDict):
 
 
 class Paxos(TypedDict):
-    """The election that we wait for."""
+    """The pending election for dividing the range."""
 
     Elector: bool
     KnownNodes: int
@@ -132,7 +209,7 @@ class Paxos(TypedDict):
 
 
 class RingEntry(TypedDict):
-    """A stretch of addresses and its owner."""
+    """A range of addresses and its owner."""
 
     Token: str
     Size: int
@@ -143,7 +220,7 @@ class RingEntry(TypedDict):
 
 
 class PendingCidr(TypedDict):
-    """An address as the Go routers spell it inside a pending claim."""
+    """An address in a pending claim, in the Go router's format."""
 
     Addr: str
     PrefixLen: int
@@ -168,7 +245,7 @@ class Ipam(TypedDict):
     PendingClaims: list[PendingClaim] | None
     PendingAllocates: list[str] | None
     Refusal: NotRequired[str]
-    """Why this host gives out no addresses."""
+    """Why this host allocates no addresses."""
 
 
 class DnsEntry(TypedDict):
@@ -199,7 +276,7 @@ class Proxy(TypedDict):
 
 
 class PluginConfig(TypedDict):
-    """How the plugin was launched, in the words of Weave Net 2."""
+    """The plugin's launch options, with Weave Net 2's key names."""
 
     Socket: str
     MeshSocket: str
@@ -212,15 +289,41 @@ class PluginConfig(TypedDict):
 
 
 class Plugin(TypedDict):
-    """The network plugin; its drivers are called after their sockets."""
+    """The network plugin; its drivers are named after their sockets."""
 
     Config: PluginConfig
     DriverName: str
     MeshDriverName: NotRequired[str]
 
 
+class RefusedProgram(TypedDict):
+    """A client that tried to change the router over TCP, which is read-only."""
+
+    Program: str
+    """The User-Agent of its requests."""
+    User: int | None
+    """Its user ID; None if it is on another host, or did not wait for the response."""
+    Address: str
+    """The source address and port of its last request."""
+    Request: str
+    """The method and path of its last request."""
+    Count: int
+
+
+class Storage(TypedDict):
+    """A disk that is full or nearly full, or an unwritable database. The plugin's journal shares the disk."""
+
+    File: str
+    """The path of the database, as the router sees it."""
+    Disk: str
+    """The device or file system, such as /dev/vda1."""
+    FreeBytes: int
+    Error: str
+    """The error of the last write; empty if it succeeded."""
+
+
 class Report(TypedDict):
-    """All of it; parts that are switched off or do not run are left out."""
+    """The whole report. Components that are disabled or not running are omitted."""
 
     Ready: bool
     Version: str
@@ -231,12 +334,12 @@ class Report(TypedDict):
     Proxy: NotRequired[Proxy]
     Plugin: NotRequired[Plugin]
     RefusedPrograms: NotRequired[list[RefusedProgram]]
-    """Only if there are any."""
+    """Present only if there are any."""
     Storage: NotRequired[Storage]
-    """Only while the router's disk is full, or nearly so."""
+    """Present only while the router's disk is full or nearly full."""
 
 
-#: Key in Attrs, which Go routers do not have: microseconds that a packet takes to the peer and back.
+#: Key in Attrs for the round-trip time in microseconds; Go routers do not report it.
 ROUND_TRIP: Final = "rtt_us"
 
 NO_VERSION_CHECK: VersionCheck = {

@@ -1,4 +1,4 @@
-"""The user's docker command, played by a shell script."""
+"""Tests with a shell script in place of the docker command."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ from weave_cli.cli.commands.docker_command import (
 
 @pytest.fixture
 def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Where to write the script; it is first on the path."""
+    """The path of the script, which is first on PATH."""
     path = tmp_path / "docker"
     path.touch(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     return path
 
 
-def test_docker_run_has_our_options_first_and_tells_the_id(
+def test_docker_run_puts_our_options_first_and_returns_the_id(
     docker: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     docker.write_text('#!/bin/sh\necho "$@" >&2\necho 4711\n')
-    words = ["--name", "web", "busybox"]
-    assert run_detached(words, label="works.weave.run=1", options=["-H", "tcp://10.0.0.1:2375"]) == "4711"
+    arguments = ["--name", "web", "busybox"]
+    assert run_detached(arguments, label="works.weave.run=1", options=["-H", "tcp://10.0.0.1:2375"]) == "4711"
     assert capfd.readouterr().err.split() == [
-        *("-H", "tcp://10.0.0.1:2375", "run", "--label=works.weave.run=1", "--detach", *words),
+        *("-H", "tcp://10.0.0.1:2375", "run", "--label=works.weave.run=1", "--detach", *arguments),
     ]
 
 
@@ -63,14 +63,14 @@ def test_interrupt_stops_docker_and_removes_the_container(docker: Path, tmp_path
         f"echo $$ >{tmp_path}/pid\nexec sleep 60\n"
     )
     engine = FakeEngine()
-    made = engine.add_container("made")
+    container = engine.add_container("made")
     engine.add_container("other", labels={"works.weave.run": "another"})
 
     def interrupt() -> None:
         while not (tmp_path / "pid").exists() or not (tmp_path / "pid").read_text():
             time.sleep(0.01)
         key, _, value = (tmp_path / "label").read_text().strip().partition("=")
-        made.labels[key] = value
+        container.labels[key] = value
         os.kill(os.getpid(), signal.SIGINT)
 
     thread = threading.Thread(target=interrupt)

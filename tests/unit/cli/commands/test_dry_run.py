@@ -36,11 +36,11 @@ def settings(api: FakeRouterApi) -> Settings:
 
 
 def test_rmpeer_counts_addresses_of_unreachable_peers(settings: Settings) -> None:
-    told: list[str] = []
-    assert [str(one) for one in plan_takeover(settings, ["host9", "host8", "host1"], told.append)] == [
-        "take over 1024 addresses of host9 (7a:42:00:00:ff:ff)"
-    ]
-    assert [line.split()[0] for line in told] == ["host8", "host1"]
+    notices: list[str] = []
+    assert [
+        str(action) for action in plan_takeover(settings, ["host9", "host8", "host1"], notices.append)
+    ] == ["take over 1024 addresses of host9 (7a:42:00:00:ff:ff)"]
+    assert [line.split()[0] for line in notices] == ["host8", "host1"]
 
 
 @pytest.mark.parametrize("peer", ["host2", name_of(2)])
@@ -61,7 +61,7 @@ def test_rmpeer_refuses_a_peer_that_only_has_another_password(api: FakeRouterApi
         }
     ]
     api.answers["GET /report"] = (200, json.dumps(report))
-    with pytest.raises(RouterError, match="host9 runs, and its addresses may be in use"):
+    with pytest.raises(RouterError, match="host9 is running and its addresses may be in use"):
         list(plan_takeover(settings, ["host9"], print))
 
 

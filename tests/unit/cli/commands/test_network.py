@@ -1,4 +1,4 @@
-"""`weave network`, typed as docker's users type it."""
+"""`weave network`, with the same spellings as `docker network`."""
 
 from __future__ import annotations
 
@@ -38,65 +38,65 @@ def test_list_has_a_header_on_a_terminal(
 def test_inspect_prints_json_and_fails_for_unknown_names(api: FakeRouterApi, capsys: Output) -> None:
     api.answers["GET /network"] = _LISTED
     assert root.run(["network", "inspect", "nosuch", "shop"]) == 1
-    shown, told = capsys.readouterr()
-    assert json.loads(shown) == [_SHOP]
-    assert told.startswith("no such shared network: nosuch\n")
+    out, err = capsys.readouterr()
+    assert json.loads(out) == [_SHOP]
+    assert err.startswith("no such shared network: nosuch\n")
     assert root.run(["network", "inspect", "shop"]) == 0
 
 
 class Engine:
-    """Docker, which follows the router at the third look."""
+    """A Docker whose network list reflects the router's change on the third poll."""
 
     def __init__(self) -> None:
         self.had_shop = False
-        self.looks = 0
-        self.interrupts_at_look = 0
+        self.polls = 0
+        self.interrupts_at_poll = 0
 
     def list_networks(self, _: object) -> list[SimpleNamespace]:
-        self.looks += 1
-        if self.looks == self.interrupts_at_look:
+        self.polls += 1
+        if self.polls == self.interrupts_at_poll:
             signal.raise_signal(signal.SIGINT)
-        has_shop = self.had_shop if self.looks < 3 else not self.had_shop
+        has_shop = self.had_shop if self.polls < 3 else not self.had_shop
         return [SimpleNamespace(name="shop", labels={SHARED_LABEL: "shop"})] * has_shop
 
 
 @pytest.fixture
 def engine(api: FakeRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> Engine:
-    made = Engine()
+    fake = Engine()
     api.answers = {"GET /network": _LISTED, "PUT /network/shop": (200, ""), "DELETE /network/shop": (200, "")}
     monkeypatch.setattr(
         network, "docker_session", lambda: nullcontext((None, read_settings(), FakeReporter()))
     )
     monkeypatch.setattr(network, "_POLL_S", 0.001)
     monkeypatch.setattr(client, "read_engine_facts", lambda _: SimpleNamespace(has_cluster_store=False))
-    monkeypatch.setattr(attachments, "list_driver_networks", made.list_networks)
-    return made
+    monkeypatch.setattr(attachments, "list_driver_networks", fake.list_networks)
+    return fake
 
 
-@pytest.mark.parametrize(("automatic", "is_warned"), [("10.32.0.0/11", True), ("10.32.0.0/12", False)])
-def test_create_warns_if_no_container_can_be_on_the_automatic_network_too(
-    engine: Engine, api: FakeRouterApi, capsys: Output, automatic: str, is_warned: bool
+@pytest.mark.parametrize(("default_subnet", "is_warned"), [("10.32.0.0/11", True), ("10.32.0.0/12", False)])
+def test_create_warns_if_the_subnet_overlaps_with_the_default_network(
+    engine: Engine, api: FakeRouterApi, capsys: Output, default_subnet: str, is_warned: bool
 ) -> None:
-    api.answers["GET /ipinfo/defaultsubnet"] = (200, automatic)
+    api.answers["GET /ipinfo/defaultsubnet"] = (200, default_subnet)
     assert root.run(["network", "create", "shop"]) == 0
-    shown, told = capsys.readouterr()
-    assert (shown, "overlap" in told) == ("10.48.0.0/24\n", is_warned)
+    out, err = capsys.readouterr()
+    assert (out, "overlap" in err) == ("10.48.0.0/24\n", is_warned)
 
 
 @pytest.mark.parametrize(("action", "method"), [("create", "PUT"), ("rm", "DELETE"), ("remove", "DELETE")])
 def test_change_is_finished_before_an_interrupt(
     engine: Engine, api: FakeRouterApi, capsys: Output, action: str, method: str
 ) -> None:
-    engine.had_shop, engine.interrupts_at_look = action != "create", 2
+    engine.had_shop, engine.interrupts_at_poll = action != "create", 2
     assert root.run(["network", action, "shop"]) == 130
     assert FINISHED in capsys.readouterr().err
-    assert (api.asked, engine.looks) == ([(f"{method} /network/shop", "")], 3)
+    assert (api.asked, engine.polls) == ([(f"{method} /network/shop", "")], 3)
 
 
 def test_interrupt_before_the_request_creates_nothing(
     engine: Engine, api: FakeRouterApi, capsys: Output
 ) -> None:
-    engine.interrupts_at_look = 1
+    engine.interrupts_at_poll = 1
     assert root.run(["network", "create", "shop"]) == 130
     assert NOTHING in capsys.readouterr().err and not api.asked
 

@@ -15,10 +15,10 @@ _UNKNOWN = "lookup host2: Temporary failure in name resolution\n"
 @pytest.fixture
 def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The host's /etc/hosts, which has host2."""
-    made = tmp_path / "hosts"
-    made.write_text("127.0.0.1 localhost\n192.0.2.2 host2.lan Host2 # not host3\n")
-    monkeypatch.setattr(peers, "on_host", lambda _: made)
-    return made
+    path = tmp_path / "hosts"
+    path.write_text("127.0.0.1 localhost\n192.0.2.2 host2.lan Host2 # not host3\n")
+    monkeypatch.setattr(peers, "on_host", lambda _: path)
+    return path
 
 
 def test_connect_waits_until_the_router_knows_the_hosts_file(
@@ -34,23 +34,23 @@ def test_connect_waits_until_the_router_knows_the_hosts_file(
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         "lookup host3: Name or service not known\n",
         f'{_UNKNOWN}invalid peer name "x:", should be host[:port]\n',
     ],
 )
-def test_other_problems_are_told_at_once(
-    hosts: Path, api: FakeRouterApi, answer: str, capsys: pytest.CaptureFixture[str]
+def test_other_errors_are_reported_immediately(
+    hosts: Path, api: FakeRouterApi, response: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    api.answers["POST /connect"] = (400, answer)
+    api.answers["POST /connect"] = (400, response)
     assert root.run(["connect", "host2"]) == 1
-    assert capsys.readouterr().err == answer
+    assert capsys.readouterr().err == response
     assert len(api.asked) == 1
 
 
 @pytest.mark.parametrize(
-    ("peer", "meant"),
+    ("peer", "expected"),
     [
         ("10.0.0.2", "10.0.0.2"),
         ("10.0.0.2:6783", "10.0.0.2"),
@@ -59,5 +59,5 @@ def test_other_problems_are_told_at_once(
         ("HOST2", "host2"),
     ],
 )
-def test_targets_are_found_as_the_status_spells_them(peer: str, meant: str | None) -> None:
-    assert find_target(peer, ["10.0.0.2", "10.0.0.3:6783", "host2"], 6783) == meant
+def test_targets_match_with_or_without_port(peer: str, expected: str | None) -> None:
+    assert find_target(peer, ["10.0.0.2", "10.0.0.3:6783", "host2"], 6783) == expected

@@ -24,10 +24,10 @@ _SETTINGS = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:9", "DOCKER_BRIDGE": "l
 
 
 class Attached:
-    """What attach was asked for."""
+    """Records the calls to attach and docker."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[str, tuple[AddressSpec, ...], AttachOptions]] = []
+        self.calls: list[tuple[str, tuple[AddressSpec, ...], AttachOptions]] = []
         self.docker: list[str] = []
 
     def attach(
@@ -39,7 +39,7 @@ class Attached:
         options: AttachOptions,
         ___: object,
     ) -> None:
-        self.asked.append((name, tuple(specs), options))
+        self.calls.append((name, tuple(specs), options))
 
     def run_detached(self, arguments: Sequence[str], *, label: str, options: Sequence[str]) -> str:
         self.docker = list(arguments)
@@ -48,32 +48,32 @@ class Attached:
 
 @pytest.fixture
 def attached(monkeypatch: pytest.MonkeyPatch) -> Attached:
-    made = Attached()
-    monkeypatch.setattr("weave_cli.attach.container.attach", made.attach)
-    monkeypatch.setattr(docker_command, "run_detached", made.run_detached)
-    return made
+    fake = Attached()
+    monkeypatch.setattr("weave_cli.attach.container.attach", fake.attach)
+    monkeypatch.setattr(docker_command, "run_detached", fake.run_detached)
+    return fake
 
 
 @pytest.fixture
 def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
-    made = FakeGuests()
-    monkeypatch.setattr("weave_cli.host.devices.guest.read_guest", made.read)
-    monkeypatch.setattr("weave_cli.host.netlink.netns.is_in_our_namespace", made.shares_ours)
-    return made
+    fake = FakeGuests()
+    monkeypatch.setattr("weave_cli.host.devices.guest.read_guest", fake.read)
+    monkeypatch.setattr("weave_cli.host.netlink.netns.is_in_our_namespace", fake.shares_ours)
+    return fake
 
 
 @pytest.fixture(autouse=True)
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    made = FakeEngine()
-    made.add_container("box", status="running", pid=7)
-    session = nullcontext((made.client, _SETTINGS, FakeReporter()))
+    fake = FakeEngine()
+    fake.add_container("box", status="running", pid=7)
+    session = nullcontext((fake.client, _SETTINGS, FakeReporter()))
     for name in ("attach", "run"):
         monkeypatch.setattr(f"weave_cli.cli.commands.{name}.docker_session", lambda: session)
-    return made
+    return fake
 
 
 def weave(line: str) -> None:
-    """Errors are raised, not printed."""
+    """Run a command, raising errors instead of printing them."""
     root.weave.main(["--local", *line.split()], standalone_mode=False)
 
 
@@ -87,7 +87,7 @@ def test_run_passes_dns_options_and_attaches(attached: Attached) -> None:
         "--dns-search=.",
         *"--name web --add-host box:10.9.9.9 --add-host=six:fd00::1 busybox ls".split(),
     ]
-    ((name, specs, options),) = attached.asked
+    ((name, specs, options),) = attached.calls
     assert (name, specs) == ("4711", split_address_specs(["10.2.1.1/24"])[0])
     assert options == AttachOptions(
         rewrites_hosts=True,
@@ -104,10 +104,10 @@ def test_without_dns_passes_no_dns_options(attached: Attached) -> None:
 def test_invalid_add_host_starts_nothing(attached: Attached) -> None:
     with pytest.raises(UsageError, match="add-host"):
         weave("run --add-host busybox")
-    assert (attached.docker, attached.asked) == ([], [])
+    assert (attached.docker, attached.calls) == ([], [])
 
 
-def test_address_behind_options_of_docker_gets_a_hint(
+def test_address_after_docker_options_gets_a_hint(
     attached: Attached, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def run_detached(*_: object, **__: object) -> str:
@@ -127,12 +127,12 @@ def test_start_attaches_the_container(attached: Attached, engine: FakeEngine) ->
     specs, _ = split_address_specs([])
     weave("start idle")
     assert engine.calls == ["start idle"]
-    assert attached.asked == [("idle", specs, AttachOptions())]
+    assert attached.calls == [("idle", specs, AttachOptions())]
     with pytest.raises(DockerError, match=r"^Error: No such container: nobody$"):
         weave("start nobody")
 
 
-def test_a_container_that_ends_at_once_is_told_of(
+def test_early_exit_of_a_container_is_reported(
     attached: Attached, engine: FakeEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def attach(*_: object) -> None:
@@ -140,19 +140,19 @@ def test_a_container_that_ends_at_once_is_told_of(
 
     monkeypatch.setattr("weave_cli.attach.container.attach", attach)
     engine.add_container("idle")
-    with pytest.raises(NotRunning, match=r"^idle container ended") as caught:
+    with pytest.raises(NotRunning, match=r"^idle container exited") as caught:
         weave("start idle")
     assert caught.value.hint == "See 'docker logs idle'."
-    with pytest.raises(NotRunning, match=r"^4711 container ended"):
+    with pytest.raises(NotRunning, match=r"^4711 container exited"):
         weave("run busybox true")
 
 
-def test_a_container_that_ends_at_once_is_told_of_elsewhere(
+def test_early_exit_is_reported_for_a_remote_run(
     engine: FakeEngine, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine.add_container("idle")
     assert root.run(["--local", "attach", "--or-die", "idle"]) == 2
-    assert capsys.readouterr().err.startswith("idle container ended as soon as it was started.")
+    assert capsys.readouterr().err.startswith("idle container exited immediately after starting.")
     assert root.run(["--local", "attach", "idle"]) == 2
     assert capsys.readouterr().err.startswith("idle container is not running.")
 
@@ -161,7 +161,7 @@ def test_restart_keeps_addresses(attached: Attached, engine: FakeEngine, guests:
     guests.attached[7] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.1/12"))
     weave("restart box")
     assert engine.calls == ["restart box"]
-    ((name, specs, options),) = attached.asked
+    ((name, specs, options),) = attached.calls
     assert name == "box" and options.on_failure is OnFailure.KILL
     assert specs == split_address_specs(["10.2.1.1/24", "10.32.0.1/12"])[0]
 
@@ -172,14 +172,14 @@ def test_restart_without_addresses_attaches_nothing(
     weave("restart box")
     guests.in_our_namespace.add(7)
     weave("restart box")
-    assert (engine.calls, attached.asked) == (["restart box"] * 2, [])
+    assert (engine.calls, attached.calls) == (["restart box"] * 2, [])
     engine.add_container("idle")
     with pytest.raises(NotRunning):
         weave("restart idle")
 
 
 @pytest.mark.parametrize(("line", "container"), [("run -d image -o x", "4711"), ("start box", "box")])
-def test_answer_is_the_container(
+def test_json_result_names_the_container(
     attached: Attached, capsys: pytest.CaptureFixture[str], line: str, container: str
 ) -> None:
     assert root.run(["--local", "-o", "json", *line.split()]) == 0

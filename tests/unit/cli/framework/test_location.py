@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.settings import forwarded_environment
-from weave_cli.cli.framework import command as command_command
+from weave_cli.cli.framework import command as command_module
 from weave_cli.cli.framework import remote
 from weave_cli.cli.framework.command import WeaveCommand, replace_file
 from weave_cli.cli.framework.location import Needs, RemoteCommand, must_run_remotely
@@ -15,54 +15,59 @@ from weave_cli.cli.root import run, weave
 from weave_cli.deploy.helper_container import OnOutput
 from weave_cli.deploy.helper_request import HelperRequest
 
-HERE = {"is_socket": True, "is_linux": True, "is_root": True, "may_use_docker": True}
+LOCAL_ROOT = {"is_socket": True, "is_linux": True, "is_root": True, "may_use_docker": True}
 
 
 @pytest.mark.parametrize("needs", Needs)
 def test_root_on_the_docker_host_runs_locally(needs: Needs) -> None:
-    assert not must_run_remotely(needs, **HERE)
+    assert not must_run_remotely(needs, **LOCAL_ROOT)
 
 
 @pytest.mark.parametrize("change", [{"is_socket": False}, {"is_linux": False}])
 def test_commands_for_the_host_run_remotely_if_docker_is_remote(change: dict[str, bool]) -> None:
-    assert [must_run_remotely(needs, **{**HERE, **change}) for needs in Needs] == [False, True, True, True]
+    assert [must_run_remotely(needs, **{**LOCAL_ROOT, **change}) for needs in Needs] == [
+        False,
+        True,
+        True,
+        True,
+    ]
 
 
 def test_users_with_docker_access_need_no_root() -> None:
-    user = {**HERE, "is_root": False}
+    user = {**LOCAL_ROOT, "is_root": False}
     assert [must_run_remotely(needs, **user) for needs in Needs] == [False, False, True, True]
 
 
 def test_users_without_docker_access_run_locally() -> None:
-    user = {**HERE, "is_root": False, "may_use_docker": False}
+    user = {**LOCAL_ROOT, "is_root": False, "may_use_docker": False}
     assert not any(must_run_remotely(needs, **user) for needs in Needs)
 
 
 def test_commands_declare_what_they_need() -> None:
-    found: dict[Needs, set[str]] = {needs: set() for needs in Needs}
+    by_needs: dict[Needs, set[str]] = {needs: set() for needs in Needs}
     for name in COMMANDS:
         command = weave.get_command(None, name)  # type: ignore[arg-type]
         assert isinstance(command, WeaveCommand)
-        found[command.needs].add(name)
-    assert found[Needs.NOTHING] >= {"setup", "env", "config", "version", "help", "run"}
-    assert found[Needs.ROUTER] >= {"prime", "dns-args", "dns-lookup", "report"}
-    # What changes the router takes root, or Docker.
-    assert found[Needs.SOCKETS] >= {"connect", "forget", "rmpeer"}
-    assert found[Needs.HOST] >= {"launch", "attach", "expose", "ps", "stop", "reset", "dns-add"}
+        by_needs[command.needs].add(name)
+    assert by_needs[Needs.NOTHING] >= {"setup", "env", "config", "version", "help", "run"}
+    assert by_needs[Needs.ROUTER] >= {"prime", "dns-args", "dns-lookup", "report"}
+    # Changing the router requires root or access to Docker.
+    assert by_needs[Needs.SOCKETS] >= {"connect", "forget", "rmpeer"}
+    assert by_needs[Needs.HOST] >= {"launch", "attach", "expose", "ps", "stop", "reset", "dns-add"}
 
 
 @pytest.fixture
 def sent(monkeypatch: pytest.MonkeyPatch) -> list[tuple[list[str], bytes]]:
     """Arguments and stdin of commands that ran remotely; their exit status is 7."""
-    seen: list[tuple[list[str], bytes]] = []
+    commands: list[tuple[list[str], bytes]] = []
 
     def forward(_: object, __: object, command: RemoteCommand, **___: object) -> int:
-        seen.append((list(command.arguments), command.stdin))
+        commands.append((list(command.arguments), command.stdin))
         return 7
 
     monkeypatch.setenv("DOCKER_HOST", "tcp://10.0.0.1:2375")
     monkeypatch.setattr(remote, "forward", forward)
-    return seen
+    return commands
 
 
 def test_arguments_and_exit_status_are_forwarded(
@@ -104,8 +109,8 @@ def test_password_file_is_read_locally(
 
 
 def test_replace_file_changes_only_the_file_name() -> None:
-    words = ["launch", "--password-file=/x", "--nickname", "--", "--password-file", "y"]
-    assert replace_file(words, "--password-file") == (
+    arguments = ["launch", "--password-file=/x", "--nickname", "--", "--password-file", "y"]
+    assert replace_file(arguments, "--password-file") == (
         *("launch", "--password-file=-", "--nickname"),
         *("--", "--password-file", "y"),
     )
@@ -117,7 +122,7 @@ def test_local_option_prevents_forwarding(
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:1")
     assert run(["--local", "prime"]) == 1
     assert sent == []
-    assert command_command.LOCAL
+    assert command_module.LOCAL
 
 
 def test_docker_variables_are_not_forwarded() -> None:
@@ -129,7 +134,7 @@ def test_docker_variables_are_not_forwarded() -> None:
         "WEAVE_MTU": "1400",
         "DOCKER_BRIDGE": "br0",
         "NO_COLOR": "1",
-        "DOCKER_CLIENT_HOST": "tcp://10.0.0.1:2376",  # only to be named, not to be gone to
+        "DOCKER_CLIENT_HOST": "tcp://10.0.0.1:2376",  # for messages only, never connected to
     }
     assert forwarded_environment({"DOCKER_HOST": "unix:///srv/d.sock"}) == {
         "DOCKER_HOST": "unix:///srv/d.sock"
@@ -138,9 +143,9 @@ def test_docker_variables_are_not_forwarded() -> None:
 
 def test_svg_is_written_locally(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     def run_on_docker_host(
-        _: object, errand: HelperRequest, on_output: OnOutput, *__: object, **___: object
+        _: object, request: HelperRequest, on_output: OnOutput, *__: object, **___: object
     ) -> int:
-        assert errand.words == ("status", "topology", "--svg=-")
+        assert request.words == ("status", "topology", "--svg=-")
         on_output(1, b"<svg")
         on_output(1, b"/>")
         return 0

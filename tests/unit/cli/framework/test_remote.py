@@ -14,12 +14,12 @@ SETTINGS = read_settings({"DOCKER_HOST": "tcp://10.0.0.1:2375"})
 
 
 class Engine:
-    """What the engine has, and where errands went."""
+    """Fakes the engine's images and plugin container, and records where requests ran."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.images = {"sha256:ours": "c0ffee"}
         self.plugin: dict[str, Any] | None = None
-        self.went: list[str] = []
+        self.destinations: list[str] = []
         self.environments: list[dict[str, str]] = []
         monkeypatch.setattr(remote, "call", self.call)
         monkeypatch.setattr(remote, "content_id", lambda: "c0ffee")
@@ -31,9 +31,9 @@ class Engine:
             return 200, [{"Id": key} for key, content in self.images.items() if content in path]
         return (404, {}) if self.plugin is None else (200, self.plugin)
 
-    def run_in(self, _: object, where: str, errand: HelperRequest, __: object) -> int:
-        self.went.append(where)
-        self.environments.append(dict(errand.environment))
+    def run_in(self, _: object, destination: str, request: HelperRequest, __: object) -> int:
+        self.destinations.append(destination)
+        self.environments.append(dict(request.environment))
         return 0
 
     def start_plugin(self, content: str, status: str = "running") -> None:
@@ -41,9 +41,9 @@ class Engine:
         self.plugin = {"State": {"Status": status}, "Config": {"Labels": labels}}
 
     def send(self, *, needs_host: bool) -> list[str]:
-        errand = HelperRequest(words=("status",), environment={"DOCKER_HOST": "unix:///srv/d.sock"})
-        remote.run_on_docker_host(SETTINGS, errand, lambda *_: None, FakeReporter(), needs_host=needs_host)
-        return self.went
+        request = HelperRequest(words=("status",), environment={"DOCKER_HOST": "unix:///srv/d.sock"})
+        remote.run_on_docker_host(SETTINGS, request, lambda *_: None, FakeReporter(), needs_host=needs_host)
+        return self.destinations
 
 
 @pytest.fixture

@@ -18,21 +18,21 @@ pytestmark = pytest.mark.usefixtures("heard_signals")
 
 @pytest.fixture
 def steps(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The order in which things are looked at."""
-    seen: list[str] = []
+    """Records the order of the session's steps."""
+    steps: list[str] = []
 
     @contextmanager
     def host_lock(_: object) -> Iterator[None]:
-        seen.append("locked")
+        steps.append("locked")
         try:
             yield
         finally:
-            seen.append("unlocked")
+            steps.append("unlocked")
 
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(lock, "host_lock", host_lock)
-    monkeypatch.setattr(client, "open_docker", lambda _: seen.append("docker"))
-    return seen
+    monkeypatch.setattr(client, "open_docker", lambda _: steps.append("docker"))
+    return steps
 
 
 def test_session_holds_the_host_lock(steps: list[str]) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report, name_of
 from weave_cli.cli.output.drawing import ASCII, UNICODE, choose_characters, colorize, fit, plain, width_of
-from weave_cli.cli.status import json_output as status_json
+from weave_cli.cli.status import json_output
 from weave_cli.cli.status.topology import LinkState, Topology, missing_links, read_topology
 from weave_cli.cli.status.topology_text import draw_topology
 from weave_cli.router_api.report.reports import Report
@@ -22,12 +22,12 @@ _FIVE = mesh_report(
 )
 
 
-def _drawn(report: Report, width: int = 80) -> str:
+def _draw(report: Report, width: int = 80) -> str:
     lines = draw_topology(read_topology(report), width=width, signs=ASCII, paint=plain)
     return "\n".join(lines)
 
 
-def test_links_have_what_both_ends_tell() -> None:
+def test_link_state_combines_both_ends() -> None:
     topology = read_topology(_FIVE)
     states = {link.ends: link.state for link in topology.links}
     assert len(states) == 9
@@ -41,7 +41,7 @@ def test_links_have_what_both_ends_tell() -> None:
     ]
 
 
-def test_hosts_behind_others_are_counted_in_hops() -> None:
+def test_relayed_hosts_have_hop_counts() -> None:
     nodes = read_topology(mesh_report(5, is_line=True)).nodes
     assert [(node.nickname, node.hops, node.via) for node in nodes] == [
         ("host1", 0, None),
@@ -52,8 +52,8 @@ def test_hosts_behind_others_are_counted_in_hops() -> None:
     ]
 
 
-def test_data_for_programs_has_the_whole_graph() -> None:
-    data = status_json.topology(_FIVE)
+def test_json_has_the_whole_graph() -> None:
+    data = json_output.topology(_FIVE)
     assert data["self"] == name_of(1)
     assert [len(data[key]) for key in ("nodes", "links", "absent")] == [5, 9, 2]
     assert data["links"][1] == {
@@ -73,10 +73,10 @@ def test_data_for_programs_has_the_whole_graph() -> None:
     }
 
 
-def test_five_hosts_with_every_kind_of_trouble() -> None:
-    assert _drawn(_FIVE) == (
-        r"""5 hosts as host1 sees them: 7 of 10 links are there, 1 one-sided, 1 pending, 2
-not there.
+def test_five_hosts_with_every_kind_of_problem() -> None:
+    assert _draw(_FIVE) == (
+        r"""5 hosts as seen from host1: 7 of 10 links established, 1 one-sided, 1 pending, 2
+missing.
 
 host1 (7a:42:00:00:00:01)
 |- host3  sleeve encrypted      0.30 ms  10.0.0.3:6783
@@ -93,7 +93,7 @@ host4 4 o . o \ o
 host5 5 ? o ? o \
       o link   ? pending, or one end only   . none
 
-Not there:
+Missing hosts:
   ! 10.0.0.9:6783  no router runs there
   ! host7  not connected; owns 1000 addresses"""
     )
@@ -111,90 +111,90 @@ def test_absent_host_is_gone_only_after_a_long_time(seconds: int, line: str) -> 
     report["Router"]["UnreachablePeers"] = [
         {"Name": "7a:42:00:00:ff:ff", "NickName": "", "Address": "", "Seconds": seconds, "Refusal": ""}
     ]
-    assert line in _drawn(report, width=100)
+    assert line in _draw(report, width=100)
 
 
 def test_two_hosts_need_no_table() -> None:
-    assert _drawn(mesh_report(2)) == (
-        "2 hosts as host1 sees them: 1 of 1 links are there.\n\n"
+    assert _draw(mesh_report(2)) == (
+        "2 hosts as seen from host1: 1 of 1 links established.\n\n"
         "host1 (7a:42:00:00:00:01)\n"
         "`- host2  vxlan   0.20 ms  10.0.0.2:6783"
     )
 
 
-def test_one_host_is_alone() -> None:
-    assert _drawn(mesh_report(1)) == "host1 is alone.\n\nhost1 (7a:42:00:00:00:01)"
+def test_single_host() -> None:
+    assert _draw(mesh_report(1)) == "host1 is the only host.\n\nhost1 (7a:42:00:00:00:01)"
 
 
-def test_chain_is_shown_behind_its_first_host() -> None:
-    drawn = _drawn(mesh_report(4, is_line=True))
+def test_chain_is_shown_under_its_first_host() -> None:
+    drawn = _draw(mesh_report(4, is_line=True))
     assert "`- host2  vxlan   0.20 ms  10.0.0.2:6783\n   |- host3  2 hops\n   `- host4  3 hops\n" in drawn
 
 
-def test_hundred_hosts_are_told_by_what_is_special_of_them() -> None:
+def test_hundred_hosts_are_summarized() -> None:
     report = mesh_report(100, missing={(2, 4), (2, 9), (50, 60)}, by_sleeve={3}, is_encrypted=True)
-    drawn = _drawn(report)
+    drawn = _draw(report)
     assert len(drawn.splitlines()) < 45
-    assert drawn.startswith("100 hosts as host1 sees them: 4947 of 4950 links are there.\n")
+    assert drawn.startswith("100 hosts as seen from host1: 4947 of 4950 links established.\n")
     assert "\n|- host3  sleeve encrypted   0.30 ms  10.0.0.3:6783\n|     ! vxlan: " in drawn
-    assert "\n`- 98 hosts by vxlan encrypted, 0.20 to 10.0 ms:\n" in drawn
+    assert "\n`- 98 hosts via vxlan encrypted, 0.20 to 10.0 ms:\n" in drawn
     assert drawn.endswith(
-        "Everybody is linked with everybody, but for these:\n  host2 - host4, host9   host50 - host60"
+        "All hosts are connected to each other, except:\n  host2 - host4, host9   host50 - host60"
     )
 
 
-def test_what_all_have_in_common_is_said_once() -> None:
-    drawn = _drawn(mesh_report(30, by_sleeve=range(2, 31)))
+def test_shared_problem_is_shown_once() -> None:
+    drawn = _draw(mesh_report(30, by_sleeve=range(2, 31)))
     assert drawn.count("no heartbeats") == 1
-    assert "29 hosts by sleeve" in drawn
+    assert "29 hosts via sleeve" in drawn
 
 
 def test_links_of_a_long_chain_are_listed() -> None:
-    drawn = _drawn(mesh_report(100, is_line=True))
-    listed = drawn.partition("Who is linked with whom:\n")[2]
+    drawn = _draw(mesh_report(100, is_line=True))
+    listed = drawn.partition("Links:\n")[2]
     assert {f"host{number}" for number in range(1, 101)} <= set(listed.replace(",", "").split())
 
 
 @pytest.mark.parametrize("count", [2, 5, 20, 100])
 @pytest.mark.parametrize("width", [30, 50, 80, 200])
-def test_lines_keep_to_the_terminal(count: int, width: int) -> None:
+def test_lines_fit_the_terminal(count: int, width: int) -> None:
     report = mesh_report(count, missing={(2, 4)}, by_sleeve={3, 7}, dead_targets=["10.0.0.250:6783"])
     lines = draw_topology(read_topology(report), width=width, signs=UNICODE, paint=plain)
     assert [line for line in lines if width_of(line) > max(width, 30)] == []
 
 
 def test_nicknames_cannot_move_the_cursor() -> None:
-    drawn = _drawn(mesh_report(2, nicknames={2: "\x1b[2Jevil\nhost"}))
+    drawn = _draw(mesh_report(2, nicknames={2: "\x1b[2Jevil\nhost"}))
     assert "\x1b" not in drawn
     assert "?[2Jevil?host" in drawn
 
 
-def test_hosts_of_the_same_nickname_are_told_apart() -> None:
-    drawn = _drawn(mesh_report(3, nicknames={3: "host2"}))
+def test_hosts_with_the_same_nickname_are_distinguished() -> None:
+    drawn = _draw(mesh_report(3, nicknames={3: "host2"}))
     assert f"host2({name_of(2)})" in drawn
     assert f"host2({name_of(3)})" in drawn
 
 
-def test_colours_add_nothing_but_colour() -> None:
+def test_colors_do_not_change_the_text() -> None:
     topology = read_topology(_FIVE)
     bare = draw_topology(topology, width=80, signs=UNICODE, paint=plain)
     painted = draw_topology(topology, width=80, signs=UNICODE, paint=colorize)
     assert painted != bare
-    assert [_unpainted(line) for line in painted] == bare
+    assert [_strip_colors(line) for line in painted] == bare
 
 
-def _unpainted(line: str) -> str:
+def _strip_colors(line: str) -> str:
     for code in ("0", "1", "2", "31", "32", "33"):
         line = line.replace(f"\x1b[{code}m", "")
     return line.rstrip()
 
 
-def test_signs_fit_the_encoding() -> None:
+def test_drawing_characters_fit_the_encoding() -> None:
     assert choose_characters("utf-8") is UNICODE
     assert choose_characters("ascii") is choose_characters("latin-1") is choose_characters(None) is ASCII
 
 
-def test_wide_letters_take_two_columns() -> None:
+def test_wide_characters_take_two_columns() -> None:
     assert width_of("主机") == 4
     assert fit("主机", 3) == "主 "
     assert fit("ab", 3) == "ab "
@@ -202,8 +202,8 @@ def test_wide_letters_take_two_columns() -> None:
 
 def test_unreachable_hosts_are_named() -> None:
     report = mesh_report(4, missing={(1, 3), (2, 3), (3, 4)})
-    drawn = _drawn(report)
-    assert "1 hosts cannot be reached" in drawn
+    drawn = _draw(report)
+    assert "1 unreachable" in drawn
     assert "`- host3  cannot be reached" in drawn
 
 

@@ -25,7 +25,7 @@ def _picture(report: Report) -> ElementTree.Element:
 
 @pytest.mark.parametrize("count", [1, 2, 5, 20, 100])
 @pytest.mark.parametrize("is_line", [False, True])
-def test_everybody_is_in_the_picture_and_within_it(count: int, is_line: bool) -> None:
+def test_all_hosts_are_drawn_within_the_picture(count: int, is_line: bool) -> None:
     root = _picture(mesh_report(count, is_line=is_line))
     texts = [text.text for text in root.iter(f"{_SVG}text")]
     assert {f"host{number}" for number in range(1, count + 1)} <= set(texts)
@@ -43,7 +43,7 @@ def test_links_are_lines_of_their_kind() -> None:
     assert drawn == {"healthy": 7, "slow": 1, "missing": 2}
 
 
-def test_many_links_of_a_kind_are_left_out() -> None:
+def test_too_many_links_of_a_kind_are_omitted() -> None:
     for report, drawn in (
         (mesh_report(100, missing={(2, 4)}), {"missing": 1}),
         (mesh_report(100, is_line=True), {"healthy": 99}),
@@ -53,15 +53,15 @@ def test_many_links_of_a_kind_are_left_out() -> None:
         assert lines.note.endswith("links are not drawn")
 
 
-def test_round_trips_stand_beside_own_links() -> None:
+def test_own_links_are_labeled_with_round_trip_times() -> None:
     texts = [text.text for text in _picture(mesh_report(3, is_encrypted=True)).iter(f"{_SVG}text")]
     assert "0.20 ms encrypted" in texts and "0.30 ms encrypted" in texts
 
 
-def test_names_of_others_are_no_markup() -> None:
+def test_nicknames_are_escaped_in_svg() -> None:
     texts = [text.text for text in _picture(_EVIL).iter(f"{_SVG}text")]
     assert '<script>"&' in texts
-    assert any(text and text.startswith("not there: 10.0.0.9:6783") for text in texts)
+    assert any(text and text.startswith("missing: 10.0.0.9:6783") for text in texts)
 
 
 def test_picture_is_the_same_for_the_same_mesh() -> None:
@@ -70,7 +70,7 @@ def test_picture_is_the_same_for_the_same_mesh() -> None:
     )
 
 
-def test_dot_quotes_what_others_chose() -> None:
+def test_nicknames_are_quoted_in_dot() -> None:
     lines = draw_dot(read_topology(_EVIL)).splitlines()
     assert lines[0] == "graph weave {" and lines[-1] == "}"
     assert f'  "{name_of(2)}" [label="<script>\\"&"];' in lines
@@ -84,24 +84,26 @@ def test_dot_quotes_what_others_chose() -> None:
     [
         [],
         [(0, 1), (1, 2), (2, 3)],
-        [(0, place) for place in range(1, 20)],
-        [(place, place + 1) for place in range(40)],
+        [(0, node) for node in range(1, 20)],
+        [(node, node + 1) for node in range(40)],
         [*combinations(range(6), 2), *combinations(range(6, 12), 2), (0, 6)],
     ],
     ids=["none", "chain", "star", "long chain", "two clusters"],
 )
-def test_nodes_keep_apart_within_the_square(links: list[tuple[int, int]]) -> None:
+def test_nodes_are_spread_out_within_the_square(links: list[tuple[int, int]]) -> None:
     count = max([4, *(node + 1 for link in links for node in link)])
     points = place_nodes(count, links)
     assert len(points) == count
     assert all(-1e-9 <= value <= 1 + 1e-9 for point in points for value in point)
-    nearest = min(math.dist(one, other) for one, other in combinations(points, 2))
+    nearest = min(math.dist(first, second) for first, second in combinations(points, 2))
     assert nearest > 0.15 / math.sqrt(count)
 
 
 def test_clusters_stay_together() -> None:
     links = [*combinations(range(6), 2), *combinations(range(6, 12), 2), (0, 6)]
     points = place_nodes(12, links)
-    within = max(math.dist(points[one], points[other]) for one, other in combinations(range(1, 6), 2))
-    between = min(math.dist(points[one], points[other]) for one in range(1, 6) for other in range(7, 12))
+    within = max(math.dist(points[first], points[second]) for first, second in combinations(range(1, 6), 2))
+    between = min(
+        math.dist(points[first], points[second]) for first in range(1, 6) for second in range(7, 12)
+    )
     assert within < between

@@ -24,15 +24,15 @@ _US, _OTHER = "00:00:00:00:00:01", "00:00:00:00:00:02"
 
 
 def used(
-    address: str, container: str = "web", given_by: GivenBy = GivenBy.DOCKER, **facts: Any
+    address: str, container: str = "web", given_by: GivenBy = GivenBy.DOCKER, **fields: Any
 ) -> UsedAddress:
     return UsedAddress(
-        cidr=parse_cidr(address), owner="somebody", container=container, given_by=given_by, **facts
+        cidr=parse_cidr(address), owner="somebody", container=container, given_by=given_by, **fields
     )
 
 
-def ipam(*stretches: tuple[str, int, str], pending: str | None = None) -> Ipam:
-    """stretches: first address, size and owner of each."""
+def ipam(*entries: tuple[str, int, str], pending: str | None = None) -> Ipam:
+    """Each entry is a first address, a size and an owner."""
     return {
         "Paxos": None,
         "Range": "10.32.0.0/24",
@@ -48,16 +48,16 @@ def ipam(*stretches: tuple[str, int, str], pending: str | None = None) -> Ipam:
                 "IsKnownPeer": True,
                 "Version": 1,
             }
-            for token, size, peer in stretches
+            for token, size, peer in entries
         ],
         "PendingClaims": [{"Ident": "x", "CIDR": {"Addr": pending, "PrefixLen": 24}}] if pending else None,
         "PendingAllocates": None,
     }
 
 
-#: Ours from .10 to .99; the other stretch goes on at the beginning of the range.
+#: We own .10 to .99; the other entry wraps around to the start of the range.
 _DIVIDED = ipam(("10.32.0.10", 90, _US), ("10.32.0.100", 166, _OTHER))
-#: The subnet of a network outside the range, and where its addresses are allocated.
+#: The subnet of a network outside the range -> where its addresses are allocated.
 _OUTSIDE = {parse_cidr("10.48.0.0/28"): parse_cidr("10.32.0.128/28")}
 
 
@@ -73,23 +73,21 @@ _OUTSIDE = {parse_cidr("10.48.0.0/28"): parse_cidr("10.32.0.128/28")}
         ("10.48.0.3/28", ["host1"]),  # allocated as 10.32.0.131
     ],
 )
-def test_addresses_without_record_are_found_with_the_host_that_has_them(
-    address: str, holders: list[str | None]
-) -> None:
+def test_unrecorded_addresses_are_found_with_their_owner(address: str, holders: list[str | None]) -> None:
     owned = {"10.32.0.50": [parse_cidr("10.32.0.50/24")]}
-    found = find_unrecorded([used(address)], owned, _DIVIDED, _US, outside=_OUTSIDE)
-    assert [one.holder for one in found] == holders
+    unrecorded = find_unrecorded([used(address)], owned, _DIVIDED, _US, outside=_OUTSIDE)
+    assert [entry.holder for entry in unrecorded] == holders
     undivided = find_unrecorded([used(address)], owned, ipam(), _US, outside=_OUTSIDE)
     assert not list(undivided), "the range is not divided yet"
 
 
 def test_two_containers_of_one_host_with_the_same_address_are_found() -> None:
-    one, other = used("10.32.0.5/24", "a"), used("10.32.0.5/16", "b")
-    assert list(find_shared([one, used("10.32.0.6/24", "c"), other, one])) == [(one, other)]
+    use, other = used("10.32.0.5/24", "a"), used("10.32.0.5/16", "b")
+    assert list(find_shared([use, used("10.32.0.6/24", "c"), other, use])) == [(use, other)]
 
 
 @pytest.mark.parametrize(
-    ("one", "command"),
+    ("use", "command"),
     [
         (used("10.32.0.5/24"), "docker restart web"),
         (
@@ -103,19 +101,19 @@ def test_two_containers_of_one_host_with_the_same_address_are_found() -> None:
         (used("10.32.0.5/24", "", GivenBy.EXPOSE), "weave hide 10.32.0.5/24 && weave expose"),
     ],
 )
-def test_doctor_says_how_each_user_gets_another_address(one: UsedAddress, command: str) -> None:
-    (found,) = check_addresses([one], list(find_unrecorded([one], {}, _DIVIDED, _US, outside={})))
-    assert (found.verdict, found.mend) == (Verdict.FAILURE, command)
-    assert "10.32.0.5, which belongs to host1" in found.seen
+def test_doctor_shows_how_to_replace_an_address(use: UsedAddress, command: str) -> None:
+    (finding,) = check_addresses([use], list(find_unrecorded([use], {}, _DIVIDED, _US, outside={})))
+    assert (finding.verdict, finding.fix) == (Verdict.FAILURE, command)
+    assert "10.32.0.5, which belongs to host1" in finding.message
 
 
-def test_doctor_is_content_with_recorded_addresses() -> None:
-    (found,) = check_addresses([used("10.32.0.50/24")], ())
-    assert found.verdict == Verdict.OK
+def test_doctor_accepts_recorded_addresses() -> None:
+    (finding,) = check_addresses([used("10.32.0.50/24")], ())
+    assert finding.verdict == Verdict.OK
     assert not list(check_addresses((), ()))
 
 
-def test_allocation_is_paused_while_a_command_says_so(tmp_path: Path) -> None:
+def test_allocation_is_paused_while_the_lock_is_held(tmp_path: Path) -> None:
     lock = tmp_path / "weave" / "lock"
     assert not is_allocation_paused(str(lock))
     with pause_allocation(lock):
@@ -127,28 +125,28 @@ def test_allocation_is_paused_while_a_command_says_so(tmp_path: Path) -> None:
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     fake_guests.install(monkeypatch, address_use)
     monkeypatch.setattr(address_use, "_CLAIM_LIMIT_S", 0.0)
-    made = FakeEngine()
-    network = made.add_network("weave", "weavemesh")
-    made.add_container("web", status="running", member_of=network.id, address="10.32.0.200")
-    return made
+    fake = FakeEngine()
+    network = fake.add_network("weave", "weavemesh")
+    fake.add_container("web", status="running", member_of=network.id, address="10.32.0.200")
+    return fake
 
 
 @pytest.fixture
 def api() -> Iterator[FakeRouterApi]:
-    answers = {"GET /ip": json.dumps({"owned": None}), "GET /network": "[]"}
-    with serving({call: (200, text) for call, text in answers.items()}) as served:
+    responses = {"GET /ip": json.dumps({"owned": None}), "GET /network": "[]"}
+    with serving({call: (200, text) for call, text in responses.items()}) as served:
         yield served
 
 
 @pytest.mark.parametrize(
-    ("pending", "says"),
+    ("pending", "expected"),
     [
         (None, "container web has the address 10.32.0.200, which is also in use on host1.\n"),
         ("10.32.0.200", "no other host has answered yet"),
     ],
 )
 def test_launch_warns_of_addresses_that_other_hosts_have_or_may_have(
-    engine: FakeEngine, api: FakeRouterApi, pending: str | None, says: str
+    engine: FakeEngine, api: FakeRouterApi, pending: str | None, expected: str
 ) -> None:
     divided = ipam(("10.32.0.0", 256, _OTHER), pending=pending)
     api.answers["GET /report"] = (200, json.dumps({"Router": {"Name": _US}, "IPAM": divided}))
@@ -156,11 +154,11 @@ def test_launch_warns_of_addresses_that_other_hosts_have_or_may_have(
     in_use = address_use.list_used(engine.client)
     address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
     (notice,) = reporter.notices
-    assert says in notice
+    assert expected in notice
 
 
 @pytest.mark.parametrize("is_pending", [False, True])
-def test_launch_warns_of_addresses_outside_the_range_too(
+def test_launch_warns_of_addresses_outside_the_range(
     engine: FakeEngine, api: FakeRouterApi, is_pending: bool
 ) -> None:
     network = engine.add_network("shop", "weave")
@@ -172,12 +170,12 @@ def test_launch_warns_of_addresses_outside_the_range_too(
     row = {"subnet": "10.48.0.0/28", "allocatedFrom": "10.32.0.128/28", "removed": False}
     api.answers["GET /network"] = (200, json.dumps([{"subnet": "10.32.0.0/28", "removed": False}, row]))
     reporter = FakeReporter()
-    in_use = [one for one in address_use.list_used(engine.client) if one.container == "db"]
+    in_use = [use for use in address_use.list_used(engine.client) if use.container == "db"]
     address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
     (notice,) = reporter.notices
-    says = (
+    expected = (
         "yet whether these addresses are in use there, too: 10.48.0.3."
         if is_pending
         else "also in use on host1"
     )
-    assert says in notice
+    assert expected in notice

@@ -1,4 +1,4 @@
-"""Which host is blamed for clocks that differ, and for how long."""
+"""Which host is blamed for clock skew, and for how long."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.network import features_of, make_node, peer_name
+from weave_cli.base.connection_failures import Failure
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.cli.doctor.checks.peers import check_clocks
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router_api.report.clock_skew import format_skew_error
 from weave_cli.router_api.report.host_states import list_hosts
 
 PEER = peer_name(2)
@@ -26,7 +26,7 @@ PEER = peer_name(2)
     ],
 )
 def test_majority_decides_which_clock_is_wrong(connected: int, refused: int, reason: str, where: str) -> None:
-    error = format_skew_error(-7199)
+    error = Failure.clock_skew(-7199).message
     report = mesh_report(1 + connected, dead_targets=["10.0.1.0:6783"])
     router = report["Router"]
     router["Connections"][-1]["Info"] = error
@@ -36,14 +36,14 @@ def test_majority_decides_which_clock_is_wrong(connected: int, refused: int, rea
     host = list_hosts(report)[0]
     *_, finding = check_connections(router, mtu=None, underlay_mtu=1500)
     assert host.reason == finding.why == reason
-    assert host.fix == finding.mend and host.fix.endswith(where)
+    assert host.fix == finding.fix and host.fix.endswith(where)
 
 
 def test_doctor_blames_this_host_if_all_connected_peers_agree() -> None:
     peers = [PeerFacts(name=name, nickname=name, skew_s=-300.0) for name in "ab"]
     (finding,) = check_clocks(peers)
-    assert finding.seen == "this host's clock is 5 min ahead of those of 2 other hosts"
-    assert finding.mend.endswith("(here)")
+    assert finding.message == "this host's clock is 5 min ahead of those of 2 other hosts"
+    assert finding.fix.endswith("(here)")
 
 
 def connect(node: MeshNode, start: float, end: float, *, skew_s: int, reason: str = "EOF") -> None:
@@ -55,7 +55,7 @@ def connect(node: MeshNode, start: float, end: float, *, skew_s: int, reason: st
 def test_rejection_ends_when_the_peer_stays_connected_or_stays_away() -> None:
     node = make_node(peer_name(1))
     connect(node, 10, 10.1, skew_s=7200)
-    assert node.rejections.current(11)[PEER].reason == format_skew_error(7200)
+    assert node.rejections.current(11)[PEER].reason == Failure.clock_skew(7200).message
     assert node.rejections.current(600) == {}
     connect(node, 20, 40, skew_s=0)
     assert node.rejections.current(41) == {}

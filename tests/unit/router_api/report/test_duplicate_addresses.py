@@ -1,4 +1,4 @@
-"""Addresses that are not from the allocator: their scope, the inquiry about them, and their names."""
+"""Addresses that do not come from the allocator: their scope, the inquiry about them, and their DNS names."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def entry(name: str, container: str, origin: PeerName) -> Entry:
         (US, entry("web.", "b" * 64, SECOND), (), True),
     ],
 )
-def test_a_name_does_not_lead_to_another_container(
+def test_name_does_not_resolve_to_another_container(
     origin: PeerName, other: Entry, silent: tuple[PeerName, ...], is_answered: bool
 ) -> None:
     entries = [entry("db.", "a" * 64, origin), other]

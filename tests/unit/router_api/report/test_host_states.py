@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.mesh_reports import mesh_report, name_of
+from tests.fakes.mesh_reports import absent_host_report, mesh_report, troubled_report
 from weave_cli.base.durations import describe_duration
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.cli.output.drawing import ASCII, plain
@@ -13,22 +13,8 @@ from weave_cli.router.http.metrics import metrics
 from weave_cli.router_api.report.host_states import GONE_AFTER_S, Host, HostState, list_hosts
 from weave_cli.router_api.report.reports import Report
 
-_HOST7 = "7a:42:00:00:ff:ff"
 _TARGET = "10.0.0.7:6783"
-_SAME = "Unable to decrypt TCP msg: the password of the peer is not ours, retry: 2026-01-01"
-
-
-def report_of(
-    *, seconds: int = 600, refusal: str = "", address: str = "10.0.0.7", info: str | None = None
-) -> Report:
-    """Host7 owns 1000 addresses and is away; info: what our last attempt to connect to it said."""
-    report = mesh_report(2, gone=["host7"], dead_targets=[] if info is None else [_TARGET])
-    if info is not None:
-        report["Router"]["Connections"][-1]["Info"] = info
-    report["Router"]["UnreachablePeers"] = [
-        {"Name": _HOST7, "NickName": "", "Address": address, "Seconds": seconds, "Refusal": refusal}
-    ]
-    return report
+_WRONG_PASSWORD = "Unable to decrypt TCP msg: the password of the peer is not ours, retry: 2026-01-01"
 
 
 def list_absent_hosts(report: Report) -> list[Host]:
@@ -44,8 +30,8 @@ def list_absent_hosts(report: Report) -> list[Host]:
         (None, "", 600, "it does not try to connect"),
         (f"dial tcp {_TARGET}: i/o timeout", "", 60, "no response"),
         (f"dial tcp {_TARGET}: connect: no route to host", "", 60, "there is no route to it"),
-        (_SAME, "", 60, "it has another password"),
-        (None, _SAME, 60, "it has another password"),
+        (_WRONG_PASSWORD, "", 60, "it has another password"),
+        (None, _WRONG_PASSWORD, 60, "it has another password"),
         (
             "peer requested an unencrypted connection: it was launched without password",
             "",
@@ -63,7 +49,7 @@ def list_absent_hosts(report: Report) -> list[Host]:
 def test_host_has_one_entry_with_the_true_reason(
     info: str | None, refusal: str, seconds: int, reason: str
 ) -> None:
-    (host,) = list_absent_hosts(report_of(info=info, refusal=refusal, seconds=seconds))
+    (host,) = list_absent_hosts(absent_host_report(info=info, refusal=refusal, seconds=seconds))
     assert (host.label, host.reason, host.owned) == ("host7", reason, 1000)
     assert host.state == ("refused" if "password" in reason else "not responding")
 
@@ -72,13 +58,13 @@ def test_host_is_gone_only_after_a_day() -> None:
     found = [
         host.state is HostState.GONE
         for seconds in (GONE_AFTER_S - 1, GONE_AFTER_S)
-        for host in list_absent_hosts(report_of(seconds=seconds))
+        for host in list_absent_hosts(absent_host_report(seconds=seconds))
     ]
     assert found == [False, True]
 
 
-def test_nothing_is_guessed_from_the_report_of_an_earlier_router() -> None:
-    report = report_of(info="i/o timeout")
+def test_nothing_is_guessed_from_a_report_without_unreachable_peers() -> None:
+    report = absent_host_report(info="i/o timeout")
     del report["Router"]["UnreachablePeers"]
     assert [(host.label, host.reason) for host in list_absent_hosts(report)] == [
         (_TARGET, "no response"),
@@ -97,17 +83,6 @@ def test_this_host_itself_is_not_absent() -> None:
 )
 def test_durations(seconds: int, text: str) -> None:
     assert describe_duration(seconds) == text
-
-
-def troubled_report(count: int) -> Report:
-    """host3 is slow, and host7 has just stopped responding."""
-    report = mesh_report(count, by_sleeve={3})
-    for one in report["Router"]["Connections"]:
-        one["Seconds"] = 7200
-    report["Router"]["SilentPeers"] = [
-        {"Name": name_of(7), "NickName": "host7", "Address": "10.0.0.7", "Seconds": 40}
-    ]
-    return report
 
 
 def test_status_begins_with_the_problems() -> None:
@@ -133,12 +108,14 @@ def test_all_views_agree_on_a_host_that_does_not_respond() -> None:
         *check_connections(report["Router"], mtu=None, underlay_mtu=1500),
         *check_absent_hosts(report),
     ]
-    assert [one.seen for one in findings if "host7" in one.seen] == ["host7 has not responded for 40 s"]
+    assert [finding.message for finding in findings if "host7" in finding.message] == [
+        "host7 has not responded for 40 s"
+    ]
     assert b'weave_hosts{state="not_responding"} 1\n' in metrics(report)
     assert b'weave_host_problem{host="host7"' in metrics(report)
 
 
-def test_problems_of_this_host_are_not_ok() -> None:
+def test_local_problems_are_shown() -> None:
     report = mesh_report(2)
     report["IPAM"]["Refusal"] = "it was removed"
     headline, problem, *_ = draw_hosts(report, width=80, paint=plain)
@@ -149,27 +126,27 @@ def test_problems_of_this_host_are_not_ok() -> None:
 
 def test_relayed_host_is_slow_and_listed_once() -> None:
     hosts = list_hosts(mesh_report(3, is_line=True, dead_targets=["10.0.0.3:6783"]))
-    assert [(one.label, str(one.state), one.path) for one in hosts] == [
+    assert [(host.label, str(host.state), host.path) for host in hosts] == [
         ("host3", "slow", "via host2"),
         ("host2", "ok", "vxlan"),
     ]
 
 
 @pytest.mark.parametrize(("seconds", "state"), [(2, "connecting"), (30, "not responding")])
-def test_new_connection_gets_a_moment(seconds: int, state: str) -> None:
+def test_new_connection_has_a_grace_period(seconds: int, state: str) -> None:
     report = mesh_report(2, pending={(1, 2)})
     report["Router"]["Connections"][0]["Seconds"] = seconds
     assert [host.state for host in list_hosts(report)] == [state]
 
 
 def test_refused_host_is_never_called_gone() -> None:
-    (host,) = list_absent_hosts(report_of(seconds=2 * GONE_AFTER_S, refusal=_SAME))
+    (host,) = list_absent_hosts(absent_host_report(seconds=2 * GONE_AFTER_S, refusal=_WRONG_PASSWORD))
     assert host.state is HostState.REFUSED and "rmpeer" not in host.fix
 
 
 @pytest.mark.parametrize("width", [50, 80, 200])
-def test_connections_say_when_they_are_tried_again(width: int) -> None:
-    report = report_of(info=_SAME)
+def test_connections_show_the_next_retry(width: int) -> None:
+    report = absent_host_report(info=_WRONG_PASSWORD)
     report["Router"]["Connections"][-1].update({"Seconds": 300, "RetrySeconds": 12})
     lines = list(draw_connections(report, width=width, paint=plain))
     text = " ".join(" ".join(lines).split())
@@ -181,10 +158,10 @@ def test_connections_say_when_they_are_tried_again(width: int) -> None:
 def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str) -> None:
     report = mesh_report(2, dead_targets=[label] if ":" in label else [])
     for target in report["Router"]["Connections"][1:]:
-        target["Info"] = _SAME
-    assert [one.label for one in list_hosts(report)] == ["host2"], "an error from before it connected"
-    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.2", "Refusal": _SAME, "Seconds": 5}]
-    assert [(one.label, str(one.state)) for one in list_hosts(report)] == [
+        target["Info"] = _WRONG_PASSWORD
+    assert [host.label for host in list_hosts(report)] == ["host2"], "an error from before it connected"
+    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.2", "Refusal": _WRONG_PASSWORD, "Seconds": 5}]
+    assert [(host.label, str(host.state)) for host in list_hosts(report)] == [
         (label, "refused"),
         ("host2", "ok"),
     ]
@@ -192,8 +169,8 @@ def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str
 
 def test_silent_host_does_not_get_the_refusal_of_another_behind_its_address() -> None:
     report = troubled_report(8)
-    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.7", "Refusal": _SAME, "Seconds": 5}]
-    assert [one.seen for one in check_absent_hosts(report)] == [
+    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.7", "Refusal": _WRONG_PASSWORD, "Seconds": 5}]
+    assert [finding.message for finding in check_absent_hosts(report)] == [
         "host7 has not responded for 40 s",
         "10.0.0.7 has not been connected for 5 s: it has another password",
     ]

@@ -1,4 +1,4 @@
-"""A full disk under the databases: which one, and what it means."""
+"""Detecting and reporting a full disk under the databases."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.router import pump
 from weave_cli.router.pump import Pump
 from weave_cli.router.store.disk import find_disk, find_storage_problem
-from weave_cli.router_api.report.storage import Storage, describe_storage
+from weave_cli.router_api.report.report_states import describe_storage
+from weave_cli.router_api.report.reports import Storage
 
 _MOUNTS = r"""
 600 500 0:70 / / rw,relatime master:1 - overlay overlay rw,lowerdir=/l
@@ -42,39 +43,39 @@ def test_disk_is_named(file: str, disk: str, tmp_path: Path) -> None:
     assert find_disk(Path(file), mounts=mounts) == disk
 
 
-def test_only_trouble_is_reported(tmp_path: Path) -> None:
+def test_only_problems_are_reported(tmp_path: Path) -> None:
     assert find_storage_problem(tmp_path / "weave.db", "") is None
-    found = find_storage_problem(tmp_path / "weave.db", "cannot write it")
-    assert found is not None and found["Error"] == "cannot write it" and found["Disk"]
+    storage = find_storage_problem(tmp_path / "weave.db", "cannot write it")
+    assert storage is not None and storage["Error"] == "cannot write it" and storage["Disk"]
 
 
 def test_doctor_names_disk_and_file() -> None:
     assert check_storage(None).verdict is Verdict.OK
-    soon = check_storage(FULL)
-    assert soon.verdict is Verdict.WARNING
-    assert soon.seen == "disk /dev/vda1 is full, /weavedb/weave.db is on it"
+    nearly_full = check_storage(FULL)
+    assert nearly_full.verdict is Verdict.WARNING
+    assert nearly_full.message == "disk /dev/vda1 is full, /weavedb/weave.db is on it"
     now = check_storage({**FULL, "FreeBytes": 3 << 20, "Error": "cannot write /weavedb/weave.db: it is full"})
-    assert now.verdict is Verdict.FAILURE and "/dev/vda1" in now.mend
-    assert now.seen == "disk /dev/vda1 has 3 MB left: cannot write /weavedb/weave.db: it is full"
-    assert describe_storage(FULL) == soon.seen
+    assert now.verdict is Verdict.FAILURE and "/dev/vda1" in now.fix
+    assert now.message == "disk /dev/vda1 has 3 MB left: cannot write /weavedb/weave.db: it is full"
+    assert describe_storage(FULL) == nearly_full.message
 
 
-async def test_router_tells_once_that_it_cannot_write(
+async def test_router_logs_a_write_failure_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(pump, "_RETRY_S", 0.001)
     caplog.set_level(logging.INFO)
-    tries = 0
+    attempts = 0
 
     def settle() -> None:
-        nonlocal tries
-        tries += 1
-        if tries < 5:
+        nonlocal attempts
+        attempts += 1
+        if attempts < 5:
             raise StoreError("cannot write weave.db: database or disk is full", hint="Free some space.")
 
     running = Pump([_Sleeper()], lambda: 0.0, settle)
     running.run()
-    await until(lambda: tries >= 5)
+    await until(lambda: attempts >= 5)
     await asyncio.sleep(0)
     running.stop()
     assert caplog.messages == [

@@ -1,4 +1,4 @@
-"""What an operator has opened wider than needed: who reaches it is root, or reads and changes the network."""
+"""Checks for a proxy or HTTP API that is exposed more widely than needed, and for rejected API clients."""
 
 from __future__ import annotations
 
@@ -6,78 +6,85 @@ from collections.abc import Iterator, Sequence
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
+from weave_cli.base.host_port import host_of, parse_host_port
+from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import Circumstances
 from weave_cli.cli.doctor.findings import Finding, ok, warning
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
 from weave_cli.net.proxy_listeners import Place, parse_place
-from weave_cli.router_api.report.refusals import RefusedProgram, explain_ways_out
+from weave_cli.router_api.report.advice import explain_ways_out
+from weave_cli.router_api.report.reports import RefusedProgram
 
 
-def check_access(around: Circumstances) -> Iterator[Finding]:
-    for found, check in ((around.proxy, _check_proxy), (around.router, _check_api)):
-        if found is not None and found.is_ours and found.is_running and found.command:
-            yield check(found.command)
-    for told in around.report.get("RefusedPrograms", ()) if around.report else ():
-        address, _, port = told["Address"].rpartition(":")
-        process = find_tcp_program((address, int(port))) if address and told["User"] is not None else None
-        yield explain_refusal(told, str(process or ""), control_socket(around.settings.http_address))
+def check_access(context: Circumstances) -> Iterator[Finding]:
+    for daemon, check in ((context.proxy, _check_proxy), (context.router, _check_api)):
+        if daemon is not None and daemon.is_ours and daemon.is_running and daemon.command:
+            yield check(daemon.command)
+    for client in context.report.get("RefusedPrograms", ()) if context.report else ():
+        is_local = client["User"] is not None and host_of(client["Address"])
+        process = find_tcp_program(parse_host_port(client["Address"])) if is_local else None
+        yield explain_refusal(client, str(process or ""), control_socket(context.settings.http_address))
 
 
-def explain_refusal(told: RefusedProgram, process: str, socket: str) -> Finding:
-    """A program that may not change the router. process: empty if it is not connected now."""
-    name = ", ".join(filter(None, (process, told["Program"]))) or "a program without a name"
-    user = "" if told["User"] is None else f" of user {told['User']}"
+def explain_refusal(client: RefusedProgram, process: str, socket: str) -> Finding:
+    """Describe a client whose changes were rejected. `process` is empty if it is no longer connected."""
+    name = ", ".join(filter(None, (process, client["Program"]))) or "an unnamed program"
+    user = "" if client["User"] is None else f" of user {client['User']}"
     return warning(
         "access.refused",
-        f"the router refused changes by {name}{user}: {told['Count']}, the last one {told['Request']}",
-        why="what it registers or connects is missing, and most such programs do not say so",
-        mend=explain_ways_out(told["User"], socket),
+        f"the router refused {format_count(client['Count'], 'change')} by {name}{user};"
+        f" the last was {client['Request']}",
+        why="those changes are missing, and most such programs do not report the error",
+        fix=explain_ways_out(client["User"], socket),
     )
 
 
 def _check_proxy(command: Sequence[str]) -> Finding:
     code = "access.proxy"
-    places = [place for text in _values(command, "-H") if (place := _parse(text)) is not None]
-    opened = [place for place in places if place.path is None and not is_loopback(place.address)]
-    verifies = bool(_values(command, "--tlscacert"))
-    if not opened or verifies:
-        return ok(code, "only clients with a certificate, or on this host, reach the proxy")
+    listeners = [
+        listener for text in _option_values(command, "-H") if (listener := _parse_listener(text)) is not None
+    ]
+    exposed = [
+        listener for listener in listeners if listener.path is None and not is_loopback(listener.address)
+    ]
+    verifies = bool(_option_values(command, "--tlscacert"))
+    if not exposed or verifies:
+        return ok(code, "the proxy accepts only local clients and clients with a certificate")
     return warning(
         code,
-        f"the proxy admits everybody who reaches {' or '.join(map(str, opened))}",
-        why="who reaches Docker through it is root on this host",
-        mend="weave stop-proxy; weave launch-proxy -H tcp://127.0.0.1:12375. Or add --tlsverify.",
+        f"the proxy accepts any client that can reach {' or '.join(map(str, exposed))}",
+        why="access to Docker gives root access to this host",
+        fix="weave stop-proxy; weave launch-proxy -H tcp://127.0.0.1:12375. Or add --tlsverify.",
     )
 
 
 def _check_api(command: Sequence[str]) -> Finding:
     code = "access.http-api"
-    address = next(iter(_values(command, "--http-addr")), "127.0.0.1:6784")
-    is_outside = not is_loopback(address.rpartition(":")[0].strip("[]"))
-    if TcpChanges.ANYONE in _values(command, "--http-changes"):
+    address = next(iter(_option_values(command, "--http-addr")), "127.0.0.1:6784")
+    if TcpChanges.ANYONE in _option_values(command, "--http-changes"):
         return warning(
             code,
-            f"everybody who reaches {address} may change the router",
-            why="they can expose this host, and connect it to others",
-            mend="Launch the router without WEAVE_HTTP_CHANGES=anyone.",
+            f"any client that can reach {address} can change the router",
+            why="it can expose this host and connect it to other hosts",
+            fix="Launch the router without WEAVE_HTTP_CHANGES=anyone.",
         )
-    if is_outside:
+    if not is_loopback(host_of(address)):
         return warning(
             code,
             f"the router's HTTP API listens on {address}",
-            why="other hosts read names and addresses of all containers there",
-            mend="Launch the router without WEAVE_HTTP_ADDR. For a monitor there is WEAVE_STATUS_ADDR.",
+            why="other hosts can read the names and addresses of all containers",
+            fix="Launch the router without WEAVE_HTTP_ADDR. For monitoring, use WEAVE_STATUS_ADDR.",
         )
-    return ok(code, f"the router's HTTP API is for this host only ({address})")
+    return ok(code, f"the router's HTTP API is local only ({address})")
 
 
-def _values(command: Sequence[str], option: str) -> list[str]:
+def _option_values(command: Sequence[str], option: str) -> list[str]:
     prefix = f"{option}="
-    return [word.removeprefix(prefix) for word in command if word.startswith(prefix)]
+    return [argument.removeprefix(prefix) for argument in command if argument.startswith(prefix)]
 
 
-def _parse(text: str) -> Place | None:
+def _parse_listener(text: str) -> Place | None:
     try:
         return parse_place(text)
     except UsageError:

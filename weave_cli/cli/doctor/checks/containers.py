@@ -1,4 +1,4 @@
-"""Users' containers: their interfaces, addresses and networks, and whether they wait for the proxy."""
+"""Checks of user containers: interfaces, addresses, networks, and whether they are waiting for the proxy."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Final
 
 from weave_cli.attach.address_use import list_unrecorded, list_used
 from weave_cli.base.names import GLOBAL_DRIVER, GUEST_LINK, MESH_DRIVER, WAIT_LIMIT_S, WAIT_PROGRAM
+from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.cli.doctor.context import Circumstances
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
@@ -26,180 +27,183 @@ from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
 from weave_cli.router_api.sync import RouterClient
 
-#: The host ends of pairs that weave made.
-_OUR_PAIRS: Final = "vethw"
+#: Name prefix of the host ends of weave's veth pairs.
+_VETH_PREFIX: Final = "vethw"
 
 
-def check_containers(around: Circumstances) -> Iterator[Finding]:
-    client = around.docker
+def check_containers(context: Circumstances) -> Iterator[Finding]:
+    client = context.docker
     running = list(lookup.list_running(client))
-    with_network = [one for one in running if one.has_own_network]
+    with_network = [container for container in running if container.has_own_network]
     yield from check_mtus(with_network)
     yield from check_interfaces(with_network)
     unrecorded: Sequence[UnrecordedAddress] = ()
-    if around.ipam:
-        used, api = list_used(client), RouterClient(around.settings.http_address)
+    if context.ipam:
+        used, api = list_used(client), RouterClient(context.settings.http_address)
         unrecorded = list_unrecorded(client, api, used)
         yield from check_addresses(used, unrecorded)
-    yield from check_duplicates(around, reported={entry.used.cidr.address for entry in unrecorded})
-    yield from check_docker_ipam(around)
+    yield from check_duplicates(context, reported={entry.used.cidr.address for entry in unrecorded})
+    yield from check_docker_ipam(context)
     yield from _check_networks(client)
-    waiting = sorted(one.name for one in running if one.is_proxied and _still_waits(one.pid))
-    yield from check_proxied(lookup.list_proxied(client), waiting, proxy_serves=find_proxy() is not None)
+    waiting = sorted(
+        container.name for container in running if container.is_proxied and _is_waiting(container.pid)
+    )
+    yield from check_proxied(lookup.list_proxied(client), waiting, proxy_is_ready=find_proxy() is not None)
 
 
 def check_mtus(containers: Sequence[RunningContainer]) -> Iterator[Finding]:
-    """Also of interfaces that others made: Docker with `--bridge=weave`, LXC or podman."""
+    """Check all interfaces on the bridge, including those of Docker with `--bridge=weave`, LXC or podman."""
     for larger in find_larger_mtus():
-        names = (one.name for one in containers if larger.is_of(one.pid))
-        yield _explain_mtu(next(names, f"behind port {larger.port}"), larger)
+        names = (container.name for container in containers if larger.is_of(container.pid))
+        yield _explain_mtu(next(names, f"on port {larger.port}"), larger)
 
 
 def _explain_mtu(container: str, larger: LargerMtu) -> Finding:
     if larger.interface == GUEST_LINK:
-        # A restart would take the interface of `weave attach` away.
-        mend = (
+        # A restart would remove the interface that `weave attach` added.
+        fix = (
             f"nsenter -t $(docker inspect -f '{{{{.State.Pid}}}}' {container}) -n"
             f" ip link set {larger.interface} mtu {larger.bridge_mtu}"
         )
-    elif larger.port.startswith(_OUR_PAIRS):
-        mend = f"docker restart {container}"
+    elif larger.port.startswith(_VETH_PREFIX):
+        fix = f"docker restart {container}"
     else:
-        mend = (
-            "weave launch-proxy, which lowers it; or, for Docker's own network, write"
-            f' "mtu": {larger.bridge_mtu} into /etc/docker/daemon.json, and restart Docker'
+        fix = (
+            "weave launch-proxy, which lowers it; or, for Docker's own network, add"
+            f' "mtu": {larger.bridge_mtu} to /etc/docker/daemon.json and restart Docker'
         )
     return warning(
         "containers.mtu",
-        f"container {container} sends packets of up to {larger.mtu} bytes, its network takes"
-        f" {larger.bridge_mtu}",
-        why="larger packets have to be sent again, and some are lost",
-        mend=mend,
+        f"container {container} has an MTU of {larger.mtu}, but its network allows {larger.bridge_mtu}",
+        why="larger packets are retransmitted or lost",
+        fix=fix,
     )
 
 
 def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding]:
-    count, found = 0, list[Finding]()
+    count, findings = 0, list[Finding]()
     for container in containers:
         with suppress(ProcessLookupError):
-            ours = {one.name: one.addresses for one in read_interfaces(container.pid) if one.is_guest}
+            ours = {link.name: link.addresses for link in read_interfaces(container.pid) if link.is_guest}
             count += any(ours.values())
-            found += (
+            findings += (
                 warning(
                     "containers.twice",
                     f"container {container.name} is attached twice: {attached} by attach or the proxy,"
                     f" {plugged} by the plugin",
-                    why="replies may leave by the wrong interface and get lost",
-                    mend=f"weave detach {container.name}; use the proxy or the plugin for a container,"
+                    why="replies may leave through the wrong interface and be dropped",
+                    fix=f"weave detach {container.name}; use the proxy or the plugin for a container,"
                     " not both",
                 )
                 for attached in ours.pop(GUEST_LINK, ())
                 for plugged in chain(*ours.values())
                 if attached.network.overlaps(plugged.network)
             )
-    return found or [ok("containers.twice", f"{count} containers on the network, each once")]
+    return findings or [ok("containers.twice", f"{format_count(count, 'container')}, none attached twice")]
 
 
 def check_addresses(
     used: Sequence[UsedAddress], unrecorded: Sequence[UnrecordedAddress]
 ) -> Iterator[Finding]:
     code, shared = "containers.address", tuple(find_shared(used))
-    for one, other in shared:
+    for address, other in shared:
         yield failure(
             code,
-            f"{one.user} and {other.user} have the same address {one.ip}",
-            why="connections reach either of them",
-            mend=other.replacement,
+            f"{address.user} and {other.user} have the same address {address.ip}",
+            why="connections may reach either of them",
+            fix=other.replacement,
         )
-    for found in unrecorded:
-        one = found.used
-        if found.holder is None:
+    for entry in unrecorded:
+        address = entry.used
+        if entry.holder is None:
             yield failure(
                 code,
-                f"the router does not know that {one.user} has the address {one.ip}",
-                why="it may give the address to another container",
-                mend=one.registration,
+                f"the router does not know that {address.user} has the address {address.ip}",
+                why="it may allocate the address to another container",
+                fix=address.registration,
             )
         else:
             yield failure(
                 code,
-                f"{one.user} has the address {one.ip}, which belongs to {found.holder}",
-                why="a container there may have it, too; connections then reach either of them",
-                mend=one.replacement,
+                f"{address.user} has the address {address.ip}, which belongs to {entry.holder}",
+                why="a container on that host may have the same address, and connections may reach either",
+                fix=address.replacement,
             )
     if used and not shared and not unrecorded:
-        yield ok(code, f"{len(used)} addresses in use, each recorded by the router")
+        yield ok(code, f"{format_count(len(used), 'address')} in use, all recorded by the router")
 
 
 def _check_networks(client: Docker) -> Iterator[Finding]:
-    """Containers on networks of the plugin, also stopped ones. Docker does not call the plugin for this."""
-    networks = {one.id: one for one in list_driver_networks(client) if "." in one.subnet}
-    ours = [one for one in networks.values() if one.driver in (MESH_DRIVER, GLOBAL_DRIVER)]
-    members = {one.name: (inspect_network(client, one.id) or {}).get("Containers") or () for one in ours}
+    """Check all containers on plugin networks for overlapping subnets, which the plugin cannot prevent."""
+    networks = {net.id: net for net in list_driver_networks(client) if "." in net.subnet}
+    ours = [net for net in networks.values() if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)]
+    members = {net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in ours}
     for row in list_container_rows(client, all=True):
         entries = ((row.get("NetworkSettings") or {}).get("Networks") or {}).values()
-        if not any(one.id == entry.get("NetworkID") for one in ours for entry in entries):
+        if not any(net.id == entry.get("NetworkID") for net in ours for entry in entries):
             continue
-        # The row has no networks that failed to connect.
-        facts = inspect_container(client, row["Id"])
-        if facts is None:
+        # The list omits networks that the container failed to connect to.
+        details = inspect_container(client, row["Id"])
+        if details is None:
             continue
-        wanted = [
+        configured = [
             networks[entry["NetworkID"]]
-            for entry in facts["NetworkSettings"]["Networks"].values()
+            for entry in details["NetworkSettings"]["Networks"].values()
             if entry.get("NetworkID") in networks
         ]
-        is_running, created_on = facts["State"]["Running"], facts["HostConfig"]["NetworkMode"]
+        is_running, created_on = details["State"]["Running"], details["HostConfig"]["NetworkMode"]
         if is_running:
-            connected = {name for name, ids in members.items() if facts["Id"] in ids}
+            connected = {name for name, ids in members.items() if details["Id"] in ids}
         else:
-            connected = {one.name for one in wanted if created_on in (one.name, one.id)}
-        subnets = {one.name: parse_cidr(one.subnet) for one in wanted}
-        yield from check_overlaps(facts["Name"].removeprefix("/"), subnets, connected, is_running=is_running)
+            connected = {net.name for net in configured if created_on in (net.name, net.id)}
+        subnets = {net.name: parse_cidr(net.subnet) for net in configured}
+        yield from check_overlaps(
+            details["Name"].removeprefix("/"), subnets, connected, is_running=is_running
+        )
 
 
 def check_overlaps(
     container: str, subnets: Mapping[str, Cidr], connected: Set[str], *, is_running: bool
 ) -> Iterator[Finding]:
-    """subnets: of the networks in its settings, where Docker keeps one even if connecting fails."""
-    # Last what is to be given up: what it is not connected to, else the smaller subnet.
+    """`subnets` has all networks in the container's settings; Docker keeps one even if connecting fails."""
+    # The network to give up sorts last: one that is not connected, else the smaller subnet.
     names = sorted(subnets, key=lambda name: (name not in connected, subnets[name].prefix_len))
     for kept, surplus in combinations(names, 2):
         if subnets[kept].network.overlaps(subnets[surplus].network):
             disconnect = f"docker network disconnect {surplus} {container}; docker start {container}"
             yield warning(
                 "containers.overlap",
-                f"container {container} is set to be on networks {kept} ({subnets[kept]}) and {surplus}"
+                f"container {container} is configured for networks {kept} ({subnets[kept]}) and {surplus}"
                 f" ({subnets[surplus]}), whose subnets overlap",
-                why="Docker does not start it again: 'conflicts with existing route'",
-                mend=f"docker stop {container}; {disconnect}" if is_running else disconnect,
+                why="Docker will fail to start it again: 'conflicts with existing route'",
+                fix=f"docker stop {container}; {disconnect}" if is_running else disconnect,
             )
 
 
-def check_proxied(names: Sequence[str], waiting: Sequence[str], *, proxy_serves: bool) -> Iterator[Finding]:
-    """Containers created through the proxy, and those among them that still wait for their network."""
+def check_proxied(names: Sequence[str], waiting: Sequence[str], *, proxy_is_ready: bool) -> Iterator[Finding]:
+    """`names` are the containers created through the proxy, `waiting` those still waiting for the network."""
     minutes = WAIT_LIMIT_S // 60
     if waiting:
         yield failure(
             "containers.waiting",
             f"the programs of these containers have not started yet: {', '.join(waiting)}",
-            why="they were made through the proxy, and wait for the network; after"
+            why="they were created through the proxy and are waiting for the network; after"
             f" {minutes} minutes they start without it",
-            mend="docker logs weaveproxy" if proxy_serves else "weave launch-proxy",
+            fix="docker logs weaveproxy" if proxy_is_ready else "weave launch-proxy",
         )
-    elif names and not proxy_serves:
+    elif names and not proxy_is_ready:
         yield warning(
             "containers.proxy",
-            f"no proxy runs, and these containers were made through it: {', '.join(names)}",
+            f"the proxy is not running, but these containers were created through it: {', '.join(names)}",
             why=f"they start {minutes} minutes late and without the network",
-            mend="weave launch-proxy; or create them again without the proxy",
+            fix="weave launch-proxy; or recreate them without the proxy",
         )
 
 
-def _still_waits(pid: int) -> bool:
-    """Whether the proxy's entrypoint still runs as the first process, or as its child with `--init`."""
+def _is_waiting(pid: int) -> bool:
+    """Whether the proxy's entrypoint is still the first process, or its child with `--init`."""
     with suppress(OSError):
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        names = [Path(f"/proc/{one}/comm").read_text().strip() for one in (str(pid), *children)]
+        names = [Path(f"/proc/{process}/comm").read_text().strip() for process in (str(pid), *children)]
         return WAIT_PROGRAM in names
     return False

@@ -1,4 +1,4 @@
-"""Addresses that the allocator does not know, and that containers on several hosts have or may get."""
+"""Checks for addresses outside the allocator's control that are, or may become, duplicates across hosts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.client import list_container_rows
 from weave_cli.engine.facts import read_endpoints
-from weave_cli.engine.networks import list_rows
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_bridge_addresses
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.network_scope import list_uncoordinated_subnets
@@ -28,15 +27,15 @@ from weave_cli.router_api.sync import RouterClient
 
 
 def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[Finding]:
-    """reported: addresses that already have a finding."""
-    if not any(peer.tells for peer in context.peers):
+    """`reported` has the addresses that already have a finding."""
+    if not any(peer.responds for peer in context.peers):
         return
     entries = [
         entry for entry in list_bridge_addresses() if entry.port and entry.cidr.address not in reported
     ]
     try:
         users = _find_other_users(context, entries)
-    except RouterError as error:  # the router is of an earlier release
+    except RouterError as error:  # routers before 0.3.0 lack this inquiry
         yield note("containers.duplicate", f"addresses were not compared with other hosts: {error.message}")
         return
     if not users:
@@ -51,12 +50,12 @@ def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[
     }
     for entry, hosts in users.items():
         ip = format_address(entry.cidr.address)
-        name = attached.get(entry.port) or connected.get(ip, f"behind port {entry.port}")
+        name = attached.get(entry.port) or connected.get(ip, f"on port {entry.port}")
         yield failure(
             "containers.duplicate",
             f"container {name} has the address {ip}, which is also in use on {', '.join(sorted(hosts))}",
-            why="connections reach either of them",
-            mend=f"weave detach {entry.cidr} {name} && weave attach {name}"
+            why="connections may reach either of them",
+            fix=f"weave detach {entry.cidr} {name} && weave attach {name}"
             if entry.port in attached
             else f"give the container another address: {UNIQUE_ADDRESSES_HINT}",
         )
@@ -77,8 +76,9 @@ def _find_other_users(
 
 
 def check_docker_ipam(context: Circumstances) -> Iterator[Finding]:
-    """Networks that span hosts, with running containers whose addresses Docker has chosen."""
-    networks = {row["Name"]: list_uncoordinated_subnets(row) for row in list_rows(context.docker)}
+    """Find multi-host networks with running containers whose addresses Docker assigned."""
+    rows = lookup.list_network_rows(context.docker)
+    networks = {row["Name"]: list_uncoordinated_subnets(row) for row in rows}
     if not any(networks.values()):
         return
     assigned = [
@@ -95,7 +95,7 @@ def check_docker_ipam(context: Circumstances) -> Iterator[Finding]:
         if any(address in subnet.network for subnet in subnets for address in assigned):
             yield (warning if context.peers else note)(
                 "containers.ipam",
-                f"Docker assigns the addresses of network {name} without regard to other hosts",
-                why="containers there can get the same ones, so names on it are known on this host only",
-                mend=UNIQUE_ADDRESSES_HINT,
+                f"Docker assigns the addresses of network {name} without coordinating with other hosts",
+                why="other hosts may assign the same addresses, so its names resolve only on this host",
+                fix=UNIQUE_ADDRESSES_HINT,
             )

@@ -1,6 +1,4 @@
-"""Explains the firewall: are our rules there and in front, whose rules stop the network, and the commands
-that let it through. Pure.
-"""
+"""Interprets the firewall state: weave's own rules, what blocks traffic, and the fix. No I/O."""
 
 from __future__ import annotations
 
@@ -15,49 +13,50 @@ from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, w
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
 from weave_cli.net.networks import BRIDGE_PREFIX
 
-_STOPS: Final = re.compile(r"-j (DROP|REJECT)\b")
+_DROPS: Final = re.compile(r"-j (DROP|REJECT)\b")
 _PORTS: Final = re.compile(r"--dports? (\S+)")
 _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:1 )?-j WEAVE\S*")
-#: An operator's exception from the policy of FORWARD.
+#: A rule that an operator added as an exception to the FORWARD policy.
 _ACCEPTED: Final = re.compile(r"-A (FORWARD|DOCKER-USER) .*-j ACCEPT$")
 _CHECKED_CHAINS: Final = ("INPUT", "OUTPUT")
 _NFT: Final = "iptables-nft"
-_KEEP: Final = " (and the same in /etc/nftables.conf, to keep it)"
+_PERSIST_HINT: Final = " (also add it to /etc/nftables.conf to make it permanent)"
+_BLOCKED_PORT_EFFECT: Final = "other hosts cannot connect, or traffic takes a slower path"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FirewallState:
-    """backend: the program that our rules are made with. docker_backends: those in which Docker has
-    rules; none where it makes them without iptables.
-
-    repairs: lines that `iptables-restore` would need to bring ours about. listing: the filter table, as
-    `iptables -S` prints it. ports: the mesh's, as (protocol, number).
-    """
+    """The rules and probe results of one address family."""
 
     backend: str
+    """The program that weave's rules are created with."""
     docker_backends: tuple[str, ...]
+    """The backends in which Docker has rules; empty if it does not use iptables."""
     repairs: tuple[str, ...]
+    """The `iptables-restore` lines that would restore weave's rules."""
     listing: tuple[str, ...]
+    """The filter table, as `iptables -S` prints it."""
     ports: tuple[Port, ...]
+    """The mesh ports, as (protocol, number)."""
     router_runs: bool
     has_bridge: bool
-    bridge_trial: BridgeTrial | None = None
-    """None: there is no bridge."""
-    port_trial: PortTrial | None = None
-    """None: there is no way to other hosts, or `untried` says why it could not be tried."""
-    untried: str = ""
+    bridge_probe: BridgeTrial | None = None
+    """None if there is no bridge."""
+    port_probe: PortTrial | None = None
+    """None if there is no route to other hosts, or if the probe failed with `probe_error`."""
+    probe_error: str = ""
     zone: str = ""
-    """firewalld's, of the device that leads to other hosts."""
-    dns_trial: PortTrial | None = None
-    """Of weaveDNS, as containers ask it; None: it does not run."""
+    """The firewalld zone of the device that leads to other hosts."""
+    dns_probe: PortTrial | None = None
+    """The probe from containers to weaveDNS; None if weaveDNS is not running."""
     docker_bridges: tuple[str, ...] = (DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE)
-    """By which their questions come."""
+    """The bridges on which DNS queries from containers arrive."""
     docker_in_nftables: bool = False
-    """Docker has rules in a table of its own there, as with its firewall-backend nftables."""
+    """Docker has its own nftables table, as with firewall-backend=nftables."""
     ipv6: FirewallState | None = None
-    """Rules and ports in that family, on a host that has a route in it."""
+    """The state for IPv6, if the host has an IPv6 route."""
     uses_ipv6: bool = False
-    """It has peers there, or no IPv4."""
+    """The host has IPv6 peers, or no IPv4."""
     drops_bridged_ipv6: bool = False
     """Containers have IPv6 addresses, and firewalld drops their packets."""
 
@@ -66,137 +65,137 @@ class FirewallState:
         return self.backend.startswith("ip6")
 
 
-def check_firewall(facts: FirewallState) -> Iterator[Finding]:
-    same = ", as Docker's are" if facts.backend in facts.docker_backends else ""
-    yield ok("firewall.backend", f"rules are made with {facts.backend}{same}")
-    if len(facts.docker_backends) > 1:
+def check_firewall(state: FirewallState) -> Iterator[Finding]:
+    same = ", like Docker's" if state.backend in state.docker_backends else ""
+    yield ok("firewall.backend", f"rules are created with {state.backend}{same}")
+    if len(state.docker_backends) > 1:
         yield warning(
             "firewall.backend",
             "Docker has rules in both backends, iptables-nft and iptables-legacy",
-            why="a packet must pass both, and rules of one do not show in the other",
-            mend="update-alternatives --config iptables, then reboot",
+            why="packets must pass both, and neither lists the other's rules",
+            fix="update-alternatives --config iptables, then reboot",
         )
-    if facts.docker_in_nftables:
-        yield from _check_changed_backend(facts)
-    if facts.router_runs or facts.has_bridge:
-        yield from _check_ours(facts)
-    if facts.bridge_trial is not None:
-        yield from _check_bridge(facts.bridge_trial)
-    if facts.drops_bridged_ipv6:
+    if state.docker_in_nftables:
+        yield from _check_changed_backend(state)
+    if state.router_runs or state.has_bridge:
+        yield from _check_weave_rules(state)
+    if state.bridge_probe is not None:
+        yield from _check_bridge(state.bridge_probe)
+    if state.drops_bridged_ipv6:
         yield failure(
             "firewall.bridge",
-            "IPv6: containers do not reach each other: firewalld's reverse path filter drops their packets",
-            why="with br_netfilter it sees packets that stay in a bridge, and this host has no route there",
-            mend="sed -i '/^IPv6_rpfilter=/d' /etc/firewalld/firewalld.conf;"
+            "IPv6: containers cannot reach each other: firewalld's reverse path filter drops their packets",
+            why="with br_netfilter it also sees bridged packets, for which this host has no route",
+            fix="sed -i '/^IPv6_rpfilter=/d' /etc/firewalld/firewalld.conf;"
             " echo IPv6_rpfilter=no >>/etc/firewalld/firewalld.conf; firewall-cmd --reload",
         )
-    if facts.port_trial is not None or facts.untried or facts.ipv6 is None:
-        yield from _check_ports(facts)
-    if facts.ipv6 is not None:
-        ours = _check_ours(facts.ipv6) if facts.router_runs else ()
-        for one in (*ours, *_check_ports(facts.ipv6)):
-            # Ports that no host uses need not be open.
+    if state.port_probe is not None or state.probe_error or state.ipv6 is None:
+        yield from _check_ports(state)
+    if state.ipv6 is not None:
+        ours = _check_weave_rules(state.ipv6) if state.router_runs else ()
+        for finding in (*ours, *_check_ports(state.ipv6)):
+            # Unused ports need not be open.
             verdict = (
-                one.verdict
-                if facts.uses_ipv6 or one.code == "firewall.rules"
-                else min(one.verdict, Verdict.NOTE)
+                finding.verdict
+                if state.uses_ipv6 or finding.code == "firewall.rules"
+                else min(finding.verdict, Verdict.NOTE)
             )
-            yield replace(one, seen=f"IPv6: {one.seen}", verdict=verdict)
-    if facts.dns_trial is not None:
-        yield from _check_dns(facts.dns_trial, facts.docker_bridges)
+            yield replace(finding, message=f"IPv6: {finding.message}", verdict=verdict)
+    if state.dns_probe is not None:
+        yield from _check_dns(state.dns_probe, state.docker_bridges)
 
 
-def _check_changed_backend(facts: FirewallState) -> Iterator[Finding]:
-    """What Docker leaves behind when its firewall-backend is changed, until a reboot."""
-    why = "containers may reach nothing outside, and their published ports may not answer"
-    if "-A FORWARD -j DOCKER-FORWARD" in facts.listing:
+def _check_changed_backend(state: FirewallState) -> Iterator[Finding]:
+    """Find rules that stay until a reboot after Docker's firewall-backend is changed."""
+    why = "containers may have no external connectivity, and their published ports may be unreachable"
+    if "-A FORWARD -j DOCKER-FORWARD" in state.listing:
         yield warning(
             "firewall.backend",
-            "Docker uses iptables, but its former rules in nftables are still there",
+            "Docker uses iptables, but its old nftables rules remain",
             why=why,
-            mend="nft delete table ip docker-bridges; nft delete table ip6 docker-bridges",
+            fix="nft delete table ip docker-bridges; nft delete table ip6 docker-bridges",
         )
-    elif "-P FORWARD DROP" in facts.listing and not any(map(_ACCEPTED.match, facts.listing)):
+    elif "-P FORWARD DROP" in state.listing and not any(map(_ACCEPTED.match, state.listing)):
         yield warning(
             "firewall.forward",
-            "Docker uses nftables, but iptables drops what this host forwards",
+            "Docker uses nftables, but iptables drops forwarded packets",
             why=why,
-            mend=f"{facts.backend} -P FORWARD ACCEPT",
+            fix=f"{state.backend} -P FORWARD ACCEPT",
         )
 
 
-def _check_ours(facts: FirewallState) -> Iterator[Finding]:
-    if not facts.repairs:
-        yield ok("firewall.rules", "our rules are there and in front")
+def _check_weave_rules(state: FirewallState) -> Iterator[Finding]:
+    if not state.repairs:
+        yield ok("firewall.rules", "weave's rules are in place")
         return
-    missing = [line for line in facts.repairs if line.startswith(("-A", "-I", "-D"))]
+    missing = [line for line in state.repairs if line.startswith(("-A", "-I", "-D"))]
     if all(_JUMP.fullmatch(line) for line in missing) and any(line.startswith("-D") for line in missing):
-        yield _out_of_place(facts)
+        yield _report_rule_order(state)
         return
     shown = "; ".join(missing[:3]) + (f"; and {len(missing) - 3} more" if len(missing) > 3 else "")
     yield failure(
         "firewall.rules",
-        f"our rules are not as they should be; needed: {shown}",
-        why="containers may be cut off from each other, from weaveDNS, or the mesh be open to containers",
-        mend="docker restart weave; if its image is outdated: weave stop; weave launch ..."
-        if facts.router_runs
+        f"weave's rules are incomplete; needed: {shown}",
+        why="containers may be unable to reach each other or weaveDNS, or may have access to the mesh ports",
+        fix="docker restart weave; if its image is outdated: weave stop; weave launch ..."
+        if state.router_runs
         else "weave launch",
     )
 
 
-def _out_of_place(facts: FirewallState) -> Finding:
-    seen = "our rules are there, but others stand in front of them"
-    if facts.router_runs:
+def _report_rule_order(state: FirewallState) -> Finding:
+    message = "weave's rules exist, but other rules precede them"
+    if state.router_runs:
         return note(
             "firewall.rules",
-            seen,
-            why="Docker puts its own there when it makes a network; the router moves ours back within 20 s",
+            message,
+            why="Docker puts its rules first when it creates a network; the router reorders them within 20 s",
         )
     return warning(
         "firewall.rules",
-        seen,
-        why="Docker's may stop what ours let through, and no router runs that would put them back in front",
-        mend="weave launch",
+        message,
+        why="Docker's rules may drop traffic that weave allows, and no router is running to reorder them",
+        fix="weave launch",
     )
 
 
-def _check_bridge(trial: BridgeTrial) -> Iterator[Finding]:
-    if trial.passes:
-        yield ok("firewall.bridge", "containers of this host reach each other")
+def _check_bridge(probe: BridgeTrial) -> Iterator[Finding]:
+    if probe.passes:
+        yield ok("firewall.bridge", "containers on this host can reach each other")
         return
-    who = "something" if trial.dropper is None else str(trial.dropper)
+    culprit = "something" if probe.dropper is None else str(probe.dropper)
     yield failure(
         "firewall.bridge",
-        f"containers of this host do not reach each other: {who} drops what passes the weave bridge",
-        why="what one table accepts, another can still drop; Docker's own networks may fail alike",
-        mend="iptables-legacy -S; ebtables -L; nft list ruleset"
-        if trial.dropper is None
-        else _accept_bridges(trial.dropper),
+        f"containers on this host cannot reach each other: {culprit} drops packets on the weave bridge",
+        why="one table can drop what another accepts; Docker's own networks may be affected as well",
+        fix="iptables-legacy -S; ebtables -L; nft list ruleset"
+        if probe.dropper is None
+        else _accept_bridges(probe.dropper),
     )
 
 
-def _check_ports(facts: FirewallState) -> Iterator[Finding]:
-    blocked = () if facts.port_trial is None else facts.port_trial.blocked
-    stopping = [
-        one
-        for one in find_stopping(facts.listing, facts.ports)
-        if one[0] != "INPUT" or facts.port_trial is None or one[2:] in [found.port for found in blocked]
+def _check_ports(state: FirewallState) -> Iterator[Finding]:
+    blocked = () if state.port_probe is None else state.port_probe.blocked
+    blocking = [
+        rule
+        for rule in find_blocking_rules(state.listing, state.ports)
+        if rule[0] != "INPUT" or state.port_probe is None or rule[2:] in [entry.port for entry in blocked]
     ]
-    for chain, rule, protocol, port in stopping:
+    for chain, rule, protocol, port in blocking:
         yield failure(
             "firewall.ports",
-            f"a rule in {chain} stops {protocol.upper()} port {port}: {rule}",
-            why="other hosts cannot connect, or frames go a slow way round",
-            mend=f"{facts.backend} -D {_quote_rule(rule.removeprefix('-A '))}",
+            f"a rule in {chain} blocks {protocol.upper()} port {port}: {rule}",
+            why=_BLOCKED_PORT_EFFECT,
+            fix=f"{state.backend} -D {_quote_rule(rule.removeprefix('-A '))}",
         )
-    named = [one[2:] for one in stopping]
-    others = [one for one in blocked if one.port not in named]
-    for dropper in dict.fromkeys(one.dropper for one in others):
-        yield _describe_blocked(dropper, [one for one in others if one.dropper == dropper], facts)
-    if facts.untried:
-        yield note("firewall.ports", f"could not try whether other hosts reach this one: {facts.untried}")
-    elif not stopping and not others:
-        yield ok("firewall.ports", "the firewall lets other hosts reach the ports of the mesh")
+    named = [rule[2:] for rule in blocking]
+    others = [entry for entry in blocked if entry.port not in named]
+    for dropper in dict.fromkeys(entry.dropper for entry in others):
+        yield _describe_blocked(dropper, [entry for entry in others if entry.dropper == dropper], state)
+    if state.probe_error:
+        yield note("firewall.ports", f"could not probe the mesh ports: {state.probe_error}")
+    elif not blocking and not others:
+        yield ok("firewall.ports", "the firewall allows the mesh ports")
 
 
 def _quote_rule(rule: str) -> str:
@@ -204,44 +203,44 @@ def _quote_rule(rule: str) -> str:
     return re.sub(r'"((?:\\.|[^"\\])*)"', lambda match: shlex.quote(re.sub(r"\\(.)", r"\1", match[1])), rule)
 
 
-def _check_dns(trial: PortTrial, docker_bridges: Sequence[str]) -> Iterator[Finding]:
-    if not trial.blocked:
-        yield ok("firewall.dns", "the firewall lets containers ask weaveDNS")
-    for one in trial.blocked:
+def _check_dns(probe: PortTrial, docker_bridges: Sequence[str]) -> Iterator[Finding]:
+    if not probe.blocked:
+        yield ok("firewall.dns", "the firewall allows containers to query weaveDNS")
+    for entry in probe.blocked:
         yield failure(
             "firewall.dns",
-            f"{one.dropper or 'a rule of iptables-legacy'} keeps containers from asking weaveDNS",
-            why="containers do not find each other by name",
-            mend=_accept_from(docker_bridges, one.port, one.dropper),
+            f"{entry.dropper or 'an iptables-legacy rule'} blocks queries from containers to weaveDNS",
+            why="containers cannot find each other by name",
+            fix=_accept_from(docker_bridges, entry.port, entry.dropper),
         )
 
 
 def _describe_blocked(
-    dropper: Dropper | None, blocked: Sequence[BlockedPort], facts: FirewallState
+    dropper: Dropper | None, blocked: Sequence[BlockedPort], state: FirewallState
 ) -> Finding:
-    ports = [one.port for one in blocked]
+    ports = [entry.port for entry in blocked]
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
-    has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in facts.listing)
-    # What nftables has not dropped, iptables-legacy has.
-    who = "a rule of iptables-legacy" if dropper is None else str(dropper)
-    mend = _open_ports(dropper, ports, zone=facts.zone, has_ufw=has_ufw)
+    has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in state.listing)
+    # If nftables did not drop the packet, iptables-legacy did.
+    culprit = "an iptables-legacy rule" if dropper is None else str(dropper)
+    fix = _open_ports(dropper, ports, zone=state.zone, has_ufw=has_ufw)
     if has_ufw and (dropper is None or dropper.is_iptables):
-        who = "ufw"
-    if facts.is_ipv6:
-        who, mend = (text.replace("iptables", "ip6tables") for text in (who, mend))
+        culprit = "ufw"
+    if state.is_ipv6:
+        culprit, fix = (text.replace("iptables", "ip6tables") for text in (culprit, fix))
     return warning(
         "firewall.policy",
-        f"{who} keeps other hosts from {named}",
-        why="other hosts cannot connect, or frames go a slow way round",
-        mend=mend,
+        f"{culprit} blocks {named} from other hosts",
+        why=_BLOCKED_PORT_EFFECT,
+        fix=fix,
     )
 
 
-def find_stopping(listing: Sequence[str], ports: Sequence[Port]) -> Iterator[tuple[str, str, str, int]]:
-    """Chain, rule, protocol and port of rules of the built-in chains that drop or reject a port of ours."""
+def find_blocking_rules(listing: Sequence[str], ports: Sequence[Port]) -> Iterator[tuple[str, str, str, int]]:
+    """Yield (chain, rule, protocol, port) for rules in INPUT or OUTPUT that drop or reject a mesh port."""
     for line in listing:
         match = re.match(r"-A (\S+) ", line)
-        if match is None or match[1] not in _CHECKED_CHAINS or not _STOPS.search(line):
+        if match is None or match[1] not in _CHECKED_CHAINS or not _DROPS.search(line):
             continue
         for protocol, port in ports:
             if f"-p {protocol} " in line and _covers(line, port):
@@ -260,7 +259,7 @@ def _covers(line: str, port: int) -> bool:
 
 
 def _accept_bridges(dropper: Dropper) -> str:
-    """Let containers of one host reach each other."""
+    """Return the command that lets containers on one host reach each other."""
     if dropper.is_firewalld:
         change = (
             f"--zone=trusted --change-interface={BRIDGE} --zone=trusted --change-interface={BRIDGE_PREFIX}+"
@@ -270,18 +269,18 @@ def _accept_bridges(dropper: Dropper) -> str:
         end = f" -o {BRIDGE}" if dropper.is_leaving else ""
         return f"{_NFT} -t {dropper.table} -I {dropper.base_chain} -i {BRIDGE}{end} -j ACCEPT"
     if dropper.family == "bridge":
-        return f"{dropper.insert} meta ibrname {BRIDGE} accept{_KEEP}"
+        return f"{dropper.insert} meta ibrname {BRIDGE} accept{_PERSIST_HINT}"
     rules = [
         f"{dropper.insert} 'iifname {name}{f' oifname {name}' if dropper.is_leaving else ''} accept'"
         for name in (BRIDGE, f'"{BRIDGE_PREFIX}*"')
     ]
-    return "; ".join(rules) + _KEEP
+    return "; ".join(rules) + _PERSIST_HINT
 
 
 def _open_ports(dropper: Dropper | None, ports: Sequence[Port], *, zone: str, has_ufw: bool) -> str:
-    """Let other hosts reach these ports. zone: firewalld's, of the device that leads to them.
+    """Return the command that opens ports to other hosts.
 
-    dropper: None for rules that nftables knows nothing of.
+    `dropper` is None for rules outside nftables. `zone` is the firewalld zone of the device to other hosts.
     """
     if has_ufw and (dropper is None or dropper.is_iptables):
         return "; ".join(f"ufw allow {number}/{name}" for name, number in ports)
@@ -292,11 +291,13 @@ def _open_ports(dropper: Dropper | None, ports: Sequence[Port], *, zone: str, ha
         return _configure_firewalld(added)
     if dropper.is_iptables:
         return _accept_ports(f"{_NFT} -t {dropper.table} -I {dropper.base_chain}", ports)
-    return "; ".join(f"{dropper.insert} {name} dport {number} accept" for name, number in ports) + _KEEP
+    return (
+        "; ".join(f"{dropper.insert} {name} dport {number} accept" for name, number in ports) + _PERSIST_HINT
+    )
 
 
 def _accept_from(devices: Sequence[str], port: Port, dropper: Dropper | None) -> str:
-    """Let what comes by these devices, containers of this host, reach the port."""
+    """Return the command that opens a port to local containers, whose packets arrive on these devices."""
     protocol, number = port
     if dropper is not None and dropper.is_firewalld:
         changes = " ".join(f"--zone=trusted --change-interface={device}" for device in devices)
@@ -307,7 +308,7 @@ def _accept_from(devices: Sequence[str], port: Port, dropper: Dropper | None) ->
             f"{program} -I INPUT -i {device} -p {protocol} --dport {number} -j ACCEPT" for device in devices
         )
     rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
-    return f"{dropper.insert} {rule}{_KEEP}"
+    return f"{dropper.insert} {rule}{_PERSIST_HINT}"
 
 
 def _configure_firewalld(change: str) -> str:

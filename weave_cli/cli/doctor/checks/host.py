@@ -1,4 +1,4 @@
-"""This host: kernel features, free ports, and routes that overlap with the allocation range."""
+"""Checks of this host: kernel features, free ports, and routes that overlap with the allocation range."""
 
 from __future__ import annotations
 
@@ -23,137 +23,147 @@ _THIS_HOST: Final = "this host"
 _MODULES: Final = {"bridge": "bridge", "veth": "veth", "vxlan": "vxlan", "tap": "tun", "rules": "xt_addrtype"}
 
 
-def check_kernel(release: str, refusals: Mapping[str, str | None]) -> Iterator[Finding]:
-    """refusals: one of bridge, veth, vxlan, tap, rules -> why the kernel cannot create it; None if it can."""
+def check_kernel(release: str, errors: Mapping[str, str | None]) -> Iterator[Finding]:
+    """`errors` maps bridge, veth, vxlan, tap and rules to why the kernel cannot create it, or to None."""
     if is_older(release, LOWEST_KERNEL):
         yield warning(
             "kernel.version",
             f"kernel {release} is older than {LOWEST_KERNEL}",
-            why="VXLAN forwarding entries for each host may be missing",
-            mend=f"Install a kernel of version {LOWEST_KERNEL} or newer.",
+            why="per-host VXLAN forwarding entries may be unsupported",
+            fix=f"Install a kernel of version {LOWEST_KERNEL} or newer.",
         )
     else:
         yield ok("kernel.version", f"kernel {release}")
-    for trial, refusal in refusals.items():
-        what = "our firewall rules" if trial == "rules" else f"a {trial} device"
-        if refusal is None:
-            yield ok(f"kernel.{trial}", f"{what} can be made")
+    for feature, error in errors.items():
+        label = "weave's firewall ruleset" if feature == "rules" else feature
+        if error is None:
+            yield ok(f"kernel.{feature}", f"{label} is supported")
         else:
             yield failure(
-                f"kernel.{trial}",
-                f"{what} cannot be made: {refusal}",
+                f"kernel.{feature}",
+                f"{label} is not supported: {error}",
                 why="the router cannot start without it",
-                mend=ISOLATED_PORTS_ADVICE if NO_ISOLATED_PORTS in refusal else f"modprobe {_MODULES[trial]}",
+                fix=ISOLATED_PORTS_ADVICE if NO_ISOLATED_PORTS in error else f"modprobe {_MODULES[feature]}",
             )
 
 
-def check_ports(around: Circumstances) -> Iterator[Finding]:
-    """Those that a launch looks at, too."""
-    if around.client is None and around.router is None:
-        raise NeedsDocker  # containers can outlive Docker, which alone knows the router's processes
-    if around.report is None:
-        dns_address = find_interface_address(around.settings.docker_bridge)
+def check_ports(context: Circumstances) -> Iterator[Finding]:
+    """Check the ports that `weave launch` checks."""
+    if context.client is None and context.router is None:
+        raise NeedsDocker  # the router may outlive Docker, but only Docker can identify its processes
+    if context.report is None:
+        dns_address = find_interface_address(context.settings.docker_bridge)
     else:
-        dns_address = around.report["DNS"]["Address"] if "DNS" in around.report else None
-    for one in list_needed_ports(
-        around.port, around.settings.http_address, dns_address, around.clear_sources
+        dns_address = context.report["DNS"]["Address"] if "DNS" in context.report else None
+    for needed in list_needed_ports(
+        context.port, context.settings.http_address, dns_address, context.clear_sources
     ):
-        code = f"ports.{one.protocol}-{one.purpose.split()[-1].lower()}"
-        where = "" if one.address is None else f"{one.address}:"
-        place, why = f"{where}{one.port}/{one.protocol} ({one.purpose})", f"{one.purpose} needs it"
-        process = find_owner(one.protocol, one.port, one.address)
-        owner = process or find_listener(one.protocol, one.port, one.address)
-        # The VXLAN device's socket is the kernel's own, which a stopped router leaves, and takes up again.
-        is_kernels = process is None and one.protocol == "udp"
-        if (owner is None or is_kernels) and not around.router_runs:
-            yield ok(code, f"{place} is free")
-        elif owner is None and one.is_optional:
+        code = f"ports.{needed.protocol}-{needed.purpose.split()[-1].lower()}"
+        prefix = "" if needed.address is None else f"{needed.address}:"
+        label, why = (
+            f"{prefix}{needed.port}/{needed.protocol} ({needed.purpose})",
+            f"{needed.purpose} needs it",
+        )
+        process = find_owner(needed.protocol, needed.port, needed.address)
+        owner = process or find_listener(needed.protocol, needed.port, needed.address)
+        # The kernel owns the VXLAN socket, which stays open while the router is stopped and is then reused.
+        is_kernel_socket = process is None and needed.protocol == "udp"
+        if (owner is None or is_kernel_socket) and not context.router_runs:
+            yield ok(code, f"{label} is free")
+        elif owner is None and needed.is_optional:
             yield note(
                 code,
-                f"nobody listens on {place}",
-                why="the router itself encrypts what containers send, several times slower",
-                mend="modprobe wireguard; docker restart weave",
+                f"no listener on {label}",
+                why="the router encrypts container traffic itself, which is several times slower",
+                fix="modprobe wireguard; docker restart weave",
             )
         elif owner is None:
             yield failure(
                 code,
-                f"nobody listens on {place} although the router runs",
+                f"no listener on {label} although the router is running",
                 why=why,
-                mend="docker logs weave; docker restart weave",
+                fix="docker logs weave; docker restart weave",
             )
-        elif is_kernels or (process is not None and _is_of_router(process.pid, around)):
-            yield ok(code, f"{place} is the router's")
+        elif is_kernel_socket or (process is not None and _is_router_process(process.pid, context)):
+            yield ok(code, f"{label} is in use by the router")
         else:
             stop = "Stop that program" if process is None else f"kill {process.pid}"
-            restart = "; then: docker restart weave" if around.router_runs else ""
+            restart = "; then: docker restart weave" if context.router_runs else ""
             yield failure(
-                code, f"{place} is taken by {owner}", why=why, mend=f"{stop}{restart}. Or {one.instead}."
+                code, f"{label} is taken by {owner}", why=why, fix=f"{stop}{restart}. Or {needed.instead}."
             )
 
 
-def _is_of_router(pid: int, around: Circumstances) -> bool:
-    """Is it a process of the router's container? Control groups are named after containers."""
-    if around.router is None:
+def _is_router_process(pid: int, context: Circumstances) -> bool:
+    """Whether a process is in the router's container, judging by the name of its control group."""
+    if context.router is None:
         return False
     try:
-        return around.router.id in pathlib.Path(f"/proc/{pid}/cgroup").read_text()
+        return context.router.id in pathlib.Path(f"/proc/{pid}/cgroup").read_text()
     except OSError:
         return False
 
 
-def check_ranges(around: Circumstances) -> Iterable[Finding]:
-    if around.router_runs and around.ipam is None:
+def check_ranges(context: Circumstances) -> Iterable[Finding]:
+    if context.router_runs and context.ipam is None:
         return [
-            note("ranges.routes", "no addresses are allocated; fixed ones are compared when they are used")
+            note("ranges.routes", "address allocation is off; fixed addresses are checked when they are used")
         ]
-    wanted = parse_cidr(around.ipam["Range"] if around.ipam else DEFAULT_RANGE)
-    asked = ", ".join(peer.nickname for peer in around.peers if peer.tells)
-    fine = f"the range {wanted} overlaps with no route of this host{f' and {asked}' if asked else ''}"
-    return list(_find_overlaps(around, wanted)) or [ok("ranges.routes", fine)]
+    ip_range = parse_cidr(context.ipam["Range"] if context.ipam else DEFAULT_RANGE)
+    checked = ", ".join(peer.nickname for peer in context.peers if peer.responds)
+    all_clear = (
+        f"the range {ip_range} overlaps with no route of this host{f' and {checked}' if checked else ''}"
+    )
+    return list(_find_overlaps(context, ip_range)) or [ok("ranges.routes", all_clear)]
 
 
-def _find_overlaps(around: Circumstances, wanted: Cidr) -> Iterator[Finding]:
+def _find_overlaps(context: Circumstances, ip_range: Cidr) -> Iterator[Finding]:
     routes = [(_THIS_HOST, *route) for route in list_routes()]
-    routes += ((peer.nickname, *one) for peer in around.peers for one in peer.overlaps)
+    routes += ((peer.nickname, *overlap) for peer in context.peers for overlap in peer.overlaps)
     for host, route, device in routes:
-        if route.network.overlaps(wanted.network):
-            yield _explain_route(wanted, host, route, device, is_launched=around.is_launched)
-    for name, address in read_underlay(around):
-        if address in wanted.network:
+        if route.network.overlaps(ip_range.network):
+            yield _explain_route(ip_range, host, route, device, is_launched=context.is_launched)
+    for name, address in read_underlay(context):
+        if address in ip_range.network:
             yield failure(
                 "ranges.underlay",
-                f"{name} is reached at {format_address(address)}, which lies in the range {wanted}",
+                f"{name} has the address {format_address(address)}, which is in the range {ip_range}",
                 why="containers cannot reach that host, and weave expose would disconnect the mesh",
-                mend="weave reset; weave launch --ipalloc-range=<another range>, on all hosts",
+                fix="weave reset; weave launch --ipalloc-range=<another range>, on all hosts",
             )
-    # Networks with a subnet outside the range. Its routes were free when the network was made.
-    for shared in RouterClient(around.settings.http_address).list_networks() if around.ipam else ():
+    # Networks with a subnet outside the range, which overlapped with no route when they were created.
+    for shared in RouterClient(context.settings.http_address).list_networks() if context.ipam else ():
         name, subnet = shared.name, parse_cidr(shared.subnet)
         for host, route, device in routes:
-            if route.network.overlaps(subnet.network) and not subnet.network.overlaps(wanted.network):
+            if route.network.overlaps(subnet.network) and not subnet.network.overlaps(ip_range.network):
                 network = find_network_id(device)
                 removal = f"docker network rm {network} (on {_quote_host(host)}); or " if network else ""
                 yield warning(
                     "ranges.routes",
                     f"network {name} ({subnet}) overlaps with the route {route} of {host} ({device})",
                     why="its containers cannot reach the machines behind that route",
-                    mend=f"{removal}remove its containers, then: weave network rm {name};"
+                    fix=f"{removal}remove its containers, then: weave network rm {name};"
                     f" weave network create {name}",
                 )
 
 
 def _quote_host(host: str) -> str:
-    """A nickname in a note between commands is pasted along with them."""
+    """Quote a nickname, because a note between commands is pasted into the shell along with them."""
     return host if host == _THIS_HOST else quote_word(host)
 
 
-def _explain_route(wanted: Cidr, host: str, route: Cidr, device: str, *, is_launched: bool) -> Finding:
-    seen = f"the range {wanted} overlaps with the route {route} of {host} ({device})"
-    why = "containers there may be unable to reach the machines behind that route, and the host containers"
+def _explain_route(ip_range: Cidr, host: str, route: Cidr, device: str, *, is_launched: bool) -> Finding:
+    message = f"the range {ip_range} overlaps with the route {route} of {host} ({device})"
+    why = "containers may be unable to reach the machines on that route, and the host to reach containers"
     network = find_network_id(device)
     removal = f"docker network rm {network}" if network else f"ip route del {route}"
     if not is_launched:
         launch = "weave launch --ipalloc-range=<another range>, on all hosts"
-        return failure("ranges.routes", seen, why=why, mend=f"{removal}; or {launch}" if network else launch)
-    mend = f"{removal} (on {_quote_host(host)}); or weave reset, another --ipalloc-range, everywhere"
-    return warning("ranges.routes", seen, why=why, mend=mend)
+        return failure(
+            "ranges.routes", message, why=why, fix=f"{removal}; or {launch}" if network else launch
+        )
+    fix = (
+        f"{removal} (on {_quote_host(host)}); or weave reset and launch with another --ipalloc-range,"
+        " on all hosts"
+    )
+    return warning("ranges.routes", message, why=why, fix=fix)

@@ -1,4 +1,4 @@
-"""Leftovers of crashes, interrupted commands and Weave Net."""
+"""Checks for leftovers of crashes, interrupted commands and Weave Net."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from weave_cli.net.networks import AUTOMATIC
 _GO_DEVICES: Final = ("datapath", "vethwe-")
 
 
-def check_leftovers(around: Circumstances) -> Iterable[Finding]:
-    rows = list_container_rows(around.docker, all=True, filters={"label": TEST_LABEL})
+def check_leftovers(context: Circumstances) -> Iterable[Finding]:
+    rows = list_container_rows(context.docker, all=True, filters={"label": TEST_LABEL})
     links = list_links()
-    found = find_leftovers(
-        links, [row["Names"][0].removeprefix("/") for row in rows], is_launched=around.is_launched
+    findings = find_leftovers(
+        links, [row["Names"][0].removeprefix("/") for row in rows], is_launched=context.is_launched
     )
-    return list(found) or [ok("leftovers.none", "nothing is left behind")]
+    return list(findings) or [ok("leftovers.none", "no leftovers found")]
 
 
 def find_leftovers(
@@ -35,28 +35,28 @@ def find_leftovers(
         if link.name.startswith(HOST_LINK_PREFIX) and pid.isdigit() and not os.path.exists(f"/proc/{pid}"):
             yield warning(
                 "leftovers.pair",
-                f"network device {link.name} belongs to a process that has ended",
+                f"network device {link.name} belongs to a process that has exited",
                 why="left by an interrupted command; harmless unless many accumulate",
-                mend=f"ip link del {quote_word(link.name)}",
+                fix=f"ip link del {quote_word(link.name)}",
             )
         elif link.name.startswith(_GO_DEVICES):
             yield failure(
                 "leftovers.foreign",
                 f"network device {link.name} belongs to another weave router",
                 why="the routers cannot run at the same time",
-                mend=f"weave reset (with that installation), or ip link del {quote_word(link.name)}",
+                fix=f"weave reset (with that installation), or ip link del {quote_word(link.name)}",
             )
         elif link.name == BRIDGE and not is_launched and link.index not in in_use:
             yield warning(
                 "leftovers.bridge",
                 "there is a weave bridge without router or containers",
-                why="a reset was interrupted, or somebody removed the router's container",
-                mend="weave launch, or weave reset",
+                why="a reset was interrupted, or the router's container was removed",
+                fix="weave launch, or weave reset",
             )
     for container in test_containers:
         yield warning(
             "leftovers.test",
             f"container {container} is left from an interrupted connectivity test",
             why="it keeps an address",
-            mend=f"docker rm -f {container}",
+            fix=f"docker rm -f {container}",
         )

@@ -1,4 +1,4 @@
-"""The plugin as Docker sees it: its sockets and networks."""
+"""Checks of the plugin as Docker sees it: its sockets and networks."""
 
 from __future__ import annotations
 
@@ -18,78 +18,81 @@ from weave_cli.engine.recovery import list_disconnected
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 
 
-def check_plugin(around: Circumstances) -> Iterator[Finding]:
-    client, plugin = around.docker, around.plugin
-    runs = plugin is not None and plugin.is_ours and plugin.is_running
+def check_plugin(context: Circumstances) -> Iterator[Finding]:
+    client, plugin = context.docker, context.plugin
+    is_running = plugin is not None and plugin.is_ours and plugin.is_running
     states = {path: state for path in sorted(DIRECTORY.glob("*.sock")) if (state := find_socket_state(path))}
     for path, state in states.items():
-        yield _check_socket(path, state, runs=runs)
-    if runs and not any(path.name in _OUR_SOCKETS for path in states):
+        yield _check_socket(path, state, is_running=is_running)
+    if is_running and not any(path.name in _OUR_SOCKETS for path in states):
         yield failure(
             "plugin.socket",
-            "the plugin runs, but its socket is gone",
+            "the plugin is running, but its socket is missing",
             why="Docker cannot call it: docker run on its networks fails after 15 s",
-            mend="docker restart weaveplugin",
+            fix="docker restart weaveplugin",
         )
-    found = networks.list_our_networks(client)
-    names = ", ".join(one.name for one in found)
-    if found and not runs:
+    ours = networks.list_our_networks(client)
+    names = ", ".join(entry.name for entry in ours)
+    if ours and not is_running:
         yield failure(
             "plugin.networks",
-            f"Docker has networks of the plugin ({names}), but the plugin does not run",
+            f"Docker has plugin networks ({names}), but the plugin is not running",
             why="each Docker call that needs them takes 15 s or more, and so does Docker's start",
-            mend="weave launch-plugin; or, if you do not need it: weave stop",
+            fix="weave launch-plugin; or, if you do not need it: weave stop",
         )
-    elif found:
-        yield ok("plugin.networks", f"networks of the plugin: {names}")
-    default = find_mesh_network_name(plugin.command) if plugin and runs and around.ipam else ""
+    elif ours:
+        yield ok("plugin.networks", f"plugin networks: {names}")
+    default = find_mesh_network_name(plugin.command) if plugin and is_running and context.ipam else ""
     if default and not networks.inspect_network(client, default):
         yield warning(
             "plugin.default-network",
             f"network {default} is missing",
             why=f"it was removed; docker run --net={default} fails",
-            mend="docker restart weaveplugin",
+            fix="docker restart weaveplugin",
         )
     lost = (
-        (net.name, one.name) for net in found for one in list_disconnected(client, net.name) if one.is_lost
+        (net.name, entry.name)
+        for net in ours
+        for entry in list_disconnected(client, net.name)
+        if entry.is_lost
     )
     for network, container in lost:
         yield warning(
             "plugin.lost-container",
-            f"container {container} was created with the id of a network {network} that was removed",
+            f"container {container} refers to the ID of an earlier network {network}, which was removed",
             why="Docker cannot start it any more",
-            mend=f"create it again with --network={quote_word(network)}",
+            fix=f"recreate it with --network={quote_word(network)}",
         )
-    stale = ((net.name, one.name) for net in found for one in net.attached if one.id.startswith("ep-"))
+    stale = ((net.name, entry.name) for net in ours for entry in net.attached if entry.id.startswith("ep-"))
     for network, endpoint in stale:
         yield warning(
             "plugin.endpoint",
             f"network {network} has an endpoint without a container: {endpoint}",
             why="its name and address stay in use, and the network cannot be removed",
-            mend=f"docker network disconnect -f {quote_word(network)} {quote_argument(endpoint)}",
+            fix=f"docker network disconnect -f {quote_word(network)} {quote_argument(endpoint)}",
         )
 
 
-def _check_socket(path: Path, state: str, *, runs: bool) -> Finding:
+def _check_socket(path: Path, state: str, *, is_running: bool) -> Finding:
     if state == "answers":
-        return ok("plugin.socket", f"{path} answers")
+        return ok("plugin.socket", f"{path} responds")
     if path.name not in _OUR_SOCKETS:
         return warning(
             "plugin.foreign-socket",
-            f"nobody answers on {path}, a plugin that is not ours",
+            f"no response on {path}, which belongs to another plugin",
             why="commands such as docker volume ls wait 15 s for it",
-            mend=f"Start that plugin, or: rm {quote_word(str(path))}",
+            fix=f"Start that plugin, or: rm {quote_word(str(path))}",
         )
     if state == "silent":
         return failure(
             "plugin.socket",
-            f"{path} accepts connections but does not answer",
+            f"{path} accepts connections but does not respond",
             why="docker run and docker inspect wait for it",
-            mend="docker restart weaveplugin",
+            fix="docker restart weaveplugin",
         )
     return failure(
         "plugin.socket",
-        f"nobody listens on {path}",
+        f"no listener on {path}",
         why="each Docker call that needs the plugin takes 15 s or more, and so does Docker's start",
-        mend="docker restart weaveplugin" if runs else "weave launch-plugin",
+        fix="docker restart weaveplugin" if is_running else "weave launch-plugin",
     )

@@ -1,10 +1,10 @@
-"""The command connectivity."""
+"""The connectivity command."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -22,18 +22,18 @@ if TYPE_CHECKING:
 
 
 def _split_hosts(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> tuple[str, ...] | None:
-    """None without the option; empty for all hosts."""
+    """Return None without the option, and an empty tuple for all hosts."""
     if not texts:
         return None
-    return () if "" in texts else tuple(word for text in texts for word in text.split(",") if word)
+    return () if "" in texts else tuple(host for text in texts for host in text.split(",") if host)
 
 
-def _is_host(word: str) -> bool:
-    return word.lower() != "test" and not word.startswith("-")
+def _is_host(host: str) -> bool:
+    return host.lower() != "test" and not host.startswith("-")
 
 
 @command("connectivity")
-@click.argument("word", metavar="test", type=click.Choice(["test"]))
+@click.argument("action", metavar="test", type=click.Choice(["test"]))
 @click.option(
     "--hosts",
     cls=OptionalValue,
@@ -43,41 +43,46 @@ def _is_host(word: str) -> bool:
     metavar="[HOST,...]",
     callback=_split_hosts,
     shell_complete=one_of(other_hosts),
-    help="Also test to other hosts: these, or all",
+    help="Also test connections to other hosts: those named, or all",
 )
-def connectivity(*, word: str, hosts: tuple[str, ...] | None) -> int:
+def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
     """Test connections between containers.
 
-    Starts two temporary containers on this host and tests ping, UDP, TCP, full-size packets, multicast and
-    DNS between them, and reports where packets are lost. On other hosts, the router answers in place of a
-    container; HOST is a nickname, a peer name or an address from 'weave status connections'.
+    Starts two temporary containers on this host, tests ping, UDP, TCP, full-size packets, multicast and DNS
+    between them, and reports where packets are lost. On other hosts, the router responds in place of a
+    container. HOST is a nickname, a peer name or an address from 'weave status connections'.
 
     Exit status: 0 all tests passed, 10 they passed but traffic takes the slow path, 11 a test failed, 1 the
     tests could not run.
     """
     with docker_session() as (docker, settings, progress):
-        from weave_cli.cli.doctor.connectivity.runner import run_trial
+        from weave_cli.cli.doctor.connectivity.runner import run_test
 
-        results = run_trial(docker, settings, progress, wanted=hosts)
-    text = "".join(f"{line}\n" for line in lay_out(results))
-    get_output().answer("Connectivity", {"targets": [asdict(one) for one in results]}, text=text)
-    if any(one.loss for one in results):
+        results = run_test(docker, settings, progress, requested=hosts)
+    text = "".join(f"{line}\n" for line in format_results(results))
+    get_output().emit("Connectivity", {"targets": list(map(_to_json, results))}, text=text)
+    if any(result.loss for result in results):
         return ExitStatus.BROKEN
-    return ExitStatus.WARNINGS if any(one.notice for one in results) else ExitStatus.SUCCESS
+    return ExitStatus.WARNINGS if any(result.notice for result in results) else ExitStatus.SUCCESS
 
 
-def lay_out(results: Sequence[TargetResult]) -> Iterator[str]:
+def _to_json(result: TargetResult) -> dict[str, Any]:
+    loss = result.loss and {"leg": result.loss.leg, "reason": result.loss.reason, "mend": result.loss.fix}
+    return {**asdict(result), "loss": loss}
+
+
+def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
     paint = choose_paint()
-    for one in results:
-        where = f" at {one.address}" if one.address else ""
-        yield paint(f"{one.host or 'this host'}{where}", "strong")
-        for probe in one.probes:
+    for result in results:
+        where = f" at {result.address}" if result.address else ""
+        yield paint(f"{result.host or 'this host'}{where}", "strong")
+        for probe in result.probes:
             verdict = paint("ok    ", "good") if probe.passed else paint("FAILED", "failed")
             yield wrap(f"  {verdict} {probe.probe:<9} ", probe.detail)
-        if one.loss is not None:
-            yield wrap(f"  lost on the leg {paint(one.loss.leg, 'strong')}: ", one.loss.reason)
-            yield wrap("  look: ", one.loss.mend, is_command=True)
-        if one.notice:
-            yield wrap(f"  {paint('WARNING', 'warn')} ", one.notice)
-    broken = sum(one.loss is not None for one in results)
-    yield f"{broken} of {len(results)} FAILED" if broken else f"all {len(results)} ok"
+        if result.loss is not None:
+            yield wrap(f"  lost at {paint(result.loss.leg, 'strong')}: ", result.loss.reason)
+            yield wrap("  check: ", result.loss.fix, is_command=True)
+        if result.notice:
+            yield wrap(f"  {paint('WARNING', 'warn')} ", result.notice)
+    failed = sum(result.loss is not None for result in results)
+    yield f"{failed} of {len(results)} FAILED" if failed else f"all {len(results)} ok"

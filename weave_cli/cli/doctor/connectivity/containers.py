@@ -1,4 +1,4 @@
-"""Two containers on the network for the duration of a test."""
+"""Creates the two temporary containers for a test."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from weave_cli.net.addresses import FromSubnet, format_address, is_ipv6
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbeContainer:
-    """A running container; addresses: on our network, one for each family that it has."""
+    """A running container, with one weave address for each address family."""
 
     pid: int
     addresses: tuple[str, ...]
@@ -32,36 +32,37 @@ class ProbeContainer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ContainerPair:
-    """problem: why they were attached, instead of being on a network of the plugin; else empty."""
+    """The two containers of a test."""
 
     first: ProbeContainer
     second: ProbeContainer
-    problem: str
+    plugin_error: str
+    """Why they were attached instead of joining a plugin network; empty if they joined one."""
 
 
 @contextmanager
 def two_containers(
     client: Docker, settings: Settings, reporter: Reporter, *, image: str, domain: str, dns: str | None
 ) -> Iterator[ContainerPair]:
-    """Removed afterwards. If the plugin does not work, the containers are attached instead."""
-    run = uuid.uuid4().hex[:6]
+    """Yield two containers and remove them afterwards. If the plugin does not work, attach them instead."""
+    run_id = uuid.uuid4().hex[:6]
 
-    def start(end: str, network: str | None) -> ProbeContainer:
-        name = f"weave-test-{run}-{end}"
+    def start(suffix: str, network: str | None) -> ProbeContainer:
+        name = f"weave-test-{run_id}-{suffix}"
         fqdn = f"{name}.{domain}" if domain else ""
         reporter.progress(f"starting container {name}")
-        # Docker's DNS server answers for host names on its own networks, so weaveDNS would never be asked for
-        # such a name. It knows these containers by container name there, and attached ones by host name.
+        # On its own networks, Docker's DNS server resolves hostnames itself and would never query weaveDNS.
+        # weaveDNS knows plugin containers by their container name, and attached ones by their hostname.
         hostname = name if network else fqdn.rstrip(".") or name
         with docker_errors(f"start container {name}"):
-            # An interrupted request would create the container after our clean-up.
+            # An interrupted request could create the container after our cleanup.
             with uninterruptible():
                 container_id = client.api.create_container(
                     image,
                     command=["python", "-c", "import signal; signal.pause()"],
                     name=name,
                     hostname=hostname,
-                    labels={TEST_LABEL: run},
+                    labels={TEST_LABEL: run_id},
                     environment={"WEAVE_CIDR": "none"},
                     host_config=client.api.create_host_config(
                         network_mode=network or "default", dns=[dns] if dns else None, cap_drop=["ALL"]
@@ -70,31 +71,33 @@ def two_containers(
             client.api.start(container_id)
         if network is None:
             attach(client, settings, container_id, (FromSubnet(None),), AttachOptions(), reporter)
-        found = lookup.get_running(client, container_id)
-        addresses = read_guest_addresses(found.pid)
+        running = lookup.get_running(client, container_id)
+        addresses = read_guest_addresses(running.pid)
         if not addresses:
             raise HostError(f"container {name} got no address on the network")
-        firsts = {type(cidr): format_address(cidr.address) for cidr in reversed(addresses)}
-        return ProbeContainer(pid=found.pid, addresses=tuple(sorted(firsts.values(), key=is_ipv6)), fqdn=fqdn)
+        first_by_family = {type(cidr): format_address(cidr.address) for cidr in reversed(addresses)}
+        return ProbeContainer(
+            pid=running.pid, addresses=tuple(sorted(first_by_family.values(), key=is_ipv6)), fqdn=fqdn
+        )
 
     try:
-        network, problem = _find_network(client)
+        network, plugin_error = _find_network(client)
         if network is not None:
             try:
                 pair = start("a", network), start("b", network)
-            except WeaveError as caught:
-                network, problem = None, caught.message
+            except WeaveError as error:
+                network, plugin_error = None, error.message
                 remove_test_containers(client)
         if network is None:
             pair = start("c", None), start("d", None)
-        yield ContainerPair(first=pair[0], second=pair[1], problem=problem)
+        yield ContainerPair(first=pair[0], second=pair[1], plugin_error=plugin_error)
     finally:
         with uninterruptible():
             remove_test_containers(client)
 
 
 def remove_test_containers(client: Docker) -> list[str]:
-    """Remove all of them, also those of other runs, and return their names."""
+    """Remove all test containers, including those of other runs, and return their names."""
     rows = list_container_rows(client, all=True, filters={"label": TEST_LABEL})
     for row in rows:
         remove_container(client, row["Id"])
@@ -102,8 +105,8 @@ def remove_test_containers(client: Docker) -> list[str]:
 
 
 def _find_network(client: Docker) -> tuple[str | None, str]:
-    """A network of the plugin, or why none can be used."""
+    """Return a plugin network, or None and why none can be used."""
     if not is_plugin_listening():
-        return None, "the plugin does not answer Docker"
-    found = networks.list_our_networks(client)
-    return (found[0].name, "") if found else (None, "Docker has no network of the plugin")
+        return None, "the plugin does not respond to Docker"
+    ours = networks.list_our_networks(client)
+    return (ours[0].name, "") if ours else (None, "Docker has no plugin network")

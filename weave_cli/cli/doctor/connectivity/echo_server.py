@@ -1,4 +1,4 @@
-"""Echo server in a container of this host, for UDP, TCP and multicast."""
+"""A UDP, TCP and multicast echo server that runs in a local container's network namespace."""
 
 from __future__ import annotations
 
@@ -17,45 +17,45 @@ from weave_cli.net.addresses import format_address, is_ipv6
 def echoing(pid: int, address: str) -> Iterator[None]:
     """Serve in the network namespace of process `pid`, in a thread, until the context ends."""
     sockets = call_in_namespace(pid, lambda: _open(address))
-    waker, woken = socket.socketpair()
-    thread = threading.Thread(target=_serve, args=(sockets, woken), name="echo server", daemon=True)
+    stop_sender, stop_receiver = socket.socketpair()
+    thread = threading.Thread(target=_serve, args=(sockets, stop_receiver), name="echo server", daemon=True)
     thread.start()
     try:
         yield
     finally:
-        waker.close()
+        stop_sender.close()
         thread.join()
-        woken.close()
-        for one in sockets:
-            one.close()
+        stop_receiver.close()
+        for sock in sockets:
+            sock.close()
 
 
 def _open(address: str) -> tuple[socket.socket, socket.socket]:
-    """A UDP socket that has joined the multicast group, and a TCP listener."""
-    if is_ipv6(address):  # everybody is in ff02::1
-        datagrams = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
-        datagrams.bind(("::", TEST_PORT))
-        return datagrams, socket.create_server((address, TEST_PORT), family=socket.AF_INET6)
-    datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    datagrams.bind(("0.0.0.0", TEST_PORT))
+    """Open a UDP socket that has joined the multicast group, and a TCP listener."""
+    if is_ipv6(address):  # every node is a member of ff02::1
+        udp = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+        udp.bind(("::", TEST_PORT))
+        return udp, socket.create_server((address, TEST_PORT), family=socket.AF_INET6)
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    udp.bind(("0.0.0.0", TEST_PORT))
     membership = socket.inet_aton(format_address(TEST_GROUP)) + socket.inet_aton(address)
-    datagrams.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
-    return datagrams, socket.create_server((address, TEST_PORT))
+    udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+    return udp, socket.create_server((address, TEST_PORT))
 
 
-def _serve(sockets: tuple[socket.socket, socket.socket], woken: socket.socket) -> None:
-    datagrams, listener = sockets
+def _serve(sockets: tuple[socket.socket, socket.socket], stop_receiver: socket.socket) -> None:
+    udp, listener = sockets
     with selectors.DefaultSelector() as selector:
-        for one in (datagrams, listener, woken):
-            selector.register(one, selectors.EVENT_READ)
+        for sock in (udp, listener, stop_receiver):
+            selector.register(sock, selectors.EVENT_READ)
         while True:
             for key, _ in selector.select():
-                if key.fileobj is woken:
+                if key.fileobj is stop_receiver:
                     return
                 with suppress(OSError):
-                    if key.fileobj is datagrams:
-                        payload, sender = datagrams.recvfrom(65_536)
-                        datagrams.sendto(payload, sender)
+                    if key.fileobj is udp:
+                        payload, sender = udp.recvfrom(65_536)
+                        udp.sendto(payload, sender)
                     else:
                         _echo(listener.accept()[0])
 

@@ -1,4 +1,4 @@
-"""Probes from inside a container's network namespace. Blocking."""
+"""Blocking probes from inside a container's network namespace."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from weave_cli.net.checksum import internet_checksum
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.router_api.dns_question import BadAnswer, make_question, read_addresses
 
-_TRIES: Final = 3
-_PATIENCE_S: Final = 0.8
-_NAME_PATIENCE_S: Final = 4.0
+_ATTEMPTS: Final = 3
+_TIMEOUT_S: Final = 0.8
+_DNS_TIMEOUT_S: Final = 4.0
 
 _IP_AND_UDP_HEADERS: Final = 28
 
@@ -47,18 +47,18 @@ class Prober:
         number = os.getpid() & 0xFFFF
         protocol = socket.IPPROTO_ICMPV6 if self._is_ipv6 else socket.IPPROTO_ICMP
         request, reply = (b"\x80\x00", b"\x81") if self._is_ipv6 else (b"\x08\x00", b"\x00")
-        with self._socket(socket.SOCK_RAW, protocol) as opened:
+        with self._socket(socket.SOCK_RAW, protocol) as sock:
 
-            def once(payload: bytes) -> None:
+            def send(payload: bytes) -> None:
                 body = struct.pack(">HH", number, 1) + payload
                 checksum = internet_checksum(request + body).to_bytes(2, "big")  # in IPv6 the kernel sets it
-                opened.sendto(request + checksum + body, (address, 0))
+                sock.sendto(request + checksum + body, (address, 0))
 
-            def fits(received: bytes, sender: str, payload: bytes) -> bool:
+            def is_reply(received: bytes, sender: str, payload: bytes) -> bool:
                 message = received if self._is_ipv6 else received[(received[0] & 15) * 4 :]
                 return sender == address and message[:1] == reply and message[8:] == payload
 
-            return _try("address", opened, once, fits)
+            return _run_probe("address", sock, send, is_reply)
 
     def udp(self, address: str) -> ProbeResult:
         """A small datagram."""
@@ -67,95 +67,95 @@ class Prober:
     def full_size(self, address: str, mtu: int) -> ProbeResult:
         """A datagram of this size, unfragmented; a smaller one if the kernel reports a lower path MTU."""
         result = self._send_datagrams("mtu", address, size=mtu)
-        told = self._find_path_mtu(address)
-        if result.passed or told >= mtu:
+        path_mtu = self._find_path_mtu(address)
+        if result.passed or path_mtu >= mtu:
             return result
-        smaller = self._send_datagrams("mtu", address, size=told)
+        smaller = self._send_datagrams("mtu", address, size=path_mtu)
         if not smaller.passed:
             return result
         return replace(
-            smaller, detail=f"{smaller.detail}, {told} bytes: senders are told that {mtu} are too many"
+            smaller, detail=f"{smaller.detail}, {path_mtu} bytes: the path MTU is lower than {mtu}"
         )
 
     def _send_datagrams(self, probe: Probe, address: str, *, size: int) -> ProbeResult:
-        filling = b"x" * (size - _IP_AND_UDP_HEADERS - IPV6_OVERHEAD * self._is_ipv6)
-        with self._socket(socket.SOCK_DGRAM) as opened:
-            set_fragmentation(opened, address, PMTUDISC_DO)
-            return _try(
+        padding = b"x" * (size - _IP_AND_UDP_HEADERS - IPV6_OVERHEAD * self._is_ipv6)
+        with self._socket(socket.SOCK_DGRAM) as sock:
+            set_fragmentation(sock, address, PMTUDISC_DO)
+            return _run_probe(
                 probe,
-                opened,
-                lambda payload: opened.sendto(payload + filling[len(payload) :], (address, TEST_PORT)),
+                sock,
+                lambda payload: sock.sendto(payload + padding[len(payload) :], (address, TEST_PORT)),
                 lambda received, sender, payload: sender == address and received.startswith(payload),
             )
 
     def _find_path_mtu(self, address: str) -> int:
-        """The path MTU that the kernel knows by now."""
-        with self._socket(socket.SOCK_DGRAM) as opened:
-            opened.connect((address, TEST_PORT))
-            return read_path_mtu(opened)
+        """Return the path MTU that the kernel has learned so far."""
+        with self._socket(socket.SOCK_DGRAM) as sock:
+            sock.connect((address, TEST_PORT))
+            return read_path_mtu(sock)
 
     def tcp(self, address: str) -> ProbeResult:
         """Connect, send a line, and expect it back."""
         started = time.monotonic()
-        with self._socket(socket.SOCK_STREAM) as opened:
-            opened.settimeout(_TRIES * _PATIENCE_S)
+        with self._socket(socket.SOCK_STREAM) as sock:
+            sock.settimeout(_ATTEMPTS * _TIMEOUT_S)
             try:
-                opened.connect((address, TEST_PORT))
+                sock.connect((address, TEST_PORT))
                 line = os.urandom(8).hex().encode()
-                opened.sendall(line)
-                if opened.recv(100) != line:
-                    return ProbeResult(probe="tcp", passed=False, detail="something else came back")
+                sock.sendall(line)
+                if sock.recv(100) != line:
+                    return ProbeResult(probe="tcp", passed=False, detail="unexpected response")
             except OSError as error:
                 return ProbeResult(probe="tcp", passed=False, detail=error.strerror or str(error))
         return _passed("tcp", started)
 
     def multicast(self, expected: Sequence[str]) -> dict[str, ProbeResult]:
-        """Send one datagram to the group and collect the answers of the expected hosts."""
-        started, answered = time.monotonic(), dict[str, ProbeResult]()
-        with self._socket(socket.SOCK_DGRAM) as opened:
-            group = self._aim_at_group(opened)
-            problem = "no answer"
-            for _ in range(_TRIES):
+        """Send a datagram to the group and collect the responses of the expected hosts."""
+        started, results = time.monotonic(), dict[str, ProbeResult]()
+        with self._socket(socket.SOCK_DGRAM) as sock:
+            group = self._prepare_multicast(sock)
+            detail = "no response"
+            for _ in range(_ATTEMPTS):
                 try:
-                    opened.sendto(b"who is there", group)
-                except OSError as refusal:
-                    problem = refusal.strerror or str(refusal)
-                deadline = time.monotonic() + _PATIENCE_S
-                while not answered.keys() >= set(expected) and _is_readable(opened, deadline):
-                    sender = opened.recvfrom(2048)[1][0]
-                    answered.setdefault(sender, _passed("multicast", started))
-        lost = ProbeResult(probe="multicast", passed=False, detail=problem)
-        return {address: answered.get(address, lost) for address in expected}
+                    sock.sendto(b"who is there", group)
+                except OSError as error:
+                    detail = error.strerror or str(error)
+                deadline = time.monotonic() + _TIMEOUT_S
+                while not results.keys() >= set(expected) and _is_readable(sock, deadline):
+                    sender = sock.recvfrom(2048)[1][0]
+                    results.setdefault(sender, _passed("multicast", started))
+        lost = ProbeResult(probe="multicast", passed=False, detail=detail)
+        return {address: results.get(address, lost) for address in expected}
 
-    def _aim_at_group(self, opened: socket.socket) -> tuple[Any, ...]:
-        """Let the socket send multicast into our network; returns where to."""
+    def _prepare_multicast(self, sock: socket.socket) -> tuple[Any, ...]:
+        """Set the socket up to send multicast on the weave network, and return the group's address."""
         if not self._is_ipv6:
-            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(self._own))
-            opened.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 1)
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(self._own))
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 1)
             return format_address(TEST_GROUP), TEST_PORT
-        opened.bind((self._own, 0))  # so that the answers come from the addresses that we know
-        device = next(one.name for one in read_interfaces(self._pid) if one.is_guest)
+        sock.bind((self._own, 0))  # so that responses come from the addresses that we expect
+        device = next(link.name for link in read_interfaces(self._pid) if link.is_guest)
         return call_in_namespace(self._pid, lambda: make_socket_address(f"ff02::1%{device}", TEST_PORT))
 
     def name(self, fqdn: str, address: str, server: str) -> ProbeResult:
-        """Ask the DNS server; names of other hosts may take a moment to arrive. Raises BadName."""
+        """Query the DNS server, retrying while names from other hosts propagate. Raises BadName."""
         started = time.monotonic()
         ident = int.from_bytes(os.urandom(2), "big")
         question = make_question(fqdn, ident, ipv6=self._is_ipv6)
-        detail = f"{server} does not answer"
-        with self._socket(socket.SOCK_DGRAM, towards=server) as opened:
-            while time.monotonic() < started + _NAME_PATIENCE_S:
+        detail = f"{server} does not respond"
+        with self._socket(socket.SOCK_DGRAM, towards=server) as sock:
+            while time.monotonic() < started + _DNS_TIMEOUT_S:
                 try:
-                    opened.sendto(question, (server, 53))
-                    if not _is_readable(opened, time.monotonic() + _PATIENCE_S):
+                    sock.sendto(question, (server, 53))
+                    if not _is_readable(sock, time.monotonic() + _TIMEOUT_S):
                         continue
-                    found = read_addresses(opened.recv(2048), ident)
+                    addresses = read_addresses(sock.recv(2048), ident)
                 except OSError as error:
                     detail = error.strerror or str(error)
                 except BadAnswer as error:
-                    detail = f"{server} is not understood: {error}"
+                    detail = f"invalid response from {server}: {error}"
                 else:
-                    if address in found:
+                    if address in addresses:
                         return _passed("name", started)
                     detail = f"{server} does not know {fqdn}"
                 time.sleep(0.1)
@@ -169,21 +169,21 @@ class Prober:
         return call_in_namespace(self._pid, lambda: socket.socket(family, kind, protocol))
 
 
-def _try(
+def _run_probe(
     probe: Probe,
-    opened: socket.socket,
+    sock: socket.socket,
     send: Callable[[bytes], object],
-    fits: Callable[[bytes, str, bytes], bool],
+    is_reply: Callable[[bytes, str, bytes], bool],
 ) -> ProbeResult:
-    detail = "no answer"
-    for _ in range(_TRIES):
+    detail = "no response"
+    for _ in range(_ATTEMPTS):
         started, payload = time.monotonic(), os.urandom(12)
         try:
             send(payload)
-            deadline = started + _PATIENCE_S
-            while _is_readable(opened, deadline):
-                received, (sender, *_) = opened.recvfrom(65_536)
-                if fits(received, sender, payload):
+            deadline = started + _TIMEOUT_S
+            while _is_readable(sock, deadline):
+                received, (sender, *_) = sock.recvfrom(65_536)
+                if is_reply(received, sender, payload):
                     return _passed(probe, started)
         except OSError as error:
             detail = error.strerror or str(error)
@@ -195,5 +195,5 @@ def _passed(probe: Probe, started: float) -> ProbeResult:
     return ProbeResult(probe=probe, passed=True, detail=f"{(time.monotonic() - started) * 1000:.1f} ms")
 
 
-def _is_readable(opened: socket.socket, deadline: float) -> bool:
-    return bool(select.select([opened], [], [], max(0.0, deadline - time.monotonic()))[0])
+def _is_readable(sock: socket.socket, deadline: float) -> bool:
+    return bool(select.select([sock], [], [], max(0.0, deadline - time.monotonic()))[0])

@@ -1,4 +1,4 @@
-"""Results of probes, and the diagnosis: on which part of the path packets get lost."""
+"""Probe results, and the diagnosis of where on the path packets are lost."""
 
 from __future__ import annotations
 
@@ -8,17 +8,18 @@ from typing import Literal
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
+from weave_cli.router_api.report.reports import FallbackCode
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
 
-#: Path of a packet: container, bridge, our router, their router, their bridge, container. Names need
-#: weaveDNS, and the plugin attaches containers to the network.
+#: A packet's path is: container, bridge, our router, their router, their bridge, container. In addition,
+#: weaveDNS resolves names, and the plugin connects containers to the network.
 Leg = Literal["plugin", "container-bridge", "router-router", "peer-router", "peer-bridge", "dns"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbeResult:
-    """detail: how long it took, or what went wrong."""
+    """The outcome of one probe; `detail` is its duration or its error."""
 
     probe: Probe
     passed: bool
@@ -32,31 +33,31 @@ class Link:
     state: str
     overlay: str | None
     reason: str = ""
-    """Why it is down, or which overlay of the kernel is not used, and why."""
+    """Why it is down, or which kernel overlay is not used and why."""
+    fallback_code: FallbackCode | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """What is known besides the probes.
-
-    arp: the target's MAC address was found. local_passed: packets pass between containers of this host. link
-    is None for a peer without a direct connection. seen: packets of ours that arrived at the peer, by kind;
-    None if it does not say.
-    """
+    """What is known besides the probe results."""
 
     arp: bool
+    """The target's MAC address was resolved."""
     local_passed: bool
+    """Packets pass between containers on this host."""
     link: Link | None = None
-    seen: Mapping[str, int] | None = None
+    """None for a peer without a direct connection."""
+    received: Mapping[str, int] | None = None
+    """How many of our packets arrived at the peer, by kind; None if it does not report that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loss:
-    """Where packets get lost, the evidence for it, and what to do."""
+    """Where packets are lost, the evidence, and what to do."""
 
     leg: Leg
     reason: str
-    mend: str
+    fix: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,33 +69,33 @@ class TargetResult:
     probes: tuple[ProbeResult, ...]
     loss: Loss | None = None
     notice: str = ""
-    """Something that works, but not as well as it could."""
+    """A warning about a path that works, but is degraded."""
 
 
 def diagnose(host: str, probes: Sequence[ProbeResult], evidence: Evidence) -> Loss | None:
-    """None if everything passed. host: the peer's nickname, empty for a container of this host."""
-    failed = {one.probe for one in probes if not one.passed}
+    """Return None if all probes passed. `host` is the peer's nickname, or empty for this host."""
+    failed = {result.probe for result in probes if not result.passed}
     if not failed:
         return None
     if failed == {"name"}:
         return Loss(
             leg="dns",
-            reason=next(one.detail for one in probes if one.probe == "name"),
-            mend="weave doctor; weave dns-lookup <name>; docker logs weave",
+            reason=next(result.detail for result in probes if result.probe == "name"),
+            fix="weave doctor; weave dns-lookup <name>; docker logs weave",
         )
     return _diagnose_peer(host, failed, evidence) if host else _diagnose_local(failed, evidence)
 
 
 def _diagnose_local(failed: set[Probe], evidence: Evidence) -> Loss:
     if "address" in failed and not evidence.arp:
-        reason = "no frame passes between two containers of this host"
+        reason = "no frames pass between two containers on this host"
     elif failed & {"address", "udp", "tcp"}:
-        reason = "frames pass between containers of this host, but a firewall rule of it drops IP packets"
+        reason = "frames pass between containers on this host, but a local firewall rule drops IP packets"
     elif "mtu" in failed:
-        reason = "packets of full size do not pass between containers of this host"
+        reason = "full-size packets do not pass between containers on this host"
     else:
-        reason = "multicast does not pass between containers of this host"
-    return Loss(leg="container-bridge", reason=reason, mend="weave doctor; iptables -S FORWARD")
+        reason = "multicast does not pass between containers on this host"
+    return Loss(leg="container-bridge", reason=reason, fix="weave doctor; iptables -S FORWARD")
 
 
 def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
@@ -103,61 +104,63 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
     if basics and not evidence.local_passed:
         return _diagnose_local(failed, evidence)
     if basics and link is not None and (link.state != "established" or link.overlay is None):
-        reason = f"the connection to {host} carries nothing: {link.reason or link.state}"
-        return Loss(leg="router-router", reason=reason, mend="weave doctor; weave status connections")
-    way = _name_way(link)
+        reason = f"the connection to {host} carries no traffic: {link.reason or link.state}"
+        return Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
+    path = _describe_path(link)
     if basics:
-        return _diagnose_by_what_arrived(host, way, evidence)
+        return _diagnose_from_counters(host, path, evidence)
     if "mtu" in failed:
         return Loss(
             leg="router-router",
-            reason=f"small packets pass to {host}, those of full size do not, by {way}",
-            mend="weave doctor; then WEAVE_MTU=<less> weave launch ... on all hosts",
+            reason=f"small packets reach {host} via {path}, but full-size packets do not",
+            fix="weave doctor; then WEAVE_MTU=<less> weave launch ... on all hosts",
         )
-    arrived = (evidence.seen or {}).get("multicast", 0)
+    arrived = (evidence.received or {}).get("multicast", 0)
     reason = (
-        f"multicast reaches {host}, the answer gets lost" if arrived else f"multicast does not reach {host}"
+        f"multicast reaches {host}, but the reply is lost" if arrived else f"multicast does not reach {host}"
     )
-    return Loss(leg="router-router", reason=f"{reason}, by {way}", mend="weave doctor; docker logs weave")
+    return Loss(leg="router-router", reason=f"{reason}, via {path}", fix="weave doctor; docker logs weave")
 
 
-def _name_way(link: Link | None) -> str:
+def _describe_path(link: Link | None) -> str:
     if link is None or link.overlay is None:
-        return "way of other hosts"
+        return "other hosts"
     return f"overlay {link.overlay}" + (f" ({link.reason})" if link.reason else "")
 
 
-def _diagnose_by_what_arrived(host: str, way: str, evidence: Evidence) -> Loss:
-    seen = evidence.seen
-    if seen is None:
+def _diagnose_from_counters(host: str, path: str, evidence: Evidence) -> Loss:
+    received = evidence.received
+    if received is None:
         return Loss(
             leg="peer-router",
-            reason=f"the router of {host} does not tell what arrived there",
-            mend=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
+            reason=f"the router of {host} does not report which packets arrived",
+            fix=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
         )
-    if not sum(seen.values()):
-        reason = f"nothing of ours arrived at {host} by {way}"
+    if not sum(received.values()):
+        reason = f"none of our packets reached {host} via {path}"
         return Loss(
-            leg="router-router", reason=reason, mend="weave doctor (on both hosts); weave status connections"
+            leg="router-router", reason=reason, fix="weave doctor (on both hosts); weave status connections"
         )
     if not evidence.arp:
-        reason = f"our frames arrived at {host}; what it answers does not come back by {way}"
-        return Loss(leg="router-router", reason=reason, mend=f"weave doctor (on {quote_word(host)})")
-    if not any(count for kind, count in seen.items() if kind != "arp"):
-        reason = f"frames pass, but IP packets do not arrive at {host}: a firewall rule there drops them"
+        reason = f"our frames reached {host}, but its replies do not come back via {path}"
+        return Loss(leg="router-router", reason=reason, fix=f"weave doctor (on {quote_word(host)})")
+    if not any(count for kind, count in received.items() if kind != "arp"):
+        reason = f"frames reach {host}, but IP packets do not: a firewall rule there drops them"
     else:
-        reason = (
-            f"some packets arrive at {host}, others, or its answers, do not: a firewall rule there drops them"
-        )
+        reason = f"only some packets reach {host} or get a reply: a firewall rule there drops the others"
     return Loss(
         leg="peer-bridge",
         reason=reason,
-        mend=f"weave doctor (on {quote_word(host)}); iptables -S FORWARD (there)",
+        fix=f"weave doctor (on {quote_word(host)}); iptables -S FORWARD (there)",
     )
 
 
 def find_notice(link: Link | None) -> str:
-    """What to say about a path that works, but not as well as it could."""
-    if link is None or link.overlay in (None, *KERNEL_OVERLAYS) or "not offer" in link.reason:
+    """Return a warning for a path that works but is slow, or an empty string."""
+    if (
+        link is None
+        or link.overlay in (None, *KERNEL_OVERLAYS)
+        or link.fallback_code is FallbackCode.NOT_OFFERED
+    ):
         return ""
-    return f"slow, by {link.overlay}: {link.reason}" if link.reason else ""
+    return f"slow, via {link.overlay}: {link.reason}" if link.reason else ""

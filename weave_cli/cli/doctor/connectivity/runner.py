@@ -9,6 +9,7 @@ from typing import Any, Final
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line, quote_word
+from weave_cli.base.host_port import host_of
 from weave_cli.base.lock import owner_lock
 from weave_cli.base.names import ROUTER_CONTAINER
 from weave_cli.base.reporter import Reporter
@@ -32,8 +33,8 @@ from weave_cli.engine.client import Docker
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
 from weave_cli.router_api.dns_question import BadName, make_question
-from weave_cli.router_api.report.report_states import find_detour, find_remote
-from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.connections import find_fallback, find_peer
+from weave_cli.router_api.report.reports import FallbackCode, Report
 from weave_cli.router_api.sync import RouterClient
 
 #: Docker's own DNS server on user-defined networks.
@@ -50,77 +51,77 @@ class _Target:
     fqdn: str
 
 
-def run_trial(
-    client: Docker, settings: Settings, reporter: Reporter, *, wanted: Sequence[str] | None
+def run_test(
+    client: Docker, settings: Settings, reporter: Reporter, *, requested: Sequence[str] | None
 ) -> list[TargetResult]:
-    """Test a container of this host, and other hosts.
+    """Test connectivity to a local container and to other hosts.
 
-    wanted selects hosts by nickname, name or address; empty means all, None means no others. Raises
-    RouterError if no router runs, UsageError for an unknown host.
+    `requested` selects hosts by nickname, name or address; empty means all, None means no other hosts. Raises
+    RouterError if no router is running, and UsageError for an unknown host.
     """
     report = read_report(settings)
-    hosts = Hosts(names=frozenset(), down={}) if wanted is None else choose_hosts(report, wanted)
+    hosts = Hosts(names=frozenset(), down={}) if requested is None else choose_hosts(report, requested)
     router = lookup.find_our_container(client, ROUTER_CONTAINER)
     if router is None or not router.is_ours:
         raise RouterError(
-            "the router is in no container of ours, whose image the trial needs",
-            hint="Launch it: weave launch",
+            "the test needs the image of the router's container, but there is no such container",
+            hint="Run 'weave launch'.",
         )
     domain, dns = "", None
     if "DNS" in report:
-        domain, dns = report["DNS"]["Domain"], report["DNS"]["Address"].rpartition(":")[0]
+        domain, dns = report["DNS"]["Domain"], host_of(report["DNS"]["Address"])
     with owner_lock(_LOCK, reporter):
-        left = remove_test_containers(client)
-        if left:
+        leftovers = remove_test_containers(client)
+        if leftovers:
             reporter.notice(
-                f"Removed what an earlier test left: {', '.join(left)}", NoticeCode.LEFTOVERS_REMOVED
+                f"Removed leftovers of an earlier test: {', '.join(leftovers)}", NoticeCode.LEFTOVERS_REMOVED
             )
         with two_containers(
             client, settings, reporter, image=router.image_id, domain=domain, dns=dns
         ) as pair:
-            return list(_try_all(settings, reporter, pair, dns, hosts))
+            return list(_test_all(settings, reporter, pair, dns, hosts))
 
 
-def _try_all(
+def _test_all(
     settings: Settings, reporter: Reporter, pair: ContainerPair, dns: str | None, hosts: Hosts
 ) -> Iterator[TargetResult]:
     api = RouterClient(settings.http_address)
-    if pair.problem:
-        loss = Loss(leg="plugin", reason=pair.problem, mend="weave doctor; weave launch-plugin")
+    if pair.plugin_error:
+        loss = Loss(leg="plugin", reason=pair.plugin_error, fix="weave doctor; weave launch-plugin")
         yield TargetResult(host="", address="", probes=(), loss=loss)
-    targets = [_Target(host="", address=one, fqdn=pair.second.fqdn) for one in pair.second.addresses]
+    targets = [_Target(host="", address=ip, fqdn=pair.second.fqdn) for ip in pair.second.addresses]
     if hosts.names:
-        reporter.progress("asking the other hosts to answer")
+        reporter.progress("starting responders on the other hosts")
         offers = [
             offer
-            for one in api.inquire("responder")
-            if one["name"] in hosts.names
-            for offer in _read_offers(one)
+            for response in api.inquire("responder")
+            if response["name"] in hosts.names
+            for offer in _read_offers(response)
         ]
-        targets += (one for one in offers if isinstance(one, _Target))
-        yield from (one for one in offers if isinstance(one, TargetResult))
+        targets += (offer for offer in offers if isinstance(offer, _Target))
+        yield from (offer for offer in offers if isinstance(offer, TargetResult))
     for address, why in hosts.down.items():
         reason = f"no connection to {address}: {why}"
-        loss = Loss(leg="router-router", reason=reason, mend="weave doctor; weave status connections")
+        loss = Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
         yield TargetResult(host=address, address="", probes=(), loss=loss)
-    server = dns and (dns if pair.problem else _DOCKER_DNS)
+    server = dns and (dns if pair.plugin_error else _DOCKER_DNS)
     for own, local in zip(pair.first.addresses, pair.second.addresses, strict=False):
-        family = [one for one in targets if is_ipv6(one.address) == is_ipv6(own)]
+        family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]
         with echoing(pair.second.pid, local):
-            yield from _try_family(settings, reporter, pair.first.pid, own, family, server)
+            yield from _test_family(settings, reporter, pair.first.pid, own, family, server)
 
 
-def _try_family(
+def _test_family(
     settings: Settings, reporter: Reporter, pid: int, own: str, targets: Sequence[_Target], server: str | None
 ) -> Iterator[TargetResult]:
-    """From the container of that process and address; the first target is on this host."""
+    """Probe from the container with this PID and address. The first target is on this host."""
     api, prober, has_others = RouterClient(settings.http_address), Prober(pid, own), len(targets) > 1
-    before = _read_seen(api, own) if has_others else {}
-    groups = prober.multicast([one.address for one in targets])
-    probed = [(one, tuple(_probe(prober, one, groups, server, reporter))) for one in targets]
-    local_passed = all(one.passed for one in probed[0][1] if one.probe in ("address", "udp", "tcp"))
-    seen = _read_seen(api, own) if has_others else {}
-    # again, as a connection may have broken since
+    before = _read_counters(api, own) if has_others else {}
+    groups = prober.multicast([target.address for target in targets])
+    probed = [(target, tuple(_probe(prober, target, groups, server, reporter))) for target in targets]
+    local_passed = all(result.passed for result in probed[0][1] if result.probe in ("address", "udp", "tcp"))
+    received = _read_counters(api, own) if has_others else {}
+    # Read it again: a connection may have failed in the meantime.
     report = read_report(settings)
     for target, probes in probed:
         link = _find_link(report, target.host) if target.host else None
@@ -128,22 +129,22 @@ def _try_family(
             arp=prober.knows_mac(target.address),
             local_passed=local_passed,
             link=link,
-            seen=_subtract(seen.get(target.host), before.get(target.host, {})),
+            received=_subtract(received.get(target.host), before.get(target.host, {})),
         )
-        found = diagnose(target.host, probes, evidence)
+        loss = diagnose(target.host, probes, evidence)
         yield TargetResult(
             host=target.host,
             address=target.address,
             probes=probes,
-            loss=found,
-            notice="" if found else find_notice(link),
+            loss=loss,
+            notice="" if loss else find_notice(link),
         )
 
 
 def _probe(
     prober: Prober, target: _Target, groups: Mapping[str, ProbeResult], server: str | None, reporter: Reporter
 ) -> Iterator[ProbeResult]:
-    reporter.progress(f"trying {target.host or 'this host'}")
+    reporter.progress(f"probing {target.host or 'this host'}")
     bridge = read_bridge()
     yield prober.ping(target.address)
     yield prober.udp(target.address)
@@ -155,12 +156,12 @@ def _probe(
         yield prober.name(target.fqdn, target.address, server)
 
 
-def _read_offers(answer: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
-    """The addresses at which a peer answers, or why it does not."""
-    host = escape_line(str(answer["nickname"] or answer["name"]))
-    content = answer["content"]
+def _read_offers(response: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
+    """Return the addresses at which a peer responds, or a result that says why it does not."""
+    host = escape_line(str(response["nickname"] or response["name"]))
+    content = response["content"]
     if content is None:
-        reason = f"the router of {host} does not answer questions: is it another router than ours, or gone?"
+        reason = f"the router of {host} does not respond to inquiries; it may be down, or run Weave Net"
     else:
         try:
             texts = (content["address"], *filter(None, [content.get("address6")]))
@@ -169,34 +170,34 @@ def _read_offers(answer: Mapping[str, Any]) -> Sequence[_Target | TargetResult]:
                 make_question(fqdn, 0)
             except BadName:
                 fqdn = ""
-            return [_Target(host=host, address=format_address(one.address), fqdn=fqdn) for one in cidrs]
+            return [_Target(host=host, address=format_address(cidr.address), fqdn=fqdn) for cidr in cidrs]
         except (KeyError, UsageError):
             reason = (
-                f"the router of {host} cannot answer trials: {content.get('problem', 'it does not say why')}"
+                f"the router of {host} cannot respond to probes: {content.get('problem', 'no reason given')}"
             )
     loss = Loss(
         leg="peer-router",
         reason=reason,
-        mend=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
+        fix=f"weave doctor (on {quote_word(host)}); docker logs weave (there)",
     )
     return [TargetResult(host=host, address="", probes=(), loss=loss)]
 
 
-def _read_seen(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
-    """By host, which of our packets arrived there; hosts that do not say are missing."""
-    found: dict[str, dict[str, int]] = {}
-    for answer in api.inquire("seen"):
-        match answer["content"]:
-            case {"seen": dict(seen)}:
-                counts = seen.get(own, {})
-                found[escape_line(str(answer["nickname"] or answer["name"]))] = {
+def _read_counters(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
+    """Return the counters of our packets by host, omitting hosts that do not report them."""
+    counters: dict[str, dict[str, int]] = {}
+    for response in api.inquire("seen"):
+        match response["content"]:
+            case {"seen": dict(received)}:
+                counts = received.get(own, {})
+                counters[escape_line(str(response["nickname"] or response["name"]))] = {
                     str(kind): count for kind, count in counts.items() if isinstance(count, int)
                 }
-    return found
+    return counters
 
 
 def _subtract(after: Mapping[str, int] | None, before: Mapping[str, int]) -> dict[str, int] | None:
-    """What arrived in between; a counter that restarted counts from zero."""
+    """Return the difference between counters; after a reset, count from zero."""
     if after is None:
         return None
     if any(after.get(kind, 0) < count for kind, count in before.items()):
@@ -205,11 +206,15 @@ def _subtract(after: Mapping[str, int] | None, before: Mapping[str, int]) -> dic
 
 
 def _find_link(report: Report, host: str) -> Link | None:
-    """Our direct connection to the host with this nickname or name; None if there is none."""
-    for one in report["Router"]["Connections"]:
-        remote = find_remote(one["Info"])
-        if remote is not None and host == (remote[1] or remote[0]):
-            attributes = one["Attrs"] or {}
-            overlay = str(attributes["name"]) if "name" in attributes else None
-            return Link(state=one["State"], overlay=overlay, reason=": ".join(find_detour(attributes) or ()))
+    """Return our direct connection to the host with this nickname or name, if any."""
+    for connection in report["Router"]["Connections"]:
+        peer = find_peer(connection)
+        if peer is not None and host == (peer["NickName"] or peer["Name"]):
+            attributes, fallback = connection["Attrs"] or {}, find_fallback(connection)
+            return Link(
+                state=connection["State"],
+                overlay=str(attributes["name"]) if "name" in attributes else None,
+                reason=f"{fallback['Overlay']}: {fallback['Reason']}" if fallback else "",
+                fallback_code=FallbackCode(fallback["Code"]) if fallback else None,
+            )
     return None

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.cli.doctor.test_checks import around, complaints
+from tests.unit.cli.doctor.checks.support import list_problems, make_context
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.peers import check_clocks, check_names
 from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
@@ -27,12 +27,12 @@ def peer(skew_s: float | None, nickname: str = "host2") -> PeerFacts:
     ],
 )
 def test_clocks(skew_s: float | None, expected: list[str]) -> None:
-    assert complaints(check_clocks([peer(skew_s)])) == expected
+    assert list_problems(check_clocks([peer(skew_s)])) == expected
 
 
 def test_duplicate_nicknames() -> None:
-    assert complaints(check_names(around(peers=[peer(0.0)]))) == []
-    assert complaints(check_names(around(peers=[peer(0.0, "host1")]))) == ["names.nickname warning"]
+    assert list_problems(check_names(make_context(peers=[peer(0.0)]))) == []
+    assert list_problems(check_names(make_context(peers=[peer(0.0, "host1")]))) == ["names.nickname warning"]
 
 
 def test_invalid_facts_of_peers_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -43,16 +43,20 @@ def test_invalid_facts_of_peers_are_ignored(monkeypatch: pytest.MonkeyPatch) -> 
         {"route": 7, "device": "eth1"},
         "nonsense",
     ]
-    answers = [
+    responses = [
         {"name": "a", "nickname": "one", "content": {"skewS": 2.5, "overlappingRoutes": routes}},
         {"name": "b", "nickname": "", "content": {"skewS": float("nan"), "overlappingRoutes": 7}},
         {"name": "c", "nickname": "go", "content": None},
     ]
-    monkeypatch.setattr(RouterClient, "inquire", lambda *_: answers)
+    monkeypatch.setattr(RouterClient, "inquire", lambda *_: responses)
     assert list(read_peers(read_settings({}))) == [
         PeerFacts(
-            name="a", nickname="one", skew_s=2.5, overlaps=((parse_cidr("10.40.0.0/16"), "eth1"),), tells=True
+            name="a",
+            nickname="one",
+            skew_s=2.5,
+            overlaps=((parse_cidr("10.40.0.0/16"), "eth1"),),
+            responds=True,
         ),
-        PeerFacts(name="b", nickname="b", skew_s=None, tells=True),
+        PeerFacts(name="b", nickname="b", skew_s=None, responds=True),
         PeerFacts(name="c", nickname="go", skew_s=None),
     ]

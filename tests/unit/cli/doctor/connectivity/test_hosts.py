@@ -13,7 +13,7 @@ _ONE, _TWO, _THREE = (f"7a:00:00:00:00:0{number}" for number in (1, 2, 3))
 
 
 def _report() -> Any:
-    """Of host 1: connected to host 2, which leads to host 3; 10.0.0.4 does not answer."""
+    """Host 1 is connected to host 2, which leads to host 3; 10.0.0.4 refuses connections."""
     connection = {"Name": _TWO, "NickName": "host2", "Address": "10.0.0.2:6783"}
     return {
         "Router": {
@@ -34,7 +34,7 @@ def _report() -> Any:
 
 
 @pytest.mark.parametrize(
-    ("wanted", "names", "down"),
+    ("requested", "names", "down"),
     [
         ("", {_TWO, _THREE}, {"10.0.0.4:6783"}),
         ("host2", {_TWO}, set()),
@@ -47,16 +47,16 @@ def _report() -> Any:
         ("10.0.0.1", set(), set()),
     ],
 )
-def test_hosts_are_named_by_nickname_name_or_address(wanted: str, names: set[str], down: set[str]) -> None:
-    chosen = choose_hosts(_report(), wanted.split())
+def test_hosts_are_named_by_nickname_name_or_address(requested: str, names: set[str], down: set[str]) -> None:
+    chosen = choose_hosts(_report(), requested.split())
     assert (set(chosen.names), set(chosen.down)) == (names, down)
 
 
-def test_whoever_is_not_there_is_named_with_those_who_are() -> None:
-    with pytest.raises(UsageError) as refused:
+def test_error_for_unknown_hosts_lists_the_known_ones() -> None:
+    with pytest.raises(UsageError) as caught:
         choose_hosts(_report(), ["host2", "host7", "10.0.0.9"])
-    assert refused.value.message == "the mesh has no host host7, 10.0.0.9"
-    assert refused.value.hint == "It has: host2, host3, 10.0.0.4:6783."
+    assert caught.value.message == "unknown host: host7, 10.0.0.9"
+    assert caught.value.hint == "Hosts in the mesh: host2, host3, 10.0.0.4:6783."
 
 
 @pytest.mark.parametrize(
@@ -72,6 +72,6 @@ def test_whoever_is_not_there_is_named_with_those_who_are() -> None:
         ("--hosts=test test", ("test",)),
     ],
 )
-def test_option_stands_alone_or_before_names(typed: str, hosts: tuple[str, ...] | None) -> None:
+def test_hosts_option_has_an_optional_value(typed: str, hosts: tuple[str, ...] | None) -> None:
     context: click.Context = connectivity.make_context("connectivity", typed.split(), obj=None)
     assert context.params["hosts"] == hosts

@@ -5,7 +5,7 @@ from typing import get_args
 
 import pytest
 
-from weave_cli.cli.doctor.connectivity.command import lay_out
+from weave_cli.cli.doctor.connectivity.command import format_results
 from weave_cli.cli.doctor.connectivity.results import (
     Evidence,
     Link,
@@ -16,13 +16,14 @@ from weave_cli.cli.doctor.connectivity.results import (
     diagnose,
     find_notice,
 )
+from weave_cli.router_api.report.reports import FallbackCode
 
 _UP = Link(state="established", overlay="vxlan")
-_FINE = Evidence(arp=True, local_passed=True, link=_UP, seen={"arp": 1, "icmp": 3, "udp": 3, "tcp": 3})
+_FINE = Evidence(arp=True, local_passed=True, link=_UP, received={"arp": 1, "icmp": 3, "udp": 3, "tcp": 3})
 
 
 def probes(*failed: str) -> tuple[ProbeResult, ...]:
-    return tuple(ProbeResult(probe=one, passed=one not in failed, detail="x") for one in get_args(Probe))
+    return tuple(ProbeResult(probe=name, passed=name not in failed, detail="x") for name in get_args(Probe))
 
 
 def leg(host: str, failed: str, evidence: Evidence) -> str | None:
@@ -56,11 +57,11 @@ def test_leg_between_containers_of_this_host(failed: str, evidence: Evidence, ex
         (_ALL, replace(_FINE, local_passed=False), "container-bridge"),
         (_ALL, replace(_FINE, link=Link(state="failed", overlay=None)), "router-router"),
         (_ALL, replace(_FINE, link=Link(state="established", overlay=None)), "router-router"),
-        (_ALL, replace(_FINE, seen=None), "peer-router"),
-        (_ALL, replace(_FINE, arp=False, seen={}), "router-router"),
-        (_ALL, replace(_FINE, link=None, arp=False, seen={}), "router-router"),
-        (_ALL, replace(_FINE, arp=False, seen={"arp": 3}), "router-router"),
-        (_ALL, replace(_FINE, seen={"arp": 1}), "peer-bridge"),
+        (_ALL, replace(_FINE, received=None), "peer-router"),
+        (_ALL, replace(_FINE, arp=False, received={}), "router-router"),
+        (_ALL, replace(_FINE, link=None, arp=False, received={}), "router-router"),
+        (_ALL, replace(_FINE, arp=False, received={"arp": 3}), "router-router"),
+        (_ALL, replace(_FINE, received={"arp": 1}), "peer-bridge"),
         ("tcp", _FINE, "peer-bridge"),
         ("mtu", _FINE, "router-router"),
         ("multicast", _FINE, "router-router"),
@@ -70,7 +71,7 @@ def test_leg_to_another_host(failed: str, evidence: Evidence, expected: str | No
     assert leg("host2", failed, evidence) == expected
 
 
-def test_reason_names_the_host_and_why_vxlan_does_not_carry() -> None:
+def test_reason_names_the_host_and_why_vxlan_is_not_used() -> None:
     link = Link(state="established", overlay="sleeve", reason="no heartbeats through UDP port 6784")
     loss = diagnose("host2", probes("multicast"), replace(_FINE, link=link))
     assert loss is not None
@@ -78,32 +79,35 @@ def test_reason_names_the_host_and_why_vxlan_does_not_carry() -> None:
 
 
 @pytest.mark.parametrize(
-    ("link", "is_told"),
+    ("link", "has_notice"),
     [
         (None, False),
         (_UP, False),
         (Link(state="established", overlay="sleeve", reason="no heartbeats"), True),
-        (Link(state="established", overlay="sleeve", reason="the peer does not offer it"), False),
+        (
+            Link(state="established", overlay="sleeve", reason="x", fallback_code=FallbackCode.NOT_OFFERED),
+            False,
+        ),
     ],
 )
-def test_slow_way_is_told_unless_there_is_no_other(link: Link | None, is_told: bool) -> None:
-    assert bool(find_notice(link)) == is_told
+def test_slow_path_is_reported_unless_it_is_the_only_one(link: Link | None, has_notice: bool) -> None:
+    assert bool(find_notice(link)) == has_notice
 
 
-def test_results_are_words() -> None:
+def test_results_are_formatted() -> None:
     fine = TargetResult(host="", address="10.32.0.2", probes=probes()[:1])
     broken = TargetResult(
         host="host2",
         address="10.40.0.0",
         probes=probes("udp")[1:2],
-        loss=Loss(leg="peer-bridge", reason="dropped", mend="weave doctor"),
+        loss=Loss(leg="peer-bridge", reason="dropped", fix="weave doctor"),
     )
-    assert list(lay_out([fine, broken])) == [
+    assert list(format_results([fine, broken])) == [
         "this host at 10.32.0.2",
         "  ok     address   x",
         "host2 at 10.40.0.0",
         "  FAILED udp       x",
-        "  lost on the leg peer-bridge: dropped",
-        "  look: weave doctor",
+        "  lost at peer-bridge: dropped",
+        "  check: weave doctor",
         "1 of 2 FAILED",
     ]

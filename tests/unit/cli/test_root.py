@@ -14,14 +14,14 @@ from weave_cli.base.settings import read_settings, wants_ascii
 from weave_cli.cli import root
 from weave_cli.cli.registry import ALIASES, COMMANDS, suggest_command
 from weave_cli.deploy import status
-from weave_cli.engine import fast_lookup
+from weave_cli.engine import lookup
 from weave_cli.net.addresses import parse_cidr
 
 Output = pytest.CaptureFixture[str]
 
 
 @pytest.mark.parametrize(
-    ("typed", "meant"),
+    ("typed", "expected"),
     [
         ("stauts", "weave status"),
         ("staus", "weave status"),
@@ -38,18 +38,18 @@ Output = pytest.CaptureFixture[str]
         ("frobnicate", None),
     ],
 )
-def test_typos_and_foreign_commands_get_a_suggestion(typed: str, meant: str | None) -> None:
-    assert suggest_command(typed) == meant
+def test_typos_and_foreign_commands_get_a_suggestion(typed: str, expected: str | None) -> None:
+    assert suggest_command(typed) == expected
 
 
 @pytest.mark.parametrize(
-    "words", ["STATUS", "Status PEERS", "NETWORK LS", "-o JSON Prime", "completion BASH", "PS -h", "STOP-DNS"]
+    "line", ["STATUS", "Status PEERS", "NETWORK LS", "-o JSON Prime", "completion BASH", "PS -h", "STOP-DNS"]
 )
-def test_letter_case_of_commands_does_not_matter(api: FakeRouterApi, words: str, capsys: Output) -> None:
+def test_letter_case_of_commands_does_not_matter(api: FakeRouterApi, line: str, capsys: Output) -> None:
     api.answers |= {f"GET /{path}": (200, "[]") for path in ("status", "status/peers", "network", "ring")}
-    assert root.run(words.lower().split()) == 0
+    assert root.run(line.lower().split()) == 0
     clean = capsys.readouterr()
-    assert (root.run(words.split()), capsys.readouterr()) == (0, clean)
+    assert (root.run(line.split()), capsys.readouterr()) == (0, clean)
 
 
 def test_suggested_commands_exist() -> None:
@@ -57,9 +57,9 @@ def test_suggested_commands_exist() -> None:
     assert not ALIASES.keys() & COMMANDS.keys()
 
 
-@pytest.mark.parametrize("words", [["-h"], ["attach", "-h"], ["help", "-h"], ["launch-proxy", "-h"]])
-def test_short_h_shows_help(words: list[str], capsys: Output) -> None:
-    assert root.run(words) == 0
+@pytest.mark.parametrize("arguments", [["-h"], ["attach", "-h"], ["help", "-h"], ["launch-proxy", "-h"]])
+def test_short_h_shows_help(arguments: list[str], capsys: Output) -> None:
+    assert root.run(arguments) == 0
     shown = capsys.readouterr().out
     assert shown.startswith("Usage: weave") and "  -h, --help " in shown
 
@@ -85,7 +85,7 @@ def test_version_option_works_without_docker(
     assert root.run(["version"]) == 1
 
 
-def test_commands_without_effect_say_so(api: FakeRouterApi, capsys: Output) -> None:
+def test_commands_without_effect_print_a_notice(api: FakeRouterApi, capsys: Output) -> None:
     api.answers |= {
         "POST /forget": (200, ""),
         "GET /report": (200, '{"Router": {"Port": 6783, "Targets": ["host2"]}}'),
@@ -98,16 +98,18 @@ def test_commands_without_effect_say_so(api: FakeRouterApi, capsys: Output) -> N
     assert ("POST /forget", "peer=host2&peer=host9") in api.asked
 
     assert root.run(["dns-add", "10.2.1.1", "-h", "box.example.com"]) == 0
-    told = "box.example.com is not in the domain weave.local, so it was not added.\nUse -h box.weave.local.\n"
-    assert capsys.readouterr() == ("", told)
+    notice = (
+        "box.example.com is not in the domain weave.local, so it was not added.\nUse -h box.weave.local.\n"
+    )
+    assert capsys.readouterr() == ("", notice)
     assert root.run(["dns-add", "10.2.1.1", "-h", "Box.WEAVE.local"]) == 0
     assert capsys.readouterr() == ("", "")
     assert root.run(["dns-add", "10.2.1.1", "-h", "drücker.weave.local"]) == 0
-    told = "WARNING: most programs cannot look up drücker.weave.local: it has letters beyond ASCII.\n"
-    assert capsys.readouterr() == ("", told)
+    notice = "WARNING: most programs cannot look up drücker.weave.local: it contains non-ASCII characters.\n"
+    assert capsys.readouterr() == ("", notice)
 
 
-def test_expose_tells_of_a_name_that_gets_lost(
+def test_expose_warns_of_a_name_outside_the_domain(
     api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setattr("weave_cli.deploy.preflight.check_machine", lambda _: None)
@@ -116,16 +118,14 @@ def test_expose_tells_of_a_name_that_gets_lost(
     )
     api.answers["GET /domain"] = (200, "weave.local.")
     assert root.run(["expose", "10.2.1.1/24", "-h", "gate"]) == 0
-    told = "gate is not in the domain weave.local., so weaveDNS ignores it.\n"
-    assert capsys.readouterr() == ("10.2.1.1\n", told)
+    notice = "gate is not in the domain weave.local., so weaveDNS ignores it.\n"
+    assert capsys.readouterr() == ("10.2.1.1\n", notice)
     assert root.run(["expose", "10.2.1.1/24", "-h", "gate.weave.local"]) == 0
     assert capsys.readouterr() == ("10.2.1.1\n", "")
 
 
 def test_empty_name_matches_no_container() -> None:
-    assert fast_lookup.find_running(read_settings({}), "") is None, (
-        "and Docker, which would list all, is not asked"
-    )
+    assert lookup.find_running(read_settings({}), "") is None, "Docker would list all containers"
 
 
 def test_invalid_utf8_is_refused(capsys: Output) -> None:
@@ -133,22 +133,22 @@ def test_invalid_utf8_is_refused(capsys: Output) -> None:
     assert capsys.readouterr().err == "argument is not valid UTF-8: '\\udcff'\n"
 
 
-@pytest.mark.parametrize("words", ["version >&-", "version 2>&-", "-o json status >&- 2>&-", "help 2>&-"])
-def test_closed_stdout_and_stderr_are_ignored(words: str) -> None:
-    done = subprocess.run(
-        ["sh", "-c", f"{sys.executable} -m weave_cli {words}"], capture_output=True, text=True, check=False
+@pytest.mark.parametrize("line", ["version >&-", "version 2>&-", "-o json status >&- 2>&-", "help 2>&-"])
+def test_closed_stdout_and_stderr_are_ignored(line: str) -> None:
+    process = subprocess.run(
+        ["sh", "-c", f"{sys.executable} -m weave_cli {line}"], capture_output=True, text=True, check=False
     )
-    assert done.returncode in (0, 1) and "Traceback" not in done.stderr, done.stderr
+    assert process.returncode in (0, 1) and "Traceback" not in process.stderr, process.stderr
 
 
 def test_full_disk_is_reported() -> None:
-    done = subprocess.run(
+    process = subprocess.run(
         ["sh", "-c", f"{sys.executable} -m weave_cli -o json help >/dev/full"],
         capture_output=True,
         text=True,
         check=False,
     )
-    assert (done.returncode, done.stderr) == (1, "cannot write output: No space left on device\n")
+    assert (process.returncode, process.stderr) == (1, "cannot write output: No space left on device\n")
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_ascii_depends_on_the_locale(
 
 @pytest.mark.parametrize("is_terminal", [False, True])
 @pytest.mark.parametrize(
-    ("words", "says"),
+    ("line", "message"),
     [
         ("rmpeer nosuch", "no other host named nosuch owns addresses"),
         ("ps nosuch", "nosuch is not a running container"),
@@ -187,8 +187,8 @@ def test_no_effect_fails_on_a_terminal_and_warns_scripts(
     api: FakeRouterApi,
     monkeypatch: pytest.MonkeyPatch,
     capsys: Output,
-    words: str,
-    says: str,
+    line: str,
+    message: str,
     is_terminal: bool,
 ) -> None:
     api.answers |= {
@@ -196,9 +196,9 @@ def test_no_effect_fails_on_a_terminal_and_warns_scripts(
         "DELETE /peer/nosuch": (200, "0 IPs taken over from nosuch\n"),
         "PUT /name/weave:extern/1.2.3.4": (400, "refused"),
     }
-    monkeypatch.setattr(fast_lookup, "find_running", lambda *_: None)
+    monkeypatch.setattr(lookup, "find_running", lambda *_: None)
     db = SimpleNamespace(id="1", fqdn=None, is_on_host=True)
-    monkeypatch.setattr(fast_lookup, "get_running", lambda *_: db)
+    monkeypatch.setattr(lookup, "get_running", lambda *_: db)
     monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
-    assert root.run(words.split()) == (1 if is_terminal else 0)
-    assert says in capsys.readouterr().err
+    assert root.run(line.split()) == (1 if is_terminal else 0)
+    assert message in capsys.readouterr().err

@@ -15,8 +15,8 @@ _PEERS = """\
 _SHARES = "7a:00:00:00:00:02(host2)               524288 IPs (50.0% of total) - unreachable!\n"
 
 
-def _marked(text: str, meaning: str) -> str:
-    return f"[{meaning} {text}]"
+def _marked(text: str, style: str) -> str:
+    return f"[{style} {text}]"
 
 
 def test_only_states_are_painted() -> None:
@@ -25,7 +25,7 @@ def test_only_states_are_painted() -> None:
 
 
 @pytest.mark.parametrize("page", [_PEERS, _SHARES, "host2\n", ""])
-def test_page_without_paint_is_as_it_was(page: str) -> None:
+def test_page_without_color_is_unchanged(page: str) -> None:
     assert color_states(page, plain) == page
 
 
@@ -39,7 +39,7 @@ def api(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> FakeRouterApi:
 
 @pytest.mark.usefixtures("api")
 @pytest.mark.parametrize(
-    ("is_terminal", "variables", "is_coloured"),
+    ("is_terminal", "variables", "is_colored"),
     [
         (True, {}, True),
         (False, {}, False),
@@ -47,17 +47,17 @@ def api(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> FakeRouterApi:
         (True, {"TERM": "dumb"}, False),
     ],
 )
-def test_colour_is_for_terminals_that_want_it(
+def test_color_is_used_only_on_terminals_that_allow_it(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     is_terminal: bool,
     variables: dict[str, str],
-    is_coloured: bool,
+    is_colored: bool,
 ) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
     assert root.run(["status", "peers"]) == 0
     output = capsys.readouterr()
-    assert ("\x1b[32mestablished\x1b[0m" in output.out) == is_coloured
-    assert is_coloured or output.out == _PEERS
+    assert ("\x1b[32mestablished\x1b[0m" in output.out) == is_colored
+    assert is_colored or output.out == _PEERS

@@ -16,7 +16,7 @@ import pytest
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import FakeRouterApi
 from weave_cli.cli import root
-from weave_cli.cli.doctor import firewall_warnings
+from weave_cli.cli.doctor import firewall_facts
 from weave_cli.cli.doctor.findings import warning
 
 Output = pytest.CaptureFixture[str]
@@ -37,7 +37,7 @@ def test_topology_is_drawn(api: FakeRouterApi, capsys: Output, monkeypatch: pyte
     assert root.run(["status", "topology"]) == 0
     output = capsys.readouterr()
     assert output.err == ""
-    assert output.out.startswith("3 hosts as host1 sees them: 3 of 3 links are there.\n\nhost1 (")
+    assert output.out.startswith("3 hosts as seen from host1: 3 of 3 links established.\n\nhost1 (")
     assert "host3  sleeve   0.30 ms  10.0.0.3:6783" in output.out
     assert "\x1b" not in output.out
 
@@ -48,25 +48,25 @@ def test_topology_as_json(api: FakeRouterApi, capsys: Output) -> None:
     assert (document["kind"], len(document["data"]["links"])) == ("Topology", 3)
 
 
-@pytest.mark.parametrize(("dead_targets", "told"), [(["10.0.0.9:6783"], True), ([], False)])
-def test_connections_name_the_firewall_that_is_in_the_way(
+@pytest.mark.parametrize(("dead_targets", "is_warned"), [(["10.0.0.9:6783"], True), ([], False)])
+def test_connections_warn_about_a_blocking_firewall(
     api: FakeRouterApi,
     capsys: Output,
     monkeypatch: pytest.MonkeyPatch,
     dead_targets: list[str],
-    told: bool,
+    is_warned: bool,
 ) -> None:
-    found = warning(
-        "firewall.policy", "ufw keeps other hosts from 6784/udp", why="-", mend="ufw allow 6784/udp"
+    finding = warning(
+        "firewall.policy", "ufw blocks 6784/udp from other hosts", why="-", fix="ufw allow 6784/udp"
     )
-    monkeypatch.setattr(firewall_warnings, "examine_firewall", lambda *_: (found,))
+    monkeypatch.setattr(firewall_facts, "find_firewall_problems", lambda *_: (finding,))
     api.answers["GET /report"] = (200, json.dumps(mesh_report(3, dead_targets=dead_targets)))
     assert root.run(["status", "connections"]) == 0
     output = capsys.readouterr()
     assert output.out == "-> 10.0.0.2:6783 established\n"
-    assert ("ufw allow 6784/udp" in output.err) == told
+    assert ("ufw allow 6784/udp" in output.err) == is_warned
     assert root.run(["status", "connections", "-o", "json"]) == 0
-    assert json.loads(capsys.readouterr().out)["noticeCodes"] == ["firewall"] * told
+    assert json.loads(capsys.readouterr().out)["noticeCodes"] == ["firewall"] * is_warned
 
 
 def test_svg_and_dot_are_written_to_file_or_stdout(
@@ -128,29 +128,29 @@ def test_watch_on_a_terminal_keeps_the_last_page(api: FakeRouterApi) -> None:
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.default_int_handler),
     ) as process:
         os.close(theirs)
-        seen = _read_until(ours, r"Ctrl-C ends(.|\n)*Ctrl-C ends")
+        output = _read_until(ours, r"Ctrl-C quits(.|\n)*Ctrl-C quits")
         process.send_signal(signal.SIGINT)
-        seen += _read_until(ours, None)
+        output += _read_until(ours, None)
         assert process.wait(timeout=20) == 0
     os.close(ours)
-    alternate, _, last = seen.partition("\x1b[?1049l")
+    alternate, _, last = output.partition("\x1b[?1049l")
     assert alternate.startswith("\x1b[?1049h")
     assert "weave status topology, every 0.1s" in alternate
-    assert "3 of 3 links are there" in last
+    assert "3 of 3 links established" in last
     assert "interrupted" not in last and "Traceback" not in last
 
 
 def _read_until(terminal: int, pattern: str | None) -> str:
-    """What is written until the pattern is seen; None: until nobody has the terminal open any more."""
-    seen = ""
+    """Read until the pattern appears or, without a pattern, until the other end is closed."""
+    output = ""
     deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
-        if pattern is not None and re.search(pattern, seen):
-            return seen
+        if pattern is not None and re.search(pattern, output):
+            return output
         if select.select([terminal], [], [], 0.5)[0]:
             try:
                 data = os.read(terminal, 65536)
-            except OSError:  # how Linux says that the other end is closed
-                return seen
-            seen += data.decode()
-    raise AssertionError(f"{pattern!r} was not seen in {seen!r}")
+            except OSError:  # Linux reports a closed other end as an error
+                return output
+            output += data.decode()
+    raise AssertionError(f"{pattern!r} was not seen in {output!r}")

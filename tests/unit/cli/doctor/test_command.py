@@ -6,16 +6,16 @@ import subprocess
 import click
 import pytest
 
-from weave_cli.cli.doctor.command import doctor, lay_out
+from weave_cli.cli.doctor.command import doctor, format_findings
 from weave_cli.cli.doctor.findings import failure, note, ok
 
 
 def test_findings_show_verdict_and_fix() -> None:
-    seen = {
-        "ports": [ok("a", "free"), failure("b", "taken", why="needed", mend="kill 7")],
+    findings = {
+        "ports": [ok("a", "free"), failure("b", "taken", why="needed", fix="kill 7")],
         "image": [note("c", "none"), note("d", "none")],
     }
-    assert list(lay_out(seen)) == [
+    assert list(format_findings(findings)) == [
         "ports",
         "  ok      free",
         "  FAILURE taken",
@@ -31,7 +31,7 @@ def test_findings_show_verdict_and_fix() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "seconds"),
+    ("arguments", "seconds"),
     [
         ("", None),
         ("--wait", 60),
@@ -41,8 +41,8 @@ def test_findings_show_verdict_and_fix() -> None:
         ("--wait 2h", 7200),
     ],
 )
-def test_wait_accepts_durations(words: str, seconds: float | None) -> None:
-    assert doctor.make_context("doctor", words.split()).params["wait"] == seconds
+def test_wait_accepts_durations(arguments: str, seconds: float | None) -> None:
+    assert doctor.make_context("doctor", arguments.split()).params["wait"] == seconds
 
 
 def test_lines_break_at_words_and_commands_can_be_pasted(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -50,10 +50,10 @@ def test_lines_break_at_words_and_commands_can_be_pasted(monkeypatch: pytest.Mon
     command = "nft insert rule inet filter input udp dport '{ 6783, 6784, 6785 }' counter accept"
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     monkeypatch.setenv("COLUMNS", "80")
-    shown = "\n".join(lay_out({"ports": [failure("a", text, why=text, mend=command)]}))
+    shown = "\n".join(format_findings({"ports": [failure("a", text, why=text, fix=command)]}))
     lines = click.unstyle(shown).splitlines()
     assert max(map(len, lines)) <= 80
-    told, _, pasted = "\n".join(lines[:-2]).partition("fix: ")
-    assert told.count("host-with-a-long-name") == 18
-    words = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {pasted}"], text=True)
-    assert words.splitlines() == shlex.split(command)
+    text_part, _, pasted = "\n".join(lines[:-2]).partition("fix: ")
+    assert text_part.count("host-with-a-long-name") == 18
+    arguments = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {pasted}"], text=True)
+    assert arguments.splitlines() == shlex.split(command)

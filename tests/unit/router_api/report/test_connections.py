@@ -3,7 +3,8 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
-from weave_cli.router_api.report.report_states import find_remote, may_be_blocked
+from weave_cli.router_api.report.connections import may_be_blocked
+from weave_cli.router_api.report.legacy_texts import parse_peer
 from weave_cli.router_api.report.reports import Report
 
 _NAME = "7a:00:00:00:00:01"
@@ -21,8 +22,8 @@ _NAME = "7a:00:00:00:00:01"
         ("", None),
     ],
 )
-def test_who_is_at_the_other_end(info: str, remote: tuple[str, str] | None) -> None:
-    assert find_remote(info) == remote
+def test_peer_is_parsed_from_a_legacy_info(info: str, remote: tuple[str, str] | None) -> None:
+    assert parse_peer(info) == (remote and {"Name": remote[0], "NickName": remote[1]})
 
 
 def _without_vxlan(reason: str) -> Report:
@@ -35,7 +36,7 @@ def _without_vxlan(reason: str) -> Report:
     ("report", "expected"),
     [
         (mesh_report(3), False),
-        (mesh_report(1), True),  # nobody has come in
+        (mesh_report(1), True),  # no inbound connections
         (mesh_report(3, pending={(1, 2)}), True),
         (mesh_report(3, dead_targets=["10.0.0.9:6783"]), True),
         (_without_vxlan("no heartbeats through UDP port 6784"), True),

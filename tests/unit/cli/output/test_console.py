@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.cli.output import result as answer
+from weave_cli.cli.output import result
 from weave_cli.cli.output.progress import Progress
 
 Output = pytest.CaptureFixture[str]
@@ -52,7 +52,7 @@ def test_messages_break_at_words_on_a_terminal_only(
     text = f"{start} {end}"
     monkeypatch.setenv("COLUMNS", "200")
     for expected in (text, f"{start}\n{end}"):
-        answer.Output().fail(WeaveError(text, hint=text))
-        answer.Output().tell(text)
+        result.Output().fail(WeaveError(text, hint=text))
+        result.Output().notice(text)
         assert capsys.readouterr().err == f"{expected}\n" * 3
         monkeypatch.setattr(sys.stderr, "isatty", lambda: True)

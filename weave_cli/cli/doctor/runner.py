@@ -1,4 +1,4 @@
-"""Runs all checks by category. A check that cannot run is a finding too. Changes nothing."""
+"""Runs all checks by category. A check that cannot run also yields a finding. Changes nothing."""
 
 from __future__ import annotations
 
@@ -19,9 +19,8 @@ from weave_cli.cli.doctor.checks import (
     peers,
 )
 from weave_cli.cli.doctor.checks.firewall import check_firewall
-from weave_cli.cli.doctor.checks.gateway import check_gateway
 from weave_cli.cli.doctor.checks.plugin import check_plugin
-from weave_cli.cli.doctor.context import Circumstances, NeedsDocker, read_circumstances
+from weave_cli.cli.doctor.context import Circumstances, NeedsDocker, read_context
 from weave_cli.cli.doctor.findings import Finding, Findings, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.host.bridge_probe import try_kernel
@@ -33,34 +32,34 @@ CATEGORIES: Final[Mapping[str, Callable[[Circumstances], Iterable[Finding]]]] = 
     "image": docker.check_image,
     "daemons": daemons.check_daemons,
     "ports": host.check_ports,
-    "firewall": lambda around: check_firewall(read_firewall(around)),
+    "firewall": lambda context: check_firewall(read_firewall(context)),
     "access": access.check_access,
     "ranges": host.check_ranges,
     "connections": connections.check_mesh,
-    "clocks": lambda around: peers.check_clocks(around.peers, around.report),
+    "clocks": lambda context: peers.check_clocks(context.peers, context.report),
     "names": peers.check_names,
     "plugin": check_plugin,
-    "gateway": check_gateway,
+    "gateway": docker.check_gateway,
     "containers": containers.check_containers,
     "leftovers": leftovers.check_leftovers,
 }
 
 
-def examine(settings: Settings) -> Findings:
-    """All categories that have findings."""
-    around = read_circumstances(settings)
-    return {name: found for name in CATEGORIES if (found := list(run_check(name, around)))}
+def run_checks(settings: Settings) -> Findings:
+    """Return the findings of all categories that have any."""
+    context = read_context(settings)
+    return {name: findings for name in CATEGORIES if (findings := list(run_check(name, context)))}
 
 
-def run_check(name: str, around: Circumstances) -> Iterator[Finding]:
+def run_check(name: str, context: Circumstances) -> Iterator[Finding]:
     try:
-        yield from CATEGORIES[name](around)
+        yield from CATEGORIES[name](context)
     except NeedsDocker:
         yield note(f"{name}.unchecked", "not checked: needs Docker")
     except (WeaveError, OSError) as error:
         yield failure(
             f"{name}.seen",
             f"cannot check: {error}",
-            why="problems there would stay hidden",
-            mend=(error.hint if isinstance(error, WeaveError) else None) or "WEAVE_DEBUG=1 weave doctor",
+            why="problems in this category may go unnoticed",
+            fix=(error.hint if isinstance(error, WeaveError) else None) or "WEAVE_DEBUG=1 weave doctor",
         )

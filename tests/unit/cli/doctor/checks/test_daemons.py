@@ -1,0 +1,99 @@
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from pytest_mock import MockerFixture
+
+from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context
+from weave_cli.cli.doctor.checks import daemons
+from weave_cli.cli.doctor.checks.daemons import check_allocator, check_managed
+from weave_cli.engine.managed_spec import VERSION_VARIABLE, ManagedPlugin
+from weave_cli.router_api.report.reports import Paxos
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, []),
+        ({"report": None}, ["daemons.router failure"]),
+        ({"router": replace(CONTAINER, status="exited")}, ["daemons.router failure"]),
+        ({"router": replace(CONTAINER, version=None)}, ["daemons.router failure"]),
+        ({"router": None}, ["daemons.router note"]),
+        ({"router": replace(CONTAINER, restart_count=3)}, ["daemons.router-restarts warning"]),
+        ({"proxy": replace(CONTAINER, name="weaveproxy", status="exited")}, ["daemons.proxy failure"]),
+    ],
+)
+def test_daemons(mocker: MockerFixture, changes: dict[str, Any], expected: list[str]) -> None:
+    mocker.patch.multiple(daemons, is_plugin_listening=lambda: True, find_proxy=lambda: None)
+    findings = list(
+        daemons.check_daemons(replace(make_context(router=CONTAINER, plugin=CONTAINER), **changes))
+    )
+    assert list_problems(findings) == expected
+    assert "proxy" not in changes or findings[2].fix == "docker logs weaveproxy; weave launch-proxy"
+
+
+@pytest.mark.parametrize(
+    ("version", "is_enabled", "is_ready", "expected"),
+    [
+        ("1", True, True, []),
+        ("1", True, False, ["daemons.swarm-plugin failure"]),
+        ("1", False, False, ["daemons.swarm-plugin failure"]),
+        ("", True, True, ["daemons.swarm-plugin warning"]),
+    ],
+)
+def test_managed_plugin(version: str, is_enabled: bool, is_ready: bool, expected: list[str]) -> None:
+    environment = {VERSION_VARIABLE: version} if version else {}
+    managed = ManagedPlugin(
+        id="", name="weave:swarm", is_enabled=is_enabled, entrypoint=(), environment=environment, sources=()
+    )
+    assert list_problems(check_managed(managed, is_ready=is_ready)) == expected
+
+
+@pytest.mark.parametrize(
+    ("paxos", "owners", "pending", "state"),
+    [
+        (None, [], [], "not needed yet"),
+        ({"Elector": True, "KnownNodes": 1, "Quorum": 2}, [], [], "awaiting consensus (quorum 2, known 1)"),
+        ({"Elector": False, "KnownNodes": 0, "Quorum": 0}, [], [], "priming"),
+        (None, [("host1", True)], [], "ready"),
+        (None, [("host1", True), ("host2", False)], ["somebody"], "waiting for a free address"),
+        (None, [("host2", False)], [], None),
+    ],
+)
+def test_allocator(
+    paxos: Paxos | None, owners: list[tuple[str, bool]], pending: list[str], state: str | None
+) -> None:
+    findings = list(
+        check_allocator(
+            {
+                "Paxos": paxos,
+                "Range": "10.32.0.0/12",
+                "RangeNumIPs": 1 << 20,
+                "ActiveIPs": 0,
+                "DefaultSubnet": "10.32.0.0/12",
+                "Entries": [
+                    {
+                        "Token": "10.32.0.0",
+                        "Size": 1 << 20,
+                        "Peer": f"7a:00:00:00:00:0{index}",
+                        "Nickname": nickname,
+                        "IsKnownPeer": is_known,
+                        "Version": 1,
+                    }
+                    for index, (nickname, is_known) in enumerate(owners)
+                ],
+                "PendingClaims": None,
+                "PendingAllocates": pending,
+            }
+        )
+    )
+    states = [
+        finding.message.partition(": ")[2] for finding in findings if finding.code == "daemons.addresses"
+    ]
+    assert states == ([] if state is None else [state])
+    assert list_problems(findings) == [
+        *(["daemons.addresses warning"] if paxos else []),
+        *(["daemons.unreachable-owner warning"] if ("host2", False) in owners else []),
+    ]

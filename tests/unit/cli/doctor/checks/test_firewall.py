@@ -1,0 +1,137 @@
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.unit.cli.doctor.checks.support import list_problems
+from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
+from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.host.firewall.probe_results import BlockedPort, BridgeTrial, Dropper, PortTrial
+
+_FIREWALL = FirewallState(
+    backend="iptables-nft",
+    docker_backends=("iptables-nft",),
+    repairs=(),
+    listing=("-P INPUT ACCEPT", "-A FORWARD -j WEAVE-FORWARD", "-A INPUT -j WEAVE-INPUT"),
+    ports=(("tcp", 6783), ("udp", 6783), ("udp", 6784)),
+    router_runs=True,
+    has_bridge=True,
+    bridge_probe=BridgeTrial(passes=True),
+    port_probe=PortTrial("eth0", ()),
+)
+
+#: What Docker leaves in iptables when its firewall-backend is changed to nftables.
+_CHANGED_BACKEND = replace(
+    _FIREWALL,
+    docker_in_nftables=True,
+    listing=("-P INPUT ACCEPT", "-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER"),
+)
+
+_DISPLACED = ("*filter", "-D FORWARD -j WEAVE-FORWARD", "-I FORWARD 1 -j WEAVE-FORWARD", "COMMIT")
+
+
+def listing(*rules: str, policy: str = "ACCEPT") -> FirewallState:
+    return replace(_FIREWALL, listing=(f"-P INPUT {policy}", *rules))
+
+
+def blocking(port: int, *rules: str, policy: str = "ACCEPT", dropper: Dropper | None = None) -> FirewallState:
+    """A firewall that drops packets to this UDP port."""
+    probe = PortTrial("eth0", (BlockedPort(("udp", port), dropper),))
+    return replace(listing(*rules, policy=policy), port_probe=probe)
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        (_FIREWALL, []),
+        (
+            replace(_FIREWALL, docker_backends=("iptables-nft", "iptables-legacy")),
+            ["firewall.backend warning"],
+        ),
+        (_CHANGED_BACKEND, ["firewall.forward warning"]),
+        (replace(_CHANGED_BACKEND, docker_in_nftables=False), []),
+        (
+            replace(_CHANGED_BACKEND, listing=("-P FORWARD DROP", "-A FORWARD -j DOCKER-FORWARD")),
+            ["firewall.backend warning"],
+        ),
+        (replace(_CHANGED_BACKEND, listing=("-P FORWARD ACCEPT", "-N DOCKER-USER")), []),
+        (
+            replace(_CHANGED_BACKEND, listing=("-P FORWARD DROP", "-A FORWARD -o docker_gwbridge -j ACCEPT")),
+            [],
+        ),
+        (replace(_FIREWALL, repairs=("*filter", "-A WEAVE-FORWARD -j X")), ["firewall.rules failure"]),
+        (
+            replace(_FIREWALL, repairs=("*filter", "-I FORWARD 1 -j WEAVE-FORWARD", "COMMIT")),
+            ["firewall.rules failure"],
+        ),
+        (replace(_FIREWALL, repairs=_DISPLACED), ["firewall.rules note"]),
+        (replace(_FIREWALL, repairs=_DISPLACED, router_runs=False), ["firewall.rules warning"]),
+        (
+            replace(_FIREWALL, repairs=("-A WEAVE-FORWARD -j X",), router_runs=False, has_bridge=False),
+            [],
+        ),
+        (blocking(6784, "-A INPUT -p udp -m udp --dport 6784 -j DROP"), ["firewall.ports failure"]),
+        (listing("-A INPUT -s 10.9.9.9 -p udp -m udp --dport 6784 -j DROP"), []),  # packets get through
+        (listing("-A OUTPUT -p tcp -m tcp --dport 6000:7000 -j REJECT"), ["firewall.ports failure"]),
+        (
+            replace(listing("-A INPUT -p udp -m multiport --dports 53,6783,6784 -j DROP"), port_probe=None),
+            ["firewall.ports failure"] * 2,
+        ),
+        (listing("-A INPUT -p udp -m udp --dport 6784 -j ACCEPT"), []),
+        (listing("-A INPUT -p udp -m udp --dport 53 -j DROP"), []),
+        (listing("-A WEAVE-INPUT -i docker0 -p udp -m udp --dport 6784 -j DROP"), []),
+        (replace(_FIREWALL, bridge_probe=BridgeTrial(passes=False)), ["firewall.bridge failure"]),
+        (replace(_FIREWALL, bridge_probe=None), []),
+        (replace(_FIREWALL, dns_probe=PortTrial("docker_gwbridge", ())), []),
+        (
+            replace(_FIREWALL, dns_probe=PortTrial("docker_gwbridge", (BlockedPort(("udp", 53), None),))),
+            ["firewall.dns failure"],
+        ),
+        (blocking(6783, policy="DROP"), ["firewall.policy warning"]),
+        (listing(policy="DROP"), []),  # some rule lets them through
+        (replace(_FIREWALL, port_probe=None, probe_error="program nft not found"), ["firewall.ports note"]),
+    ],
+)
+def test_firewall(state: FirewallState, expected: list[str]) -> None:
+    assert list_problems(check_firewall(state)) == expected
+
+
+def test_blocking_rule_has_a_command_that_deletes_it() -> None:
+    state = blocking(6784, "-A INPUT -p udp -m udp --dport 6784 -j DROP")
+    (finding,) = (entry for entry in check_firewall(state) if entry.verdict is Verdict.FAILURE)
+    assert finding.fix == "iptables-nft -D INPUT -p udp -m udp --dport 6784 -j DROP"
+
+
+def test_docker_may_have_no_iptables_rules() -> None:
+    """This is the case with firewall-backend=nftables."""
+    finding = next(iter(check_firewall(replace(_FIREWALL, backend="iptables", docker_backends=()))))
+    assert (finding.code, finding.message) == ("firewall.backend", "rules are created with iptables")
+
+
+_IPTABLES = Dropper("ip", "filter", "INPUT", "INPUT")
+
+_FIREWALLD = Dropper("inet", "firewalld", "filter_INPUT", "filter_INPUT")
+
+
+@pytest.mark.parametrize(
+    ("state", "command"),
+    [
+        (blocking(6784, dropper=_IPTABLES), "iptables-nft -t filter -I INPUT -p udp --dport 6784 -j ACCEPT"),
+        (blocking(6784), "iptables-legacy -I INPUT -p udp --dport 6784 -j ACCEPT"),
+        (blocking(6784, "-N ufw-user-input", dropper=_IPTABLES), "ufw allow 6784/udp"),
+        (
+            replace(blocking(6784, dropper=_FIREWALLD), zone="public"),
+            "firewall-cmd --permanent --zone=public --add-port=6784/udp;"
+            " firewall-cmd --zone=public --add-port=6784/udp",
+        ),
+        (
+            blocking(6784, "-N ufw-user-input", dropper=Dropper("inet", "mine", "input", "more")),
+            "nft insert rule inet mine input udp dport 6784 accept"
+            " (also add it to /etc/nftables.conf to make it permanent)",
+        ),
+    ],
+)
+def test_ports_are_opened_in_the_firewall_that_blocks_them(state: FirewallState, command: str) -> None:
+    (finding,) = (entry for entry in check_firewall(state) if entry.verdict is Verdict.WARNING)
+    assert finding.fix == command

@@ -1,0 +1,95 @@
+from __future__ import annotations
+
+import json
+
+import pytest
+from pytest_mock import MockerFixture
+
+from tests.fakes.mesh_reports import mesh_report
+from tests.fakes.router_http import FakeRouterApi
+from tests.unit.cli.doctor.checks.support import list_problems, make_context, stub
+from weave_cli.cli.doctor.checks import host
+from weave_cli.cli.doctor.checks.host import check_kernel, check_ports, check_ranges
+from weave_cli.cli.doctor.peer_facts import PeerFacts
+from weave_cli.net.addresses import parse_cidr
+
+_KERNEL = dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
+
+
+@pytest.mark.parametrize(
+    ("release", "errors", "expected"),
+    [
+        ("6.1.0", _KERNEL, []),
+        ("4.2.8-generic", _KERNEL, ["kernel.version warning"]),
+        ("unheard-of", _KERNEL, []),
+        ("6.1.0", {"bridge": None, "vxlan": "Operation not supported"}, ["kernel.vxlan failure"]),
+    ],
+)
+def test_kernel(release: str, errors: dict[str, str | None], expected: list[str]) -> None:
+    assert list_problems(check_kernel(release, errors)) == expected
+
+
+@pytest.mark.parametrize(
+    ("owner", "router_runs", "is_optional", "expected"),
+    [
+        (None, False, False, []),
+        (None, True, False, ["ports.udp-sleeve failure"]),
+        (None, True, True, ["ports.udp-sleeve note"]),
+        ("router", True, False, []),
+        ("kernel", True, False, []),
+        ("kernel", False, False, []),
+        ("nc", True, False, ["ports.udp-sleeve failure"]),
+        ("nc", False, False, ["ports.udp-sleeve failure"]),
+    ],
+)
+def test_ports(
+    mocker: MockerFixture, owner: str | None, router_runs: bool, is_optional: bool, expected: list[str]
+) -> None:
+    port = stub(
+        protocol="udp", port=6783, address=None, purpose="sleeve", instead="", is_optional=is_optional
+    )
+    mocker.patch.multiple(
+        host,
+        list_needed_ports=lambda *_: [port],
+        find_listener=lambda *_: owner,
+        find_owner=lambda *_: stub(pid=7) if owner in ("router", "nc") else None,
+        _is_router_process=lambda *_: owner == "router",
+    )
+    assert (
+        list_problems(check_ports(make_context() if router_runs else make_context(report=None))) == expected
+    )
+
+
+@pytest.mark.parametrize(
+    ("route", "report", "expected"),
+    [
+        ("172.17.0.0/16", mesh_report(2), []),
+        ("10.40.0.0/16", {"Router": {}}, ["ranges.routes note"]),
+        ("10.40.0.0/16", mesh_report(2), ["ranges.routes warning"]),
+        ("10.40.0.0/16", None, ["ranges.routes failure"]),
+        ("172.17.0.0/16", mesh_report(1, dead_targets=["10.40.0.9:6783"]), ["ranges.underlay failure"]),
+    ],
+)
+def test_ranges(
+    api: FakeRouterApi, mocker: MockerFixture, route: str, report: object, expected: list[str]
+) -> None:
+    api.answers["GET /network"] = (200, "[]")
+    mocker.patch.object(host, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
+    (finding,) = check_ranges(make_context(report=report))
+    assert list_problems([finding]) == expected
+    assert finding.fix.startswith("docker network rm 0123456789ab") == (
+        f"the route {route}" in finding.message
+    )
+
+
+def test_route_that_overlaps_with_a_shared_network_is_found(
+    api: FakeRouterApi, mocker: MockerFixture
+) -> None:
+    row = {"options": {}, "internal": False, "hosts": [], "removed": False}
+    rows = [{**row, "name": "a", "subnet": "10.33.1.0/24"}, {**row, "name": "b", "subnet": "10.49.1.0/24"}]
+    api.answers["GET /network"] = (200, json.dumps(rows))
+    mocker.patch.object(host, "list_routes", return_value=[])
+    assert list_problems(check_ranges(make_context())) == []
+    peer = PeerFacts(name="", nickname="host2", skew_s=0, overlaps=((parse_cidr("10.49.0.0/16"), "tun0"),))
+    (finding,) = check_ranges(make_context(peers=[peer]))
+    assert finding.message == "network b (10.49.1.0/24) overlaps with the route 10.49.0.0/16 of host2 (tun0)"

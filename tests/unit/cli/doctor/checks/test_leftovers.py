@@ -1,0 +1,22 @@
+from __future__ import annotations
+
+import pytest
+
+from tests.unit.cli.doctor.checks.support import list_problems, stub
+from weave_cli.cli.doctor.checks.leftovers import find_leftovers
+
+
+@pytest.mark.parametrize(
+    ("port", "tests", "is_launched", "expected"),
+    [
+        ("weave-tap", [], True, []),
+        ("vethwepl1", [], False, []),
+        ("vethwepl9999999", [], True, ["leftovers.pair warning"]),
+        ("datapath", [], True, ["leftovers.foreign failure"]),
+        ("weave-tap", ["weave-test-1"], True, ["leftovers.test warning"]),
+        ("weave-tap", [], False, ["leftovers.bridge warning"]),
+    ],
+)
+def test_leftovers(port: str, tests: list[str], is_launched: bool, expected: list[str]) -> None:
+    links = [stub(name="weave", index=1, master=None), stub(name=port, index=2, master=1)]
+    assert list_problems(find_leftovers(links, tests, is_launched=is_launched)) == expected

@@ -1,0 +1,6 @@
+"""Counts with a correctly inflected noun."""
+
+
+def format_count(count: int, noun: str) -> str:
+    """Such as `1 container` or `2 addresses`; regular nouns only."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}{'es' if noun.endswith('s') else 's'}"

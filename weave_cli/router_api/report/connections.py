@@ -1,0 +1,103 @@
+"""Reads the structured fields of connections in a report, with legacy_texts.py as the fallback. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.router_api.report import legacy_texts
+from weave_cli.router_api.report.report_states import KERNEL_OVERLAYS
+from weave_cli.router_api.report.reports import (
+    FailureFields,
+    FallbackCode,
+    LocalConnection,
+    OverlayFallback,
+    PeerLabel,
+    RefusedHost,
+    Router,
+    UnreachablePeer,
+)
+
+NO_FAILURE: Final = Failure("")
+_LIVE_STATES: Final = ("established", "pending")
+
+
+def format_failure(failure: Failure | None) -> FailureFields:
+    """Return the report keys for a failure; the inverse of `find_failure` and `find_refusal`."""
+    if failure is None:
+        return {}
+    fields: FailureFields = {"ErrorCode": failure.code.value}
+    if failure.skew_s is not None:
+        fields["ClockSkew"] = failure.skew_s
+    return fields
+
+
+def find_failure(connection: LocalConnection) -> Failure:
+    """Return why the last attempt to connect failed; NO_FAILURE if none did."""
+    if connection["State"] in _LIVE_STATES:
+        return NO_FAILURE
+    if "Error" not in connection:
+        return legacy_texts.parse_failure(connection["Info"])
+    return _read_failure(connection["Error"], connection)
+
+
+def find_refusal(host: RefusedHost | UnreachablePeer) -> Failure:
+    """Return why a host was refused; NO_FAILURE if it was not."""
+    if "ErrorCode" not in host:
+        return Failure.from_legacy_text(host["Refusal"])
+    return _read_failure(host["Refusal"], host)
+
+
+def _read_failure(message: str, fields: FailureFields) -> Failure:
+    return Failure(message, FailureCode(fields.get("ErrorCode", FailureCode.OTHER)), fields.get("ClockSkew"))
+
+
+def is_self(connection: LocalConnection) -> bool:
+    """Whether the target is this host. That is not an error: users give all hosts the same list of peers."""
+    return find_failure(connection).code is FailureCode.SELF_CONNECTION
+
+
+def find_peer(connection: LocalConnection) -> PeerLabel | None:
+    """Return the peer at the other end; None for a target without a connection."""
+    if connection["State"] not in _LIVE_STATES:
+        return None
+    return connection.get("Peer") or legacy_texts.parse_peer(connection["Info"])
+
+
+def is_encrypted(connection: LocalConnection) -> bool:
+    if "Encrypted" not in connection:
+        return legacy_texts.parse_encrypted(connection["Info"])
+    return connection["Encrypted"]
+
+
+def find_fallback(connection: LocalConnection) -> OverlayFallback | None:
+    """Return the kernel overlay that the connection does not use and why, if the router reports one."""
+    return connection.get("Fallback") or legacy_texts.parse_fallback(connection["Attrs"] or {})
+
+
+def find_slowdown(connection: LocalConnection) -> OverlayFallback | None:
+    """Return the fallback only if it is unintended: both hosts want a kernel overlay, but none is in use."""
+    fallback = find_fallback(connection)
+    if fallback is None or (connection["Attrs"] or {}).get("name") in KERNEL_OVERLAYS:
+        return None
+    return None if fallback["Code"] in (FallbackCode.NOT_OFFERED, FallbackCode.NOT_ENCRYPTED) else fallback
+
+
+def find_live_connections(router: Router) -> dict[str, LocalConnection]:
+    """Return our connections by peer name, preferring the established one if a peer has several."""
+    live: dict[str, LocalConnection] = {}
+    for connection in router["Connections"]:
+        peer = find_peer(connection)
+        if peer and (peer["Name"] not in live or connection["State"] == "established"):
+            live[peer["Name"]] = connection
+    return live
+
+
+def may_be_blocked(connections: Sequence[LocalConnection]) -> bool:
+    """Whether a firewall could explain missing or slow connections."""
+    others = [connection for connection in connections if not is_self(connection)]
+    if not others or any(connection["State"] != "established" for connection in others):
+        return True
+    fallbacks = filter(None, map(find_fallback, others))
+    return any(fallback["Code"] == FallbackCode.NO_HEARTBEATS for fallback in fallbacks)
