@@ -16,11 +16,11 @@ from weave_cli.proxy.http.listening import open_listener
 from weave_cli.proxy.http.server import ProxyServer
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-Docker = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+DockerHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Passage:
+class RunningProxy:
     """A running proxy."""
 
     place: Place
@@ -51,13 +51,13 @@ class Passage:
 @asynccontextmanager
 async def passage(
     directory: Path,
-    docker: Docker | None,
+    docker: DockerHandler | None,
     *,
     rewriter: Rewriter | None = None,
     timeouts: ClientTimeouts | None = None,
     tls: ssl.SSLContext | None = None,
     port: int | None = None,
-) -> AsyncIterator[Passage]:
+) -> AsyncIterator[RunningProxy]:
     """With `docker=None`, nothing listens on Docker's socket."""
     docker_socket = str(directory / "docker.sock")
     upstream = None if docker is None else await asyncio.start_unix_server(docker, docker_socket, limit=2**20)
@@ -73,7 +73,7 @@ async def passage(
     )
     server.start()
     try:
-        yield Passage(place=place, server=server)
+        yield RunningProxy(place=place, server=server)
     finally:
         await server.stop()
         if upstream is not None:

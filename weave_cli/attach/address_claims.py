@@ -5,7 +5,6 @@ Without a router, fixed addresses still work; the next router claims them when i
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
@@ -18,14 +17,12 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy import preflight
 from weave_cli.deploy.router_call import explain_unreachable, explained, is_router_down
 from weave_cli.engine import lookup
+from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable
 from weave_cli.net.ipv6 import derive_address6
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
 from weave_cli.router_api.responses import NoAllocator
 from weave_cli.router_api.sync import RouterClient, RouterUnreachable
-
-#: The router's error message; "already in use" means an address outside its range.
-_HELD = re.compile(r"address \S+ (already in use|is already owned) by ([0-9a-f]{64})")
-_OUTSIDE = "already in use"
 
 
 def claim_addresses(
@@ -37,7 +34,7 @@ def claim_addresses(
     *,
     check_alive: bool,
 ) -> tuple[Cidr, ...]:
-    """Claim fixed addresses, if a router runs, and allocate the others; returns them in order."""
+    """Claim fixed addresses, if a router is running, and allocate the others; returns them in order."""
     check_assignable(specs)
 
     def claim(spec: AddressSpec) -> Cidr:
@@ -56,14 +53,14 @@ def claim_addresses(
                 except NoAllocator as error:
                     raise UsageError(
                         "IP address allocation must be enabled to use 'net:'",
-                        hint="Give a fixed address, or launch with --ipalloc-range.",
+                        hint="Specify a fixed address, or launch with --ipalloc-range.",
                         code=error.code,
                     ) from error
 
     cidrs: list[Cidr] = []
     for spec in specs:
         try:
-            cidrs.append(_wait_and_retry(partial(claim, spec), reporter))
+            cidrs.append(_retry_after_launch(partial(claim, spec), reporter))
         except RouterUnreachable as error:
             if isinstance(spec, FromSubnet) or not is_router_down(settings):
                 raise explain_unreachable(error, settings) from error
@@ -75,7 +72,7 @@ def claim_addresses(
 def find_addresses(
     api: RouterClient, owner: str, specs: Sequence[AddressSpec], settings: Settings
 ) -> tuple[tuple[Cidr, ...], tuple[Cidr, ...]]:
-    """The owner's allocated addresses in the given subnets, and all addresses that the specs mean."""
+    """The owner's allocated addresses in the given subnets, and all addresses that the specs refer to."""
     allocated: list[Cidr] = []
     cidrs: list[Cidr] = []
     for spec in specs:
@@ -84,9 +81,9 @@ def find_addresses(
                 cidrs.append(cidr)
             case FromSubnet(subnet):
                 with explained(settings):
-                    found = api.find_owned(owner, subnet)
-                allocated += found
-                cidrs += found
+                    owned = api.find_owned(owner, subnet)
+                allocated += owned
+                cidrs += owned
     # Overlapping subnets yield the same address twice.
     return tuple(dict.fromkeys(allocated)), tuple(dict.fromkeys(cidrs))
 
@@ -100,20 +97,20 @@ def check_still_owned(
             with explained(settings):
                 is_owned = cidr in api.find_owned(owner, spec.subnet)
             if not is_owned:
-                raise RouterError(f"the address {cidr} was released meanwhile", hint="Try again.")
+                raise RouterError(f"the address {cidr} was released in the meantime", hint="Try again.")
 
 
 def warn_of_missing_addresses(
     subject: str, owner: str, cidrs: Sequence[Cidr], had: Collection[Cidr], reporter: Reporter
 ) -> None:
-    """Say which addresses were not there to be removed: one was mistyped, and the one that was meant stays.
+    """Warn about addresses that could not be removed: after a typo, the intended address is still there.
 
-    subject: what the message calls the owner.
+    subject: the owner's name in the message.
     """
-    absent = " ".join(str(cidr) for cidr in cidrs if cidr not in had)
-    if absent or not cidrs:
+    missing = " ".join(str(cidr) for cidr in cidrs if cidr not in had)
+    if missing or not cidrs:
         reporter.notice(
-            f"{subject} did not have {absent or 'an allocated address there'};"
+            f"{subject} did not have {missing or 'an allocated address there'};"
             f" 'weave ps {owner}' lists the addresses it has.",
             NoticeCode.NOTHING_TO_DO,
         )
@@ -141,32 +138,32 @@ def release_old_addresses(api: RouterClient, container_id: str, current: Collect
 
 
 def find_obtained(api: RouterClient, owner: str, specs: Sequence[AddressSpec]) -> list[Cidr]:
-    """Ask the router for addresses of the owner: an interrupt may have hidden its answer."""
-    found: list[Cidr] = []
+    """Query the owner's addresses: an interrupt may have discarded the response to an allocation."""
+    addresses: list[Cidr] = []
     for spec in specs:
         match spec:
             case Fixed(cidr):
-                found.append(cidr)
+                addresses.append(cidr)
             case FromSubnet(subnet):
                 with suppress(RouterError):
-                    found += api.find_owned(owner, subnet)
-    return found
+                    addresses += api.find_owned(owner, subnet)
+    return addresses
 
 
-def _wait_and_retry(ask: Callable[[], Cidr], reporter: Reporter) -> Cidr:
-    """If the router does not answer, wait for a `weave launch` that is running, and try again."""
+def _retry_after_launch(request: Callable[[], Cidr], reporter: Reporter) -> Cidr:
+    """If the router is unreachable, wait for a concurrent `weave launch` and retry."""
     try:
-        return ask()
+        return request()
     except RouterUnreachable:
         with host_lock(reporter) as has_waited:
             pass
         if not has_waited:
             raise
-    return ask()
+    return request()
 
 
 def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, settings: Settings) -> None:
-    """Claim a fixed address, also from a container that no longer exists.
+    """Claim a fixed address, taking it over from a container that no longer exists.
 
     The plugin releases such addresses only a moment after the container was removed. A stopped container
     keeps addresses inside the allocation range for a while (see AddressReaper), but not others. Raises
@@ -174,27 +171,27 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
     """
     try:
         api.claim(owner, cidr, check_alive=True)
-    except RouterUnreachable:
-        raise
-    except RouterError as error:
-        held = _HELD.search(error.message)
-        if held is None or not _is_dead(held[2], settings, is_outside=held[1] == _OUTSIDE):
+    except RequestRefused as error:
+        if not _is_held_by_dead_container(error, settings):
             raise
         with suppress(RouterError):  # the plugin may have released it already
-            api.release(held[2], cidr.address)
+            api.release(error.owner, cidr.address)
         api.claim(owner, cidr, check_alive=True)
 
 
-def _is_dead(container_id: str, settings: Settings, *, is_outside: bool) -> bool:
-    found = lookup.find_our_container(settings, container_id)
-    return found is None or (is_outside and found.status in ("exited", "dead"))
+def _is_held_by_dead_container(error: RequestRefused, settings: Settings) -> bool:
+    is_outside = error.reason is Reason.ADDRESS_IN_USE_OUTSIDE_RANGE
+    if not (is_outside or error.reason is Reason.ADDRESS_IN_USE) or not CONTAINER_ID.fullmatch(error.owner):
+        return False
+    holder = lookup.find_our_container(settings, error.owner)
+    return holder is None or (is_outside and holder.status in ("exited", "dead"))
 
 
 def with_ipv6(api: RouterClient, cidrs: Sequence[Cidr]) -> list[Cidr]:
-    """These addresses, then the IPv6 addresses that go with them after `weave launch --ipv6`."""
-    found = list(cidrs)
+    """These addresses, followed by their derived IPv6 addresses if weave was launched with --ipv6."""
+    addresses = list(cidrs)
     with suppress(RouterError):  # fixed addresses need no router
-        found += (
+        addresses += (
             derive_address6(subnet, cidr.address) for cidr in cidrs if (subnet := api.find_subnet6(cidr))
         )
-    return found
+    return addresses

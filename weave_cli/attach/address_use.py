@@ -1,4 +1,4 @@
-"""Finds addresses that are in use on this host and the router has no record of, and says what to do."""
+"""Finds addresses that are in use on this host but unknown to the router, and warns about conflicts."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.reporter import Reporter
-from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, list_container_rows
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import RunningContainer, read_networks
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
@@ -29,35 +29,35 @@ from weave_cli.router_api.report.address_use import (
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
-#: Time for a router without records to meet others and to claim addresses from them.
-_CLAIM_LIMIT_S: Final = 10.0
+#: Time for a router without state to connect to its peers and claim addresses from them.
+_CLAIM_TIMEOUT_S: Final = 10.0
 _POLL_S: Final = 0.1
 
 
 def list_used(client: Docker) -> tuple[UsedAddress, ...]:
-    """All addresses on the network that running containers and this host have."""
-    attached = (one for found in lookup.list_running(client) for one in list_attached(found))
+    """All weave addresses of this host and its running containers."""
+    attached = (address for container in lookup.list_running(client) for address in list_attached(container))
     return (*list_given_by_docker(client), *list_exposed(), *attached)
 
 
 def list_given_by_docker(client: Docker) -> Iterator[UsedAddress]:
     """Addresses of running containers on networks with weave's IPAM driver. Docker calls no plugin for this.
 
-    Not those of a swarm: its leader's router has recorded them.
+    Swarm networks are excluded: the swarm leader's router records their addresses.
     """
     names = {
         row["Id"]: row["Name"]
-        for row in networks.list_rows(client)
+        for row in lookup.list_network_rows(client)
         if (row.get("IPAM") or {}).get("Driver") in (MESH_DRIVER, GLOBAL_DRIVER)
         and row.get("Scope") != "swarm"
     }
-    for row in list_container_rows(client):
-        for entry in ((row.get("NetworkSettings") or {}).get("Networks") or {}).values():
+    for row in lookup.list_container_rows(client):
+        for entry in read_networks(row).values():
             if entry.get("NetworkID") in names and entry.get("IPAddress"):
                 address = parse_address(entry["IPAddress"])
                 yield UsedAddress(
                     cidr=Cidr(address, entry["IPPrefixLen"]),
-                    owner=format_address(address),  # as the plugin calls it
+                    owner=format_address(address),  # the plugin uses the address as the owner
                     container=row["Names"][0].removeprefix("/"),
                     given_by=GivenBy.DOCKER,
                     network=names[entry["NetworkID"]],
@@ -73,87 +73,90 @@ def list_exposed() -> Iterator[UsedAddress]:
                 yield UsedAddress(cidr=cidr, owner=EXPOSE_OWNER, container="", given_by=GivenBy.EXPOSE)
 
 
-def list_attached(found: RunningContainer) -> Iterator[UsedAddress]:
+def list_attached(container: RunningContainer) -> Iterator[UsedAddress]:
     """The container's addresses from `weave attach` or the proxy."""
-    if found.has_own_network:
+    if container.has_own_network:
         with suppress(ProcessLookupError):
-            for cidr in read_guest(found.pid) or ():
-                yield UsedAddress(cidr=cidr, owner=found.id, container=found.name, given_by=GivenBy.ATTACH)
+            for cidr in read_guest(container.pid) or ():
+                yield UsedAddress(
+                    cidr=cidr, owner=container.id, container=container.name, given_by=GivenBy.ATTACH
+                )
 
 
 def list_unrecorded(
     client: Docker, api: RouterClient, used: Sequence[UsedAddress]
 ) -> tuple[UnrecordedAddress, ...]:
-    """Those of which the router has no record. Without an allocator there are none."""
+    """The addresses in `used` that the router has no record of; empty if it has no allocator."""
     report = _read_report(api)
     if "IPAM" not in report:
         return ()
-    found = tuple(
+    unrecorded = tuple(
         find_unrecorded(
             used,
             api.list_owned(),
             report["IPAM"],
             report["Router"]["Name"],
-            outside=_list_outside(api) if any(one.given_by is GivenBy.DOCKER for one in used) else {},
+            outside=_list_outside(api) if any(address.given_by is GivenBy.DOCKER for address in used) else {},
         )
     )
-    # The records of a container that ended meanwhile are rightly gone.
-    present = list_used(client) if found else ()
-    return tuple(one for one in found if one.used in present)
+    # The records of a container that has exited in the meantime are expected to be gone.
+    still_used = list_used(client) if unrecorded else ()
+    return tuple(entry for entry in unrecorded if entry.used in still_used)
 
 
 def warn_of_conflicts(
     client: Docker, api: RouterClient, used: Sequence[UsedAddress], reporter: Reporter
 ) -> None:
-    """Wait until other hosts have answered our claims, and name the addresses that others have, too."""
-    waiting = _wait_for_claims(api, {one.cidr.address for one in used}, reporter)
-    for one, other in find_shared(used):
+    """Wait until other hosts have responded to our claims, then warn about duplicate addresses."""
+    pending = _wait_for_claims(api, {address.cidr.address for address in used}, reporter)
+    for address, other in find_shared(used):
         reporter.notice(
-            f"WARNING: {one.user} and {other.user} have the same address {other.ip}.\n"
+            f"WARNING: {address.user} and {other.user} have the same address {other.ip}.\n"
             f"To give {other.user} another one: {other.replacement}",
             NoticeCode.UNCLAIMED,
         )
-    for found in list_unrecorded(client, api, used):
-        one = found.used
-        if found.holder is not None and one.cidr.address not in waiting:
+    for entry in list_unrecorded(client, api, used):
+        address = entry.used
+        if entry.holder is not None and address.cidr.address not in pending:
             reporter.notice(
-                f"WARNING: {one.user} has the address {one.ip}, which is also in use on {found.holder}.\n"
-                f"To give {one.user} another one: {one.replacement}",
+                f"WARNING: {address.user} has the address {address.ip},"
+                f" which is also in use on {entry.holder}.\n"
+                f"To give {address.user} another one: {address.replacement}",
                 NoticeCode.UNCLAIMED,
             )
-    if waiting:
+    if pending:
         reporter.notice(
-            "WARNING: no other host has answered yet whether these addresses are in use there, too:"
-            f" {' '.join(map(format_address, sorted(waiting)))}.\n"
-            "When it is connected, 'weave doctor' names those that are.",
+            "WARNING: other hosts have not yet confirmed that these addresses are free:"
+            f" {' '.join(map(format_address, sorted(pending)))}.\n"
+            "Once they are connected, 'weave doctor' reports any duplicates.",
             NoticeCode.UNCLAIMED,
         )
 
 
 def _wait_for_claims(api: RouterClient, addresses: Set[int], reporter: Reporter) -> Set[int]:
-    """Returns the addresses without an answer."""
-    deadline = time.monotonic() + _CLAIM_LIMIT_S
-    while (waiting := _list_waiting(api) & addresses) and time.monotonic() < deadline:
-        reporter.progress("waiting until other hosts confirm the addresses of containers")
+    """Return the addresses whose claims are still pending at the timeout."""
+    deadline = time.monotonic() + _CLAIM_TIMEOUT_S
+    while (pending := _list_pending(api) & addresses) and time.monotonic() < deadline:
+        reporter.progress("waiting for other hosts to confirm container addresses")
         time.sleep(_POLL_S)
-    return waiting
+    return pending
 
 
-def _list_waiting(api: RouterClient) -> Set[int]:
+def _list_pending(api: RouterClient) -> Set[int]:
     report = _read_report(api)
     claims = (report["IPAM"]["PendingClaims"] or ()) if "IPAM" in report else ()
-    return {_read_claimed(one["Ident"], one["CIDR"]["Addr"]) for one in claims}
+    return {_read_claimed(claim["Ident"], claim["CIDR"]["Addr"]) for claim in claims}
 
 
 def _read_claimed(owner: str, allocated: str) -> int:
-    """The address as the container has it: it may be allocated as another one."""
+    """The address that the container uses, which may differ from the one allocated for it."""
     with suppress(UsageError):
         return parse_address(owner)
     return parse_address(allocated)
 
 
 def _list_outside(api: RouterClient) -> dict[Cidr, Cidr]:
-    """Subnets of networks outside the allocation range, with the part of it that belongs to them."""
+    """Map each network subnet outside the allocation range to the part of the range that backs it."""
     rows = sorted(api.send(list_network_entries()), key=lambda row: bool(row["removed"]))
     outside: dict[Cidr, Cidr] = {}
     for row in rows:

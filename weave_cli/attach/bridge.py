@@ -38,25 +38,25 @@ def accept_bridges(reporter: Reporter) -> None:
 def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
     """Warn if the host's firewall drops packets between its containers. Takes a second.
 
-    subnet: of the containers.
+    subnet: the containers' subnet.
     """
     with suppress(HostError):
-        trial = try_bridge(subnet) if has_foreign_filter() else BridgeTrial(passes=True)
-        if not trial.passes:
-            who = trial.dropper or "a firewall rule"
+        probe = try_bridge(subnet) if has_foreign_filter() else BridgeTrial(passes=True)
+        if not probe.passes:
+            culprit = probe.dropper or "a firewall rule"
             reporter.notice(
-                f"WARNING: containers of this host do not reach each other: {who} drops their packets."
-                " See 'weave doctor'.",
+                f"WARNING: containers on this host cannot reach each other: {culprit} drops their"
+                " packets. See 'weave doctor'.",
                 NoticeCode.FIREWALL,
             )
 
 
 def warn_of_ipv6_filter(reporter: Reporter) -> None:
-    """Call this when containers get IPv6 addresses."""
+    """Warn if firewalld drops bridged IPv6 packets. Call this when containers get IPv6 addresses."""
     if firewalld.drops_bridged_ipv6():
         reporter.notice(
-            "WARNING: containers do not reach each other by IPv6: firewalld's reverse path filter drops their"
-            " packets. See 'weave doctor'.",
+            "WARNING: containers cannot reach each other over IPv6: firewalld's reverse path filter drops"
+            " their packets. See 'weave doctor'.",
             NoticeCode.FIREWALL,
         )
 
@@ -88,8 +88,8 @@ def firewall_facts(settings: Settings, exposures: tuple[Exposure, ...] = ()) -> 
     )
 
 
-def _warn_on_failure(act: Callable[[], None], reporter: Reporter, code: NoticeCode) -> None:
+def _warn_on_failure(action: Callable[[], None], reporter: Reporter, code: NoticeCode) -> None:
     try:
-        act()
+        action()
     except HostError as error:
         reporter.notice(f"WARNING: {error.message}\n{error.hint}", code)

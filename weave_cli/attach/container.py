@@ -1,7 +1,7 @@
 """Attaches a running container to the weave network, and detaches it.
 
-Only changes to the kernel take the lock of this host, because an address may take long to get. On errors and
-interrupts, interface, addresses and names are restored.
+The host lock is held only for kernel changes, because allocating an address may be slow. On errors and
+interrupts, the interface, addresses and names are rolled back.
 """
 
 from __future__ import annotations
@@ -82,65 +82,69 @@ def attach(
 ) -> tuple[Cidr, ...]:
     """Attach a container and return its addresses, in the order of the specs.
 
-    If a Docker network has put it into a subnet already, it stays there with the address that it has.
+    If a Docker network already connects it to a requested subnet, it keeps its address there.
     """
-    found = lookup.get_running(client, name)
+    container = lookup.get_running(client, name)
     api = RouterClient(settings.http_address)
-    with undone_by(partial(_kill, client, found, options.on_failure)), owner_lock(found.id, reporter):
-        with naming_container(found.pid, name):
-            present = find_present(api, found.pid, found.name, specs)
+    with undone_by(partial(_kill, client, container, options.on_failure)), owner_lock(container.id, reporter):
+        with naming_container(container.pid, name):
+            present = find_present(api, container.pid, container.name, specs)
         for cidr in present.values():
             reporter.notice(
-                f"{found.name} is on that network already, with {cidr}.", NoticeCode.NOTHING_TO_DO
+                f"{container.name} is on that network already, with {cidr}.", NoticeCode.NOTHING_TO_DO
             )
         wanted = [spec for spec in specs if spec not in present]
-        attached = iter(_attach(client, settings, found, name, wanted, options, reporter) if wanted else ())
+        attached = iter(
+            _attach(client, settings, container, name, wanted, options, reporter) if wanted else ()
+        )
         if not wanted:
-            with naming_container(found.pid, name):
-                release_entrypoint(found.pid)
+            with naming_container(container.pid, name):
+                release_entrypoint(container.pid)
     return tuple(present[spec] if spec in present else next(attached) for spec in specs)
 
 
 def _attach(
     client: Docker,
     settings: Settings,
-    found: RunningContainer,
+    container: RunningContainer,
     name: str,
     specs: Sequence[AddressSpec],
     options: AttachOptions,
     reporter: Reporter,
 ) -> tuple[Cidr, ...]:
     api = RouterClient(settings.http_address)
-    with _undo_on_failure(api, found, name, specs) as before:
-        cidrs = claim_addresses(api, found.id, specs, settings, reporter, check_alive=True)
-        if before is None and found.has_ended_before:
-            release_old_addresses(api, found.id, cidrs)
-        both = with_ipv6(api, cidrs)
+    with _undo_on_failure(api, container, name, specs) as before:
+        cidrs = claim_addresses(api, container.id, specs, settings, reporter, check_alive=True)
+        if before is None and container.has_ended_before:
+            release_old_addresses(api, container.id, cidrs)
+        dual_stack = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
-            if lookup.get_running(client, found.id).pid != found.pid:
+            if lookup.get_running(client, container.id).pid != container.pid:
                 raise HostError(
                     f"Container {name} died",
-                    hint="It was started again meanwhile; try again.",
+                    hint="It was restarted in the meantime; try again.",
                     code=Code.CONTAINER_DIED,
                 )
             if has_waited:
-                check_still_owned(api, found.id, specs, cidrs, settings)
+                check_still_owned(api, container.id, specs, cidrs, settings)
             ensure_bridge(settings, reporter)
             if options.rewrites_hosts:
-                _rewrite_hosts(found, both, options.extra_hosts)
-            with naming_container(found.pid, name):
-                mac = _derive_mac(found.id, cidrs[0])
-                attach_guest(found.pid, both, wants_multicast_route=options.wants_multicast_route, mac=mac)
+                _rewrite_hosts(container, dual_stack, options.extra_hosts)
+            with naming_container(container.pid, name):
+                mac = _derive_mac(container.id, cidrs[0])
+                attach_guest(
+                    container.pid, dual_stack, wants_multicast_route=options.wants_multicast_route, mac=mac
+                )
         if options.wants_dns:
-            add_container_names(api, found, both)
-        with naming_container(found.pid, name):
-            release_entrypoint(found.pid)  # the entrypoint wrapper waits for this
+            add_container_names(api, container, dual_stack)
+        with naming_container(container.pid, name):
+            release_entrypoint(container.pid)  # the entrypoint wrapper waits for this
     return cidrs
 
 
 def _derive_mac(container_id: str, cidr: Cidr) -> str:
-    """The same locally administered MAC address after each restart, so that neighbour caches stay valid.
+    """A locally administered MAC address that is stable across restarts, so neighbor caches stay valid.
 
     After a reboot, the container's announcement is sent before other hosts are connected. The IP address
     alone would not be unique: it can move to another container while the interface stays. Nor would the ID,
@@ -153,20 +157,20 @@ def _derive_mac(container_id: str, cidr: Cidr) -> str:
 def find_present(
     api: RouterClient, pid: int, name: str, specs: Sequence[AddressSpec]
 ) -> dict[AddressSpec, Cidr]:
-    """Specs of subnets that the container is in by a Docker network, with its address there.
+    """The specs whose subnet a Docker network already provides, with the container's address there.
 
     A second interface in the same subnet would answer ARP requests for the first one, and replies would leave
     by either. Raises UsageError for another address in such a subnet.
     """
-    of_docker = {cidr.network: cidr for cidr in read_guest_of_docker(pid)}
-    if not of_docker:
+    docker_addresses = {cidr.network: cidr for cidr in read_guest_of_docker(pid)}
+    if not docker_addresses:
         return {}
-    # Earlier versions attached such containers; those stay as they are.
+    # Releases up to 0.2.0 attached such containers anyway; leave those as they are.
     attached = {cidr.network for cidr in read_guest(pid) or ()}
     present: dict[AddressSpec, Cidr] = {}
     for spec in specs:
         subnet = _find_subnet(api, spec)
-        cidr = None if subnet is None or subnet.network in attached else of_docker.get(subnet.network)
+        cidr = None if subnet is None or subnet.network in attached else docker_addresses.get(subnet.network)
         if cidr is None:
             continue
         if isinstance(spec, Fixed) and spec.cidr != cidr:
@@ -181,7 +185,7 @@ def find_present(
 
 
 def _find_subnet(api: RouterClient, spec: AddressSpec) -> Cidr | None:
-    """None if only the router knows, and does not tell."""
+    """None if the spec refers to the default subnet and the router does not report one."""
     if isinstance(spec, Fixed):
         return spec.cidr
     if spec.subnet is not None:
@@ -194,20 +198,20 @@ def _find_subnet(api: RouterClient, spec: AddressSpec) -> Cidr | None:
 def detach(
     client: Docker, settings: Settings, name: str, specs: Sequence[AddressSpec], reporter: Reporter
 ) -> tuple[Cidr, ...]:
-    """Remove addresses, and the interface with the last one; returns the addresses that the specs mean."""
-    found = lookup.get_running(client, name)
+    """Remove the addresses that the specs refer to, and return them. The last one removes the interface."""
+    container = lookup.get_running(client, name)
     api = RouterClient(settings.http_address)
-    with owner_lock(found.id, reporter):
-        allocated, cidrs = find_addresses(api, found.id, specs, settings)
+    with owner_lock(container.id, reporter):
+        allocated, cidrs = find_addresses(api, container.id, specs, settings)
         with host_lock(reporter), uninterruptible(FINISHED):
-            had = allocated
-            with naming_container(found.pid, name):
-                if not is_in_our_namespace(found.pid):
-                    had += read_guest(found.pid) or ()
-                    detach_guest(found.pid, cidrs)
-            remove_container_names(api, found.id, cidrs)
-            release_all(api, found.id, allocated, cidrs)
-    warn_of_missing_addresses(name, name, cidrs, had, reporter)
+            previous = allocated
+            with naming_container(container.pid, name):
+                if not is_in_our_namespace(container.pid):
+                    previous += read_guest(container.pid) or ()
+                    detach_guest(container.pid, cidrs)
+            remove_container_names(api, container.id, cidrs)
+            release_all(api, container.id, allocated, cidrs)
+    warn_of_missing_addresses(name, name, cidrs, previous, reporter)
     return cidrs
 
 
@@ -228,26 +232,26 @@ def naming_container(pid: int, name: str) -> Iterator[None]:
         ) from error
 
 
-def _rewrite_hosts(found: RunningContainer, cidrs: Sequence[Cidr], extra: Sequence[ExtraHost]) -> None:
-    if found.hosts_path:
-        path = on_host(found.hosts_path)
-        linked = read_linked(path, found.links)
-        content = render_hosts(found.hostname, found.domainname, cidrs, extra, linked)
+def _rewrite_hosts(container: RunningContainer, cidrs: Sequence[Cidr], extra: Sequence[ExtraHost]) -> None:
+    if container.hosts_path:
+        path = on_host(container.hosts_path)
+        linked = read_linked(path, container.links)
+        content = render_hosts(container.hostname, container.domainname, cidrs, extra, linked)
         rewrite_hosts(path, content, is_linked=bool(linked))
 
 
 @contextmanager
 def _undo_on_failure(
-    api: RouterClient, found: RunningContainer, name: str, specs: Sequence[AddressSpec]
+    api: RouterClient, container: RunningContainer, name: str, specs: Sequence[AddressSpec]
 ) -> Iterator[tuple[Cidr, ...] | None]:
     """On errors and interrupts, restore the interface and release addresses that it did not have before.
 
     Yields these earlier addresses; None if the container has no interface yet.
     """
-    with naming_container(found.pid, name):
-        is_ours = is_in_our_namespace(found.pid)
-        before = None if is_ours else read_guest(found.pid)
-    if is_ours:
+    with naming_container(container.pid, name):
+        is_on_host = is_in_our_namespace(container.pid)
+        before = None if is_on_host else read_guest(container.pid)
+    if is_on_host:
         raise HostError(
             "Container is running in the host network namespace, and therefore cannot be\n"
             "connected to weave. Perhaps the container was started with --net=host.",
@@ -258,19 +262,19 @@ def _undo_on_failure(
     except BaseException as error:
         with undoing(error):
             with suppress(HostError):
-                restore_guest(found.pid, before)
-            for cidr in find_obtained(api, found.id, specs):
+                restore_guest(container.pid, before)
+            for cidr in find_obtained(api, container.id, specs):
                 if before is None or cidr not in before:
                     with suppress(RouterError):
-                        api.release(found.id, cidr.address)
+                        api.release(container.id, cidr.address)
                     with suppress(RouterError):
-                        api.remove_names(found.id, cidr.address)
+                        api.remove_names(container.id, cidr.address)
         raise
 
 
-def _kill(client: Docker, found: RunningContainer, on_failure: OnFailure) -> None:
+def _kill(client: Docker, container: RunningContainer, on_failure: OnFailure) -> None:
     if on_failure is OnFailure.KILL:
-        own_containers.kill_container(client, found.id)
+        own_containers.kill_container(client, container.id)
     elif on_failure is OnFailure.KILL_PROCESS:
         with suppress(ProcessLookupError):
-            os.kill(found.pid, signal.SIGKILL)
+            os.kill(container.pid, signal.SIGKILL)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError
+from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import DEFAULT_DOMAIN
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -23,31 +24,31 @@ if TYPE_CHECKING:
     from weave_cli.engine.facts import RunningContainer
 
 #: The kernel's limit.
-_LONGEST_HOSTNAME: Final = 64
+_MAX_HOSTNAME_LENGTH: Final = 64
 
 _DNS_PORT: Final = 53
 
 
-def _scan_run_arguments(words: Sequence[str]) -> dict[str, str]:
-    """The options of a `docker run` that concern names, with their values; the last of a kind wins."""
-    found = {}
-    rest = iter(words)
-    for word in rest:
-        option, equals, value = word.partition("=")
+def _scan_run_arguments(run_arguments: Sequence[str]) -> dict[str, str]:
+    """The options of a `docker run` that concern names, with their values; the last occurrence wins."""
+    options = {}
+    rest = iter(run_arguments)
+    for argument in rest:
+        option, equals, value = argument.partition("=")
         if option in ("--name", "--hostname", "-h", "--dns-search"):
-            found["--hostname" if option == "-h" else option] = value if equals else next(rest, "")
+            options["--hostname" if option == "-h" else option] = value if equals else next(rest, "")
         elif option == "--without-dns":
-            found[option] = ""
-    return found
+            options[option] = ""
+    return options
 
 
-def make_dns_arguments(words: Sequence[str], settings: Settings, reporter: Reporter) -> str:
+def make_dns_arguments(run_arguments: Sequence[str], settings: Settings, reporter: Reporter) -> str:
     """Options such as `--dns=A --dns-search=D` for `docker run`; empty if weaveDNS is disabled.
 
-    words: other arguments of the same `docker run`, if the caller passes them.
+    run_arguments: other arguments of the same `docker run`, if the caller passes them.
     """
-    given = _scan_run_arguments(words)
-    domain = None if "--without-dns" in given else _find_domain(settings)
+    given = _scan_run_arguments(run_arguments)
+    domain = None if "--without-dns" in given else find_domain(settings)
     if domain is None:
         return ""
     arguments = [f"--dns={get_dns_address(settings)}"]
@@ -55,7 +56,7 @@ def make_dns_arguments(words: Sequence[str], settings: Settings, reporter: Repor
     name = given.get("--name")
     if name and not is_named:
         hostname = f"{name}.{domain.rstrip('.')}"
-        if len(hostname) > _LONGEST_HOSTNAME:
+        if len(hostname) > _MAX_HOSTNAME_LENGTH:
             reporter.notice(
                 f"Container name too long to be used as hostname: {name}", NoticeCode.NAME_TOO_LONG
             )
@@ -73,47 +74,49 @@ def get_dns_address(settings: Settings) -> str:
 
 
 def find_dns_server(settings: Settings) -> tuple[str, int]:
-    """Address and port of weaveDNS: the router's answer, or port 53 on Docker's bridge."""
+    """Address and port of weaveDNS: as reported by the router, or else port 53 on Docker's bridge."""
     with suppress(RouterError):
-        host, _, port = RouterClient(settings.http_address).send(get_dns_listener()).rpartition(":")
+        host, port = split_host_port(RouterClient(settings.http_address).send(get_dns_listener()))
         if host != "0.0.0.0":
             return host, int(port)
     address = find_dns_address(settings.docker_bridge)
     if address is None:
         raise HostError(
             f"the bridge {settings.docker_bridge} has no address",
-            hint="Is Docker running? Name its bridge in DOCKER_BRIDGE if it is another one.",
+            hint="Is Docker running? Set DOCKER_BRIDGE if it uses a different bridge.",
             code=Code.BRIDGE_MISSING,
         )
     return address, _DNS_PORT
 
 
-def _find_domain(settings: Settings) -> str | None:
-    """The router's domain, the default one if it does not answer, or None if weaveDNS is disabled."""
+def find_domain(settings: Settings) -> str | None:
+    """The router's domain, the default if the router is unreachable, or None if weaveDNS is disabled."""
     try:
         return RouterClient(settings.http_address).find_domain()
     except RouterUnreachable:
         return DEFAULT_DOMAIN
 
 
-def add_container_names(api: RouterClient, found: RunningContainer, cidrs: Sequence[Cidr]) -> None:
+def add_container_names(api: RouterClient, container: RunningContainer, cidrs: Sequence[Cidr]) -> None:
     """Register the container's names for the addresses, unless there is no router or no weaveDNS."""
-    for fqdn in list_names(api, found):
+    for fqdn in list_names(api, container):
         for cidr in cidrs:
             with suppress(RouterError):
-                api.add_name(found.id, cidr.address, fqdn, check_alive=True, is_hostname=fqdn == found.fqdn)
+                api.add_name(
+                    container.id, cidr.address, fqdn, check_alive=True, is_hostname=fqdn == container.fqdn
+                )
 
 
 def remove_container_names(api: RouterClient, container_id: str, cidrs: Sequence[Cidr]) -> None:
-    """Remove all of its names for the addresses, which other containers may get now."""
+    """Remove the container's names for these addresses, which may now be reassigned."""
     for cidr in cidrs:
         with suppress(RouterError):
             api.remove_names(container_id, cidr.address)
 
 
-def list_names(api: RouterClient, found: RunningContainer) -> tuple[str, ...]:
+def list_names(api: RouterClient, container: RunningContainer) -> tuple[str, ...]:
     domain = None
-    if found.is_proxied:
+    if container.is_proxied:
         with suppress(RouterError):
             domain = api.find_domain()
-    return found.list_names(domain)
+    return container.list_names(domain)

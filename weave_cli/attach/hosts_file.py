@@ -42,7 +42,7 @@ def parse_extra_host(text: str) -> ExtraHost:
 
 
 def read_linked(path: Path, links: Collection[str]) -> tuple[str, ...]:
-    """The lines that Docker wrote into the container's /etc/hosts for `--link`; links: names that it gave."""
+    """The lines that Docker wrote into the container's /etc/hosts for these `--link` aliases."""
     if not links:
         return ()
     try:
@@ -61,13 +61,13 @@ def render_hosts(
 ) -> str:
     """The container's own names, those of --add-host and --link, and localhost.
 
-    linked: from `read_linked`. They stay as they are, or Docker would not find them to update them.
+    linked: from `read_linked`. These lines are kept verbatim, so that Docker can find and update them.
     """
     fqdn = f"{hostname}.{domainname}".rstrip(".")
     name = fqdn.partition(".")[0]
     names = name if name == fqdn else f"{fqdn} {name}"
     own = "".join(f"{format_address(cidr.address)}    {names}\n" for cidr in cidrs)
-    added = "".join(f"{one.address}     {one.name}\n" for one in extra)
+    added = "".join(f"{host.address}     {host.name}\n" for host in extra)
     added += "".join(f"{line}\n" for line in linked)
     return (
         f"# created by Weave - BEGIN\n# container hostname\n{own}\n"
@@ -81,7 +81,7 @@ def rewrite_hosts(path: Path, content: str, *, is_linked: bool = False) -> None:
     The container keeps the inode that is mounted now, so that one gets the content. Docker later writes to
     the path, which therefore gets a new file.
 
-    is_linked: Docker may write, because linked containers can get other addresses.
+    is_linked: let Docker keep updating the file, because the addresses of linked containers can change.
     """
     try:
         path.write_text(content)

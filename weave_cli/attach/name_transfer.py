@@ -1,7 +1,7 @@
 """Carries names from `weave dns-add` and `weave expose` over an upgrade from before 0.3.0.
 
-Some of those routers have them in memory only. They are read from the old router before it stops, wait in a
-file until the next launch or reboot, and are then added to the new router, which stores them.
+Some of those routers keep the names in memory only. They are read from the old router before it stops, saved
+in a file until the next launch or reboot, and then added to the new router, which persists them.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
 #: All routers from this version on store the names themselves.
-_FIRST_STORING: Final = "0.3"
+_PERSISTENT_SINCE: Final = "0.3"
 _ADD_AGAIN: Final = "Add them again with 'weave dns-add' and 'weave expose -h'."
 
 
@@ -36,27 +36,27 @@ class _Name(NamedTuple):
     address: str
     owner: str
     pid: int = 0
-    """Of the owner, if that is a container: its names end when it stops."""
+    """The owner's PID if it is a container, whose names expire when it stops."""
 
 
 def save_names(client: Docker, settings: Settings, reporter: Reporter) -> None:
-    """Call it before the router stops. Failures are only reported."""
+    """Save the names before the router stops. Failures only cause a warning."""
     name = settings.router_container
     router = find_service(name) or lookup.find_our_container(client, name)
     if router is None or not router.is_running or not is_outdated(router):
         return
-    if not router.is_service and not is_older(router.version or "0", _FIRST_STORING):
+    if not router.is_service and not is_older(router.version or "0", _PERSISTENT_SINCE):
         return
     try:
         report: Report = json.loads(RouterClient(settings.http_address).get_report())
-        if is_older(report["Version"], _FIRST_STORING):
+        if is_older(report["Version"], _PERSISTENT_SINCE):
             _write(list(_list_added(client, report)))
     except (WeaveError, OSError) as error:
         reporter.notice(f"WARNING: names that were added to weaveDNS may be lost: {error}\n{_ADD_AGAIN}")
 
 
 def _list_added(client: Docker, report: Report) -> Iterator[_Name]:
-    """This host's names, without those that containers get again by themselves."""
+    """This host's names, without those that are registered again automatically."""
     if "DNS" not in report:
         return
     containers = {container.id: container for container in lookup.list_running(client)}
@@ -86,12 +86,12 @@ def _write(names: list[_Name]) -> None:
     if names:
         path = on_host(SAVED_NAMES)
         path.parent.mkdir(exist_ok=True)
-        with path.open("x") as file:  # follows no link: earlier routers can write to this directory
+        with path.open("x") as file:  # follows no symlink: routers before 0.3.0 can write here
             json.dump(names, file)
 
 
 def restore_names(client: Docker, api: RouterClient, reporter: Reporter) -> None:
-    """Add the saved names whose owners are still there to a router that has just started."""
+    """Add the saved names whose owners still exist to a router that has just started."""
     try:
         names = [_Name(*row) for row in json.loads(on_host(SAVED_NAMES).read_text())]
         owners = {(container.id, container.pid) for container in lookup.list_running(client)}

@@ -1,13 +1,12 @@
 """After a router's start, registers containers and this host with their addresses and names.
 
-The router remembers addresses that it allocated, but not names, and not addresses that were claimed without
-it. Containers on Docker networks are registered by the plugin, but for addresses: without the volume weavedb
-neither router nor plugin knows any, and would allocate them again.
+The router remembers the addresses that it allocated, but not names, and not addresses that were assigned
+while it was down. The plugin registers containers on Docker networks, but their addresses are claimed here:
+if the weavedb volume was lost, neither router nor plugin knows them, and they would be allocated again.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
@@ -19,20 +18,20 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.router_api.allocation_pause import pause_allocation
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
 from weave_cli.router_api.report.address_use import GivenBy, UsedAddress
 from weave_cli.router_api.sync import RouterClient
 
-_CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
-#: Parts of the router's errors for an address that another host, or another owner here, has.
-_CONFLICTS = (" is owned by other peer ", " already in use", " is already owned by ")
+_CONFLICT_REASONS = (Reason.OWNED_BY_PEER, Reason.ADDRESS_IN_USE, Reason.ADDRESS_IN_USE_OUTSIDE_RANGE)
 
 
 @contextmanager
 def registering_addresses(client: Docker, api: RouterClient, reporter: Reporter) -> Iterator[None]:
-    """Start the router inside. It gives out no address before it knows which ones are in use here.
+    """Wrap the router's start, so that it allocates nothing until it knows the addresses in use here.
 
-    Then warns of those that other hosts have, too.
+    Afterwards, warns about addresses that are also in use on other hosts.
     """
     with pause_allocation():
         yield
@@ -44,33 +43,33 @@ def registering_addresses(client: Docker, api: RouterClient, reporter: Reporter)
 def restore_router_state(client: Docker, api: RouterClient, reporter: Reporter) -> Sequence[UsedAddress]:
     """Claim addresses and register names; returns all addresses that are in use here.
 
-    Failures are only reported, because traffic works without it. Conflicts are not: `warn_of_conflicts` finds
-    them.
+    Failures only cause a warning, because traffic flows regardless. Conflicts are left to
+    `warn_of_conflicts`.
     """
     reporter.progress("registering containers with the router")
     # List owners before containers, so that a new container's addresses are not released.
     owners = api.list_owned()
     _release_removed_containers(client, api, owners)
     used = [*list_given_by_docker(client), *list_exposed()]
-    for one in used:
-        if one.given_by is not GivenBy.DOCKER or one.owner not in owners:
-            _claim(api, one, reporter)
-    for found in lookup.list_running(client):
-        attached = list(list_attached(found))
-        for one in attached:
-            _claim(api, one, reporter)
-        if found.has_own_network:
-            add_container_names(api, found, [one.cidr for one in attached])
+    for address in used:
+        if address.given_by is not GivenBy.DOCKER or address.owner not in owners:
+            _claim(api, address, reporter)
+    for container in lookup.list_running(client):
+        attached = list(list_attached(container))
+        for address in attached:
+            _claim(api, address, reporter)
+        if container.has_own_network:
+            add_container_names(api, container, [address.cidr for address in attached])
         used += attached
     return used
 
 
 def _release_removed_containers(client: Docker, api: RouterClient, owners: Collection[str]) -> None:
-    """Release addresses of containers that were removed while no router ran.
+    """Release addresses of containers that were removed while no router was running.
 
-    Those of stopped ones, which may be started again, are AddressReaper's.
+    AddressReaper handles stopped containers, which may be started again.
     """
-    containers = [owner for owner in owners if _CONTAINER_ID.fullmatch(owner)]
+    containers = [owner for owner in owners if CONTAINER_ID.fullmatch(owner)]
     if containers:
         known = lookup.list_ids(client)
         for owner in containers:
@@ -83,5 +82,5 @@ def _claim(api: RouterClient, used: UsedAddress, reporter: Reporter) -> None:
     try:
         api.claim(used.owner, used.cidr, check_alive=is_container, no_error_on_unknown=True)
     except RouterError as error:
-        if not any(words in error.message for words in _CONFLICTS):
+        if not (isinstance(error, RequestRefused) and error.reason in _CONFLICT_REASONS):
             reporter.notice(f"WARNING: {used.user}: {error.message}", NoticeCode.UNCLAIMED)

@@ -36,11 +36,8 @@ class AsyncDockerClient:
 
     def away_s(self) -> float:
         """Seconds since Docker closed its event stream; 0 while it is open."""
-        return (
-            0.0
-            if self._disconnected_at is None
-            else asyncio.get_running_loop().time() - self._disconnected_at
-        )
+        since = self._disconnected_at
+        return 0.0 if since is None else asyncio.get_running_loop().time() - since
 
     async def call(
         self, function: Callable[Concatenate[Docker, P], T], *args: P.args, **kwargs: P.kwargs

@@ -82,10 +82,8 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
     rows = list_container_rows(client, all=True)
     running = frozenset(row["Id"] for row in rows if row.get("State") in _RUNNING)
     container_endpoints = [endpoint for row in rows for endpoint in read_endpoints(row)]
-    endpoints, addresses = (
-        {endpoint.id for endpoint in container_endpoints},
-        {endpoint.address for endpoint in container_endpoints},
-    )
+    endpoints = {endpoint.id for endpoint in container_endpoints}
+    addresses = {endpoint.address for endpoint in container_endpoints}
     for network in networks:
         details = inspect_network(client, network.id) or {}
         for entry in (details.get("Containers") or {}).values():

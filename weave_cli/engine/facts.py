@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
@@ -11,6 +12,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
 
 SHORT_ID_LENGTH: Final = 12
+CONTAINER_ID: Final = re.compile(r"[0-9a-f]{64}")
 
 #: Value of COMPONENT_LABEL for the container that `weave stop` leaves: see deploy/resumer.py.
 RESUMER: Final = "resumer"

@@ -57,7 +57,7 @@ _PLUGIN_MISSING: Final = re.compile(
             rf'Post "?http://{quote(PLUGIN_SOCKET_DIRECTORY, safe="")}%2F{_SOCKETS.replace("/", "%2F")}/',
             rf"{_CALL}the weave plugin (timed out after|was not done with it within) ",
             rf"{_CALL}{_NO_ADDRESS}the weave router is not running",
-            # Written by an earlier release: Docker keeps the message across an upgrade.
+            # Written by 0.1.0 and 0.2.0: Docker keeps the message across an upgrade.
             rf"{_CALL}{_NO_ADDRESS}weave container is not present\. Have you launched it\?",
             rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",

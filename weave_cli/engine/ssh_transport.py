@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import IO, Final
 from urllib.parse import unquote, urlsplit
 
+from weave_cli.base.host_port import host_of
 from weave_cli.engine.transport import read_head
 
 _CONNECT_TIMEOUT_S: Final = 30
@@ -74,13 +75,13 @@ def _ping_docker(sock: socket.socket) -> None:
 def ssh_command(address: str) -> list[str]:
     """The command that connects to the engine. Raises ValueError."""
     parts = urlsplit(address)
-    user, _, host_port = parts.netloc.rpartition("@")
+    user, _, authority = parts.netloc.rpartition("@")
     if ":" in user:
         raise ValueError("passwords in ssh addresses are not supported; use a key")
     if parts.query or parts.fragment:
         raise ValueError("the address must not have a query or fragment")
     # Not `parts.hostname`, which is lowercased: `Host` patterns in the ssh configuration are case-sensitive.
-    host = host_port.rpartition(":")[0] if parts.port is not None else host_port.removesuffix(":")
+    host = host_of(authority)
     if not host:
         raise ValueError("the address has no host")
     path = unquote(parts.path)
@@ -92,7 +93,7 @@ def ssh_command(address: str) -> list[str]:
         f"-oConnectTimeout={_CONNECT_TIMEOUT_S}",
         "-T",
         "--",
-        host.removeprefix("[").removesuffix("]"),
+        host,
         f"docker {option}system dial-stdio",
     ]
 

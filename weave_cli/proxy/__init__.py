@@ -1,1 +1,1 @@
-"""Program weaveproxy: Docker's API once more, where containers are attached to the network as they start."""
+"""weaveproxy: a Docker API proxy that attaches containers to the network when they start."""

@@ -1,8 +1,8 @@
-"""Lowers the MTU of containers that is larger than that of their bridge, in the moment they are plugged in.
+"""Lowers a container's MTU to that of its bridge as soon as the container is connected.
 
-So large packets need no second attempt. It concerns Docker's own containers with `dockerd --bridge=weave`,
-and all that run when the bridge's MTU goes down. The proxy does it because it may enter the containers'
-network namespaces; router and plugin may not.
+This spares large packets a retransmission. It affects Docker's own containers with `dockerd --bridge=weave`,
+and all running containers when the bridge's MTU is lowered. The proxy does this because, unlike router and
+plugin, it is allowed to enter the containers' network namespaces.
 """
 
 from __future__ import annotations
@@ -19,46 +19,46 @@ from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
 
 log = logging.getLogger(__name__)
 
-#: At least between two looks, however often devices change.
-_SHORTEST_INTERVAL_S: Final = 0.01
+#: Minimum time between two checks, however often devices change.
+_MIN_INTERVAL_S: Final = 0.01
 
 
 async def keep_mtus() -> None:
-    """Look at all containers now, and whenever one is plugged in or a bridge has changed."""
-    problems: set[str] = set()
+    """Check all containers now, and again whenever one is connected or a bridge changes."""
+    logged_errors: set[str] = set()
     with open_device_events() as events:
         while True:
-            await in_thread(lambda: _lower_all(problems), "MTU of containers")
-            await asyncio.sleep(_SHORTEST_INTERVAL_S)
+            await in_thread(lambda: _lower_all(logged_errors), "MTU of containers")
+            await asyncio.sleep(_MIN_INTERVAL_S)
             is_due = False
             while not is_due:
                 received = [await receive_event(events), *receive_waiting(events)]
-                is_due = b"" in received or any(map(_concerns_us, received))
+                is_due = b"" in received or any(map(_is_relevant, received))
 
 
-def _concerns_us(event: bytes) -> bool:
+def _is_relevant(event: bytes) -> bool:
     return any(
         device.kind == "bridge" or (device.is_guest and device.namespace is not None)
         for device in read_changed(event)
     )
 
 
-def _lower_all(problems: set[str]) -> None:
-    """problems: those that were logged before."""
-    for found in find_larger_mtus():
+def _lower_all(logged_errors: set[str]) -> None:
+    """Lower all MTUs that are too large. Each distinct error is logged once."""
+    for mismatch in find_larger_mtus():
         try:
-            lower_mtu(found)
+            lower_mtu(mismatch)
             log.info(
-                "the container behind %s: MTU of %s was %d, is now %d",
-                found.port,
-                found.interface,
-                found.mtu,
-                found.bridge_mtu,
+                "container on port %s: lowered the MTU of %s from %d to %d",
+                mismatch.port,
+                mismatch.interface,
+                mismatch.mtu,
+                mismatch.bridge_mtu,
             )
-        except ProcessLookupError:  # it has ended
+        except ProcessLookupError:  # the container has exited
             continue
         except (WeaveError, OSError) as error:
-            text = f"cannot set the MTU of the container behind {found.port}: {error}"
-            if text not in problems:
+            text = f"cannot set the MTU of the container on port {mismatch.port}: {error}"
+            if text not in logged_errors:
                 log.warning("%s", text)
-                problems.add(text)
+                logged_errors.add(text)

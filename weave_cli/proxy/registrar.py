@@ -1,4 +1,4 @@
-"""Which names the proxy looks after: those of the containers that were created through it."""
+"""Maintains the DNS names of containers that were created through the proxy."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.router_api.aio import AsyncRouterClient
 
-#: A restarted container waits at most so long for the removal of its former names.
-_QUEUE_LIMIT_S: Final = 2.0
+#: How long a restarted container waits for its old names to be removed.
+_FLUSH_TIMEOUT_S: Final = 2.0
 
 
 class ProxyRegistrar(Registrar):
-    """Attaching registers the first names itself, because the container's program must find them."""
+    """The initial names are registered during attach instead, so that they exist when the program starts."""
 
     def __init__(
         self, docker: AsyncDockerClient, router: AsyncRouterClient, monitor: RouterMonitor, *, wants_dns: bool
@@ -32,19 +32,19 @@ class ProxyRegistrar(Registrar):
         self._tracked: set[str] = set()
 
     async def track(self, container_id: str, *, is_attached: bool) -> None:
-        """Look after a container until it is removed. Await this before attaching it."""
+        """Maintain a container's names until it is removed. Await this before attaching it."""
         is_restarted = container_id in self._tracked
         self._tracked.add(container_id)
         if is_attached:  # by a command or an earlier proxy, perhaps with an earlier router
             self._update_later(container_id, 0)
-        elif is_restarted:  # the removal of its former names would take the new ones, too
-            reached = asyncio.Event()
+        elif is_restarted:  # a pending removal of its old names would also remove the new ones
+            flushed = asyncio.Event()
 
-            async def reach() -> None:
-                reached.set()
+            async def mark_flushed() -> None:
+                flushed.set()
 
-            self._queue.put_nowait(reach)
-            await wait_for_event(reached, _QUEUE_LIMIT_S)
+            self._queue.put_nowait(mark_flushed)
+            await wait_for_event(flushed, _FLUSH_TIMEOUT_S)
 
     def on_event(self, event: Event) -> None:
         super().on_event(event)
@@ -52,7 +52,7 @@ class ProxyRegistrar(Registrar):
             self._tracked.discard(event.container_id)
 
     async def _handle(self, event: Event) -> None:
-        if event.action == "start":  # a late removal would take the plugin's new names, too
+        if event.action == "start":  # a late removal would also remove the plugin's new names
             self._unreported.discard(event.container_id)
         await super()._handle(event)
 
@@ -60,13 +60,13 @@ class ProxyRegistrar(Registrar):
         return container_id in self._tracked
 
     def _has_names(self, container_id: str) -> bool:
-        return True  # from attaching
+        return True  # registered during attach
 
     async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
         return self._tracked.intersection(running) if self._wants_dns else ()
 
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
-        """The interface knows the addresses even if the router has no allocator."""
+        """Reads the addresses from the interface, which works even if the router has no allocator."""
         try:
             cidrs = (
                 await in_thread(lambda: read_guest(container.pid, with_ipv6=True), "namespace")

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import Any
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -11,6 +13,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine import lookup
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
 from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
 _OUTSIDE = "Unable to claim: address 10.2.1.1/24 already in use by {}"
@@ -19,19 +22,22 @@ _INSIDE = "Unable to claim: address 10.2.1.1/24 is already owned by {}"
 
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    made = FakeEngine()
+    engine = FakeEngine()
 
-    def ask(_: object, method: str, path: str) -> tuple[int, Any]:
-        return made.get(path)
+    def call(_: object, method: str, path: str) -> tuple[int, Any]:
+        return engine.get(path)
 
-    monkeypatch.setattr(lookup, "call", ask)
-    return made
+    monkeypatch.setattr(lookup, "call", call)
+    return engine
 
 
-def claims(words: str, holder: str) -> list[str]:
-    """What is asked of a router that always refuses with these words."""
+def claim_methods(error_text: str, holder: str) -> list[str]:
+    """The methods of the requests sent to a router that rejects every claim with this error."""
     with serving(
-        {"PUT /ip/new/10.2.1.1/24": (400, words.format(holder)), f"DELETE /ip/{holder}/10.2.1.1": (204, "")}
+        {
+            "PUT /ip/new/10.2.1.1/24": (400, error_text.format(holder)),
+            f"DELETE /ip/{holder}/10.2.1.1": (204, ""),
+        }
     ) as api:
         settings = read_settings({"WEAVE_HTTP_ADDR": api.address})
         with pytest.raises(RouterError, match="Unable to claim"):
@@ -45,7 +51,7 @@ _TAKEN = ["PUT", "DELETE", "PUT"]
 
 
 @pytest.mark.parametrize(
-    ("words", "status", "asked"),
+    ("error_text", "status", "methods"),
     [
         (_OUTSIDE, "running", ["PUT"]),
         (_OUTSIDE, "restarting", ["PUT"]),
@@ -56,15 +62,34 @@ _TAKEN = ["PUT", "DELETE", "PUT"]
     ],
 )
 def test_stopped_containers_lose_only_addresses_outside_the_range(
-    engine: FakeEngine, words: str, status: str, asked: list[str]
+    engine: FakeEngine, error_text: str, status: str, methods: list[str]
 ) -> None:
     holder = engine.add_container("holder", status=status)
-    assert claims(words, holder.id) == asked
+    assert claim_methods(error_text, holder.id) == methods
 
 
-@pytest.mark.parametrize("words", [_OUTSIDE, _INSIDE])
-def test_removed_containers_lose_all_addresses(engine: FakeEngine, words: str) -> None:
-    assert claims(words, "f" * 64) == _TAKEN
+@pytest.mark.parametrize("error_text", [_OUTSIDE, _INSIDE])
+def test_removed_containers_lose_all_addresses(engine: FakeEngine, error_text: str) -> None:
+    assert claim_methods(error_text, "f" * 64) == _TAKEN
+
+
+@pytest.mark.parametrize(
+    ("reason", "owner", "is_released"),
+    [
+        (Reason.ADDRESS_IN_USE, "f" * 64, True),
+        (Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, "f" * 64, True),
+        (Reason.ADDRESS_IN_USE, "weave:expose", False),
+        (Reason.OWNED_BY_PEER, "f" * 64, False),
+    ],
+)
+def test_takeover_depends_on_the_reason_and_not_on_the_text(
+    engine: FakeEngine, reason: Reason, owner: str, is_released: bool
+) -> None:
+    api = create_autospec(RouterClient, instance=True)
+    api.claim.side_effect = [RequestRefused("unrelated text", reason, owner=owner), None]
+    with nullcontext() if is_released else pytest.raises(RequestRefused):
+        claim_from_dead_container(api, "new", parse_cidr("10.2.1.1/24"), read_settings({}))
+    assert api.release.called == is_released
 
 
 def test_missing_router_raises_router_unreachable(engine: FakeEngine) -> None:

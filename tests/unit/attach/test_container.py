@@ -13,7 +13,7 @@ from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving
 from weave_cli.attach import address_claims, address_use, router_restore
-from weave_cli.attach import container as operation_attach
+from weave_cli.attach import container as container_module
 from weave_cli.attach.container import AttachOptions, OnFailure
 from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.names import EXPOSE_OWNER
@@ -28,20 +28,20 @@ _PID = 7
 
 @pytest.fixture
 def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
-    for module in (operation_attach, address_claims):
+    for module in (container_module, address_claims):
         monkeypatch.setattr(module, "host_lock", lambda _: nullcontext())
-    monkeypatch.setattr(operation_attach, "owner_lock", lambda *_: nullcontext())
+    monkeypatch.setattr(container_module, "owner_lock", lambda *_: nullcontext())
     monkeypatch.setattr(preflight, "find_overlap", lambda *_: None)
-    monkeypatch.setattr(address_claims, "explain_unreachable", lambda problem, _: problem)
+    monkeypatch.setattr(address_claims, "explain_unreachable", lambda error, _: error)
     monkeypatch.setattr(address_claims, "is_router_down", lambda _: True)
-    return fake_guests.install(monkeypatch, operation_attach)
+    return fake_guests.install(monkeypatch, container_module)
 
 
 @pytest.fixture
 def engine() -> FakeEngine:
-    made = FakeEngine()
-    made.add_container("box", status="running", pid=_PID, hostname="box.weave.local")
-    return made
+    engine = FakeEngine()
+    engine.add_container("box", status="running", pid=_PID, hostname="box.weave.local")
+    return engine
 
 
 @pytest.fixture
@@ -69,25 +69,25 @@ def api(box: FakeContainer) -> Iterator[FakeRouterApi]:
 
 
 def attach(
-    engine: FakeEngine, address: str, words: str = "box", options: AttachOptions | None = None
+    engine: FakeEngine, address: str, arguments: str = "box", options: AttachOptions | None = None
 ) -> tuple[Cidr, ...]:
-    specs, (name,) = split_address_specs(words.split())
+    specs, (name,) = split_address_specs(arguments.split())
     settings = read_settings({"WEAVE_HTTP_ADDR": address})
-    return operation_attach.attach(
+    return container_module.attach(
         engine.client, settings, name, specs, options or AttachOptions(), FakeReporter()
     )
 
 
 def detach(
-    engine: FakeEngine, address: str, words: str, reporter: FakeReporter | None = None
+    engine: FakeEngine, address: str, arguments: str, reporter: FakeReporter | None = None
 ) -> tuple[Cidr, ...]:
-    specs, (name,) = split_address_specs(words.split())
+    specs, (name,) = split_address_specs(arguments.split())
     settings = read_settings({"WEAVE_HTTP_ADDR": address})
-    return operation_attach.detach(engine.client, settings, name, specs, reporter or FakeReporter())
+    return container_module.detach(engine.client, settings, name, specs, reporter or FakeReporter())
 
 
-def asked(api: FakeRouterApi, box: FakeContainer) -> list[str]:
-    """Requests with the container's id made short, and their forms."""
+def requests_to(api: FakeRouterApi, box: FakeContainer) -> list[str]:
+    """The router's requests with their form data, and with the container's ID replaced by `ID`."""
     return [f"{request} {body}".replace(box.id, "ID").strip() for request, body in api.asked]
 
 
@@ -97,7 +97,7 @@ def test_addresses_are_returned_in_order_and_named(
     cidrs = attach(engine, api.address, "net:10.32.8.0/24 10.2.1.1/24 net:default box")
     assert list(map(str, cidrs)) == ["10.32.8.1/24", "10.2.1.1/24", "10.32.0.1/12"]
     assert guests.attached[_PID] == cidrs
-    assert asked(api, box) == [
+    assert requests_to(api, box) == [
         "POST /ip/ID/10.32.8.0/24 check-alive=true",
         "PUT /ip/ID/10.2.1.1/24 check-alive=true",
         "POST /ip/ID check-alive=true",
@@ -116,8 +116,8 @@ def test_addresses_from_before_a_restart_are_released(
     api.answers["GET /ip"] = (200, json.dumps({"owned": [others, owned]}))
     box.finished_at = "2026-12-19T18:56:23Z"
     attach(engine, api.address)
-    attach(engine, api.address, "10.2.1.1/24 box")  # now it runs, and keeps what it has
-    released = [request for request in asked(api, box) if request.startswith("DELETE")]
+    attach(engine, api.address, "10.2.1.1/24 box")  # not a restart, so it keeps its addresses
+    released = [request for request in requests_to(api, box) if request.startswith("DELETE")]
     assert released == ["DELETE /ip/ID/10.32.8.1"]
 
 
@@ -132,14 +132,14 @@ def test_name_without_domain_is_not_registered(
 ) -> None:
     box.hostname, box.domainname = hostname, domainname
     attach(engine, api.address)
-    assert not any("/name/" in request for request in asked(api, box))
+    assert not any("/name/" in request for request in requests_to(api, box))
 
 
 def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     attach(engine, api.address, options=AttachOptions(wants_dns=False))
-    assert not any("/name/" in request for request in asked(api, box))
+    assert not any("/name/" in request for request in requests_to(api, box))
     api.answers = {key: value for key, value in api.answers.items() if "/name/" not in key}
     assert attach(engine, api.address)
 
@@ -172,11 +172,11 @@ def test_fixed_addresses_need_no_router(engine: FakeEngine, guests: FakeGuests) 
     assert guests.attached[_PID] == (parse_cidr("10.2.1.1/24"),)
 
 
-def test_running_router_that_does_not_answer_is_an_error(
+def test_unreachable_running_router_is_an_error(
     engine: FakeEngine, guests: FakeGuests, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(address_claims, "is_router_down", lambda _: False)
-    with pytest.raises(RouterError, match="does not answer"):
+    with pytest.raises(RouterError, match="cannot connect to the router"):
         attach(engine, "127.0.0.1:9", "10.2.1.1/24 box")
     assert guests.attached == {}
 
@@ -187,14 +187,14 @@ def test_subnet_needs_address_allocation(
     api.answers.clear()
     with pytest.raises(UsageError, match=r"^IP address allocation must be enabled to use 'net:'$"):
         attach(engine, api.address)
-    assert attach(engine, api.address, "10.2.1.1/24 box"), "fixed ones do not"
+    assert attach(engine, api.address, "10.2.1.1/24 box"), "fixed addresses need no allocator"
 
 
 def test_cancelled_allocation_is_an_error(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     api.answers[f"POST /ip/{box.id}"] = (200, "cancelled")
-    with pytest.raises(RouterError, match="gave up"):
+    with pytest.raises(RouterError, match="cancelled the address request"):
         attach(engine, api.address)
 
 
@@ -213,7 +213,7 @@ def test_failed_attach_is_undone(
     with pytest.raises((HostError, KeyboardInterrupt)):
         attach(engine, api.address, "net:default 10.2.1.1/24 box")
     assert guests.attached == {}
-    assert {"DELETE /ip/ID/10.32.0.1", "DELETE /ip/ID/10.2.1.1"} <= set(asked(api, box))
+    assert {"DELETE /ip/ID/10.32.0.1", "DELETE /ip/ID/10.2.1.1"} <= set(requests_to(api, box))
 
 
 def test_failed_attach_keeps_earlier_addresses(
@@ -224,25 +224,25 @@ def test_failed_attach_keeps_earlier_addresses(
     with pytest.raises(RouterError, match="Unable to claim: taken"):
         attach(engine, api.address, "net:default 10.2.1.1/24 box")
     assert guests.attached[_PID] == before
-    assert "DELETE /ip/ID/10.32.0.1" not in asked(api, box)
+    assert "DELETE /ip/ID/10.32.0.1" not in requests_to(api, box)
 
 
-def test_container_that_docker_has_put_into_the_subnet_stays_there(
+def test_container_already_in_the_subnet_keeps_its_docker_address(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     guests.of_docker[_PID] = (parse_cidr("10.32.0.9/12"),)
     api.answers["GET /ipinfo/defaultsubnet"] = (200, "10.32.0.0/12")
-    for words in ("box", "10.32.0.9/12 box", "net:10.32.0.0/12 box"):
-        assert list(map(str, attach(engine, api.address, words))) == ["10.32.0.9/12"]
-    assert guests.attached == {} and not any("/ip/" in request for request in asked(api, box))
+    for arguments in ("box", "10.32.0.9/12 box", "net:10.32.0.0/12 box"):
+        assert list(map(str, attach(engine, api.address, arguments))) == ["10.32.0.9/12"]
+    assert guests.attached == {} and not any("/ip/" in request for request in requests_to(api, box))
     with pytest.raises(UsageError, match=r"already, with 10\.32\.0\.9/12, and cannot have 10\.32\.7\.7/12"):
         attach(engine, api.address, "10.32.7.7/12 box")
-    both = attach(engine, api.address, "10.2.1.1/24 net:default net:10.32.8.0/24 box")
-    assert list(map(str, both)) == ["10.2.1.1/24", "10.32.0.9/12", "10.32.8.1/24"]
+    cidrs = attach(engine, api.address, "10.2.1.1/24 net:default net:10.32.8.0/24 box")
+    assert list(map(str, cidrs)) == ["10.2.1.1/24", "10.32.0.9/12", "10.32.8.1/24"]
     assert list(map(str, guests.attached[_PID])) == ["10.2.1.1/24", "10.32.8.1/24"]
 
 
-def test_container_that_was_attached_twice_stays_so(
+def test_container_with_both_interfaces_keeps_its_weave_address(
     engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     guests.of_docker[_PID], guests.attached[_PID] = (
@@ -256,7 +256,7 @@ def test_container_that_was_attached_twice_stays_so(
 def test_kernel_errors_name_the_container(
     engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests, box: FakeContainer
 ) -> None:
-    box.pid = 1  # surely alive
+    box.pid = 1  # PID 1 always exists
 
     def fail() -> None:
         raise HostError("cannot do it")
@@ -303,7 +303,7 @@ def test_detach_releases_allocated_addresses(
     cidrs = detach(engine, api.address, "10.2.1.1/24 net:default 10.7.7.7/24 box")
     assert list(map(str, cidrs)) == ["10.2.1.1/24", "10.32.0.1/12", "10.7.7.7/24"]
     assert guests.attached == {}
-    assert asked(api, box) == [
+    assert requests_to(api, box) == [
         "GET /ip/ID",
         "DELETE /name/ID/10.2.1.1",  # any name, as others may get the address
         "DELETE /name/ID/10.32.0.1",
@@ -320,7 +320,7 @@ def test_address_in_two_subnets_is_detached_once(
     api.answers[f"GET /ip/{box.id}"] = (200, "10.32.0.1/12 10.32.8.1/24")
     cidrs = detach(engine, api.address, "net:default net:10.32.8.0/24 box")
     assert list(map(str, cidrs)) == ["10.32.0.1/12", "10.32.8.1/24"]
-    assert asked(api, box).count("DELETE /ip/ID/10.32.8.1") == 1
+    assert requests_to(api, box).count("DELETE /ip/ID/10.32.8.1") == 1
 
 
 def test_detach_without_addresses_succeeds(
@@ -329,10 +329,10 @@ def test_detach_without_addresses_succeeds(
     api.answers[f"GET /ip/{box.id}"] = (200, "")
     assert detach(engine, api.address, "box") == ()
     api.answers.clear()
-    assert detach(engine, api.address, "box") == (), "nor without an allocator"
+    assert detach(engine, api.address, "box") == (), "also without an allocator"
 
 
-def test_detach_tells_of_addresses_that_were_not_there(
+def test_detach_warns_about_missing_addresses(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
 ) -> None:
     guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.2.1.2/24"))
@@ -352,15 +352,15 @@ def test_detach_tells_of_addresses_that_were_not_there(
 def test_restore_registers_attached_containers(
     engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known = fake_guests.install(monkeypatch, address_use)
-    known.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.3.1.1/24"))
-    known.dead.add(8)
+    guests = fake_guests.install(monkeypatch, address_use)
+    guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.3.1.1/24"))
+    guests.dead.add(8)
     engine.add_container("ends", status="running", pid=8)
     engine.add_container("bare", status="running", pid=9)
     reporter = FakeReporter()
     router_restore.restore_router_state(engine.client, RouterClient(api.address), reporter)
     claim = "noErrorOnUnknown=true&check-alive=true"
-    assert asked(api, box) == [
+    assert requests_to(api, box) == [
         "GET /ip",
         f"PUT /ip/ID/10.2.1.1/24 {claim}",
         f"PUT /ip/ID/10.3.1.1/24 {claim}",
@@ -391,7 +391,7 @@ def test_restore_releases_addresses_of_removed_containers(
     fake_guests.install(monkeypatch, address_use)
     idle, removed = engine.add_container("idle", status="exited").id, "f" * 64
     owners = (box.id, idle, removed, EXPOSE_OWNER)
-    books = [{"containerid": owner, "addrs": ["10.32.0.1/12"]} for owner in owners]
-    api.answers |= {"GET /ip": (200, json.dumps({"owned": books})), f"DELETE /ip/{removed}": (204, "")}
+    owned = [{"containerid": owner, "addrs": ["10.32.0.1/12"]} for owner in owners]
+    api.answers |= {"GET /ip": (200, json.dumps({"owned": owned})), f"DELETE /ip/{removed}": (204, "")}
     router_restore.restore_router_state(engine.client, RouterClient(api.address), FakeReporter())
     assert [request for request, _ in api.asked if request.startswith("DELETE")] == [f"DELETE /ip/{removed}"]

@@ -46,34 +46,34 @@ def test_own_name_line_from_hostname_and_domainname(hostname: str, domainname: s
     assert line in render_hosts(hostname, domainname, _CIDRS).splitlines()
 
 
-def test_names_of_linked_containers_stay(tmp_path: Path) -> None:
+def test_linked_container_names_are_kept(tmp_path: Path) -> None:
     path = tmp_path / "hosts"
     path.write_text("127.0.0.1\tlocalhost\n172.17.0.2\tdb 0123abcd web\n172.17.0.3\tother\n# no db\n")
     linked = read_linked(path, ["db"])
     assert linked == ("172.17.0.2\tdb 0123abcd web",)
     path.write_text(render_hosts("foo", "weave.local", _CIDRS, linked=linked))
-    assert read_linked(path, ["db"]) == linked, "when it is attached again"
+    assert read_linked(path, ["db"]) == linked, "they survive a second attach"
     assert read_linked(path, []) == read_linked(tmp_path / "gone", ["db"]) == ()
 
 
 def test_rewriting_keeps_the_mounted_inode(tmp_path: Path) -> None:
     path = tmp_path / "hosts"
     path.write_text("old")
-    with path.open() as seen_by_the_container:
+    with path.open() as mounted:
         rewrite_hosts(path, "new")
-        assert seen_by_the_container.read() == "new"
+        assert mounted.read() == "new"
         path.write_text("Docker was here")
-        seen_by_the_container.seek(0)
-        assert seen_by_the_container.read() == "new"
+        mounted.seek(0)
+        assert mounted.read() == "new"
 
 
-def test_docker_goes_on_to_update_linked_names(tmp_path: Path) -> None:
+def test_docker_can_still_update_linked_names(tmp_path: Path) -> None:
     path = tmp_path / "hosts"
     path.write_text("old")
-    with path.open() as seen_by_the_container:
+    with path.open() as mounted:
         rewrite_hosts(path, "new", is_linked=True)
         path.write_text("Docker was here")
-        assert seen_by_the_container.read() == "Docker was here"
+        assert mounted.read() == "Docker was here"
 
 
 def test_unwritable_file_is_reported(tmp_path: Path) -> None:

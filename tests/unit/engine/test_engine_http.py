@@ -1,4 +1,4 @@
-"""Docker reached over TCP with TLS and without, by the standard library."""
+"""The standard-library client over TCP, with and without TLS."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ def server_context(certificates: Path) -> ssl.SSLContext:
     return context
 
 
-_ANSWERS = {"POST /x": (200, '{"b": 2}'), "POST /v1.41/x": (200, "{}")}
+_RESPONSES = {"POST /x": (200, '{"b": 2}'), "POST /v1.41/x": (200, "{}")}
 
 
 def test_call_over_tcp() -> None:
-    with serving(_ANSWERS) as engine:
-        place = {"DOCKER_HOST": f"tcp://{engine.address}"}
-        assert call(read_settings(place), "POST", "/x", {"a": 1}) == (200, {"b": 2})
-        assert call(read_settings({**place, "DOCKER_API_VERSION": "1.41"}), "POST", "/x") == (200, {})
+    with serving(_RESPONSES) as engine:
+        variables = {"DOCKER_HOST": f"tcp://{engine.address}"}
+        assert call(read_settings(variables), "POST", "/x", {"a": 1}) == (200, {"b": 2})
+        assert call(read_settings({**variables, "DOCKER_API_VERSION": "1.41"}), "POST", "/x") == (200, {})
     assert [(request, json.loads(body or "null")) for request, body in engine.asked] == [
         ("POST /x", {"a": 1}),
         ("POST /v1.41/x", None),
@@ -35,22 +35,22 @@ def test_call_over_tcp() -> None:
 
 
 def test_call_over_tls_verifies_the_ca(certificates: Path, tmp_path: Path) -> None:
-    with serving(_ANSWERS, tls=server_context(certificates)) as engine:
+    with serving(_RESPONSES, tls=server_context(certificates)) as engine:
         host = f"tcp://{engine.address}"
         trusted = {"DOCKER_HOST": host, "DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(certificates)}
         assert call(read_settings(trusted), "POST", "/x")[0] == 200
-        careless = {"DOCKER_HOST": host, "DOCKER_CLIENT_ARGS": "--tls"}
-        assert call(read_settings(careless), "POST", "/x")[0] == 200
-        strange = {**trusted, "DOCKER_CERT_PATH": str(tmp_path)}
+        unverified = {"DOCKER_HOST": host, "DOCKER_CLIENT_ARGS": "--tls"}
+        assert call(read_settings(unverified), "POST", "/x")[0] == 200
+        untrusted = {**trusted, "DOCKER_CERT_PATH": str(tmp_path)}
         with pytest.raises(
             DockerError, match=r"cannot connect to Docker with TLS at tcp://.*self.signed"
         ) as caught:
-            call(read_settings(strange), "POST", "/x")
+            call(read_settings(untrusted), "POST", "/x")
         assert "DOCKER_CERT_PATH" in (caught.value.hint or "")
 
 
 def test_plain_http_to_a_tls_engine_is_reported(certificates: Path) -> None:
-    with serving(_ANSWERS, tls=server_context(certificates)) as engine:
+    with serving(_RESPONSES, tls=server_context(certificates)) as engine:
         with pytest.raises(DockerError, match="cannot reach"):
             call(read_settings({"DOCKER_HOST": f"tcp://{engine.address}"}), "POST", "/x")
 

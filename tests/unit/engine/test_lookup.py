@@ -1,72 +1,110 @@
 from __future__ import annotations
 
+import subprocess
+import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from tests.fakes.docker_api import running_docker
+from tests.fakes.docker_api import FakeDockerApi, running_docker
+from tests.fakes.docker_engine import FakeEngine, FakeImage
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.engine import lookup
+from weave_cli.engine import lookup, networks
+from weave_cli.engine.client import Docker, open_docker
 from weave_cli.engine.facts import NotRunning
-
-_BOX = {
-    "Id": "1111",
-    "Name": "/box",
-    "State": {"Status": "running", "Pid": 7},
-    "Image": "sha256:0",
-    "Config": {"Hostname": "box", "Domainname": "weave.local", "Labels": None},
-    "HostConfig": {"NetworkMode": "bridge"},
-    "HostsPath": "/x",
-}
 
 
 @pytest.fixture
-def settings(tmp_path: Path) -> Iterator[Settings]:
+def api(tmp_path: Path) -> Iterator[FakeDockerApi]:
     with running_docker(tmp_path) as api:
-        api.responses = {
-            "/containers/json": [{"Id": "1111"}, {"Id": "gone"}],
-            "/containers/1111/json": _BOX,
-            "/containers/idle/json": {**_BOX, "State": {"Status": "exited", "Pid": 0}},
-            "/containers/text/json": b"no JSON",
-            "/images/here:1.0/json": {"Id": "sha256:1"},
-        }
-        for odd in ("/containers/odd/json", "/images/odd:1.0/json"):
-            api.responses[odd], api.statuses[odd] = {"message": "something odd"}, 500
+        api.engine.add("box", hostname="box", domainname="weave.local")
+        api.engine.add("idle", is_running=False, labels={"role": "db"})
+        api.engine.images.append(FakeImage("sha256:1", "registry/here:1.0"))
+        api.responses["/version"] = {"ApiVersion": "1.41"}
+        api.responses["/containers/text/json"] = b"not JSON"
+        for path in ("/containers/odd/json", "/images/odd:1.0/json"):
+            api.responses[path], api.statuses[path] = {"message": "something odd"}, 500
+        yield api
+
+
+@pytest.fixture(params=["standard library", "SDK"])
+def docker(request: pytest.FixtureRequest, api: FakeDockerApi) -> Iterator[Docker | Settings]:
+    if request.param == "SDK":
+        with closing(open_docker(api.settings())) as client:
+            yield client
+    else:
         yield api.settings()
 
 
-def test_finds_running_containers(settings: Settings) -> None:
-    (found,) = lookup.list_running(settings)
-    assert (found.id, found.name, found.pid, found.fqdn) == ("1111", "box", 7, "box.weave.local")
-    assert lookup.get_running(settings, "1111") == found
-    ours = lookup.find_our_container(settings, "1111")
+def test_lookups_do_not_import_the_sdk() -> None:
+    code = "import sys, weave_cli.engine.lookup; print({'docker', 'requests'} & set(sys.modules))"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
+
+
+def test_finds_running_containers(docker: Docker | Settings, api: FakeDockerApi) -> None:
+    api.responses["/containers/json"] = [{"Id": api.engine.containers["box"].id}, {"Id": "gone"}]
+    (container,) = lookup.list_running(docker)
+    assert container.id == api.engine.containers["box"].id
+    assert (container.name, container.pid, container.fqdn) == ("box", 7, "box.weave.local")
+    assert lookup.get_running(docker, container.id) == container
+    ours = lookup.find_our_container(docker, container.id)
     assert ours is not None and ours.is_running and not ours.is_ours
 
 
-def test_distinguishes_missing_and_stopped_containers(settings: Settings) -> None:
-    assert lookup.find_running(settings, "nobody") is None
-    assert lookup.find_running(settings, "idle") is None
+def test_lists_and_filters_containers(docker: Docker | Settings) -> None:
+    def names(**query: Any) -> list[str]:
+        return [row["Names"][0] for row in lookup.list_container_rows(docker, **query)]
+
+    assert names() == ["/box"]
+    assert names(all=True) == ["/box", "/idle"]
+    assert names(all=True, filters={"label": "role=db"}) == ["/idle"]
+    assert names(all=True, filters={"status": ["running", "dead"]}) == ["/box"]
+
+
+def test_distinguishes_missing_and_stopped_containers(docker: Docker | Settings) -> None:
+    assert lookup.find_running(docker, "nobody") is None
+    assert lookup.find_running(docker, "idle") is None
     with pytest.raises(DockerError, match=r"^Error: No such container: ../../version$"):
-        lookup.get_running(settings, "../../version")
+        lookup.get_running(docker, "../../version")
     with pytest.raises(NotRunning):
-        lookup.get_running(settings, "idle")
+        lookup.get_running(docker, "idle")
 
 
-def test_errors_are_reported(settings: Settings, tmp_path: Path) -> None:
-    with pytest.raises(DockerError, match="something odd"):
-        lookup.find_running(settings, "odd")
-    with pytest.raises(DockerError, match="cannot reach Docker"):
-        lookup.find_running(settings, "text")
+def test_errors_are_reported(docker: Docker | Settings) -> None:
+    with pytest.raises(DockerError, match=r"^cannot inspect container odd: something odd$"):
+        lookup.find_running(docker, "odd")
+    message = "cannot reach Docker" if isinstance(docker, Settings) else "cannot inspect container text"
+    with pytest.raises(DockerError, match=message):
+        lookup.find_running(docker, "text")
+
+
+def test_missing_socket_is_reported(tmp_path: Path) -> None:
     nowhere = read_settings({"DOCKER_HOST": f"unix://{tmp_path}/nowhere"})
     with pytest.raises(DockerError, match="No such file or directory") as caught:
         lookup.find_running(nowhere, "box")
     assert "Is the Docker daemon running?" in (caught.value.hint or "")
 
 
-def test_finds_images_by_name(settings: Settings) -> None:
-    assert lookup.has_image(settings, "here:1.0")
-    assert not lookup.has_image(settings, "gone:1.0")
+def test_ambiguous_network_name_selects_the_first(api: FakeDockerApi) -> None:
+    for network_id in ("first", "second"):
+        api.engine.add_network_row(network_id, "weavemesh", name="weave")
+    api.responses["/networks/weave"] = {"message": "network weave is ambiguous (2 matches found on name)"}
+    api.statuses["/networks/weave"] = 400
+    with closing(open_docker(api.settings())) as client:
+        assert (networks.inspect_network(client, "weave") or {})["Id"] == "first"
+
+
+def test_finds_images_by_name(docker: Docker | Settings) -> None:
+    assert lookup.has_image(docker, "registry/here:1.0")
+    assert lookup.find_image_id(docker, "registry/here:1.0") == "sha256:1"
+    assert not lookup.has_image(docker, "gone:1.0")
     with pytest.raises(DockerError, match="something odd"):
-        lookup.has_image(settings, "odd:1.0")
+        lookup.has_image(docker, "odd:1.0")
+
+
+def test_log_of_a_missing_container_is_empty() -> None:
+    assert lookup.read_last_log_lines(FakeEngine().client, "weave", count=3) == []

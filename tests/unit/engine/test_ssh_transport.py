@@ -1,4 +1,4 @@
-"""Docker reached through ssh, which is a script here that connects with a socket of this machine."""
+"""Docker over ssh. A script replaces ssh, and connects to a local socket."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _ADDRESS = "ssh://me@nowhere.invalid:2222"
 
 
 def _install(directory: Path, monkeypatch: pytest.MonkeyPatch, script: str) -> None:
-    """The only program in the PATH, so that nothing leaves this machine."""
+    """Make the script the only program in PATH, so that nothing leaves this machine."""
     programs = directory / "programs"
     programs.mkdir()
     (programs / "ssh").write_text(script)
@@ -42,7 +42,7 @@ def _install(directory: Path, monkeypatch: pytest.MonkeyPatch, script: str) -> N
 
 
 @pytest.fixture
-def there() -> Iterator[Settings]:
+def settings() -> Iterator[Settings]:
     yield read_settings({"DOCKER_HOST": _ADDRESS})
     for connection in engine_http._idle_connections.values():
         connection.close()
@@ -61,23 +61,27 @@ def api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeDockerA
         yield running
 
 
-def test_every_client_reaches_docker_through_ssh(api: FakeDockerApi, there: Settings, tmp_path: Path) -> None:
-    assert call(there, "GET", "/info") == (200, {"ServerVersion": "28.5.2"})
-    client = open_docker(there)
+def test_every_client_reaches_docker_through_ssh(
+    api: FakeDockerApi, settings: Settings, tmp_path: Path
+) -> None:
+    assert call(settings, "GET", "/info") == (200, {"ServerVersion": "28.5.2"})
+    client = open_docker(settings)
     assert read_engine_facts(client).version == "28.5.2"
     client.close()
     with pytest.raises(DockerError, match="page not found"):
-        open_stream(there, "/containers/web/attach")
-    asked = (tmp_path / "log").read_text().splitlines()
-    assert set(asked) == {"-l me -p 2222 -oConnectTimeout=30 -T -- nowhere.invalid docker system dial-stdio"}
+        open_stream(settings, "/containers/web/attach")
+    commands = (tmp_path / "log").read_text().splitlines()
+    assert set(commands) == {
+        "-l me -p 2222 -oConnectTimeout=30 -T -- nowhere.invalid docker system dial-stdio"
+    }
 
 
-def test_calls_share_a_connection_while_it_lasts(api: FakeDockerApi, there: Settings, tmp_path: Path) -> None:
+def test_calls_reuse_an_open_connection(api: FakeDockerApi, settings: Settings, tmp_path: Path) -> None:
     for _ in range(3):
-        assert call(there, "GET", "/info")[0] == 200
+        assert call(settings, "GET", "/info")[0] == 200
     assert len((tmp_path / "log").read_text().splitlines()) == 1
-    engine_http._idle_connections[there.docker_place].sock.shutdown(socket.SHUT_RDWR)
-    assert call(there, "GET", "/info")[0] == 200
+    engine_http._idle_connections[settings.docker_place].sock.shutdown(socket.SHUT_RDWR)
+    assert call(settings, "GET", "/info")[0] == 200
     assert len((tmp_path / "log").read_text().splitlines()) == 2
 
 
@@ -90,27 +94,27 @@ def test_calls_share_a_connection_while_it_lasts(api: FakeDockerApi, there: Sett
         ("printf 'Welcome!\\r\\n\\r\\n'", "not from Docker"),
     ],
 )
-def test_what_ssh_says_is_the_reason(
-    script: str, reason: str, there: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_ssh_error_output_is_reported(
+    script: str, reason: str, settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _install(tmp_path, monkeypatch, f"#!/bin/sh\n{script}\n")
-    for ask in (lambda: call(there, "GET", "/info"), lambda: open_docker(there)):
+    for connect in (lambda: call(settings, "GET", "/info"), lambda: open_docker(settings)):
         with pytest.raises(DockerError, match=reason) as caught:
-            ask()
+            connect()
         assert caught.value.message.startswith(f"cannot reach Docker at {_ADDRESS}: ")
         assert "ssh" in (caught.value.hint or "")
 
 
 def test_missing_ssh_program_is_reported(
-    there: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(DockerError, match="cannot run ssh: No such file"):
-        call(there, "GET", "/info")
+        call(settings, "GET", "/info")
 
 
 @pytest.mark.parametrize(
-    ("address", "words"),
+    ("address", "arguments"),
     [
         ("ssh://There", ["--", "There", "docker system dial-stdio"]),
         ("ssh://a%40b@h", ["-l", "a@b", "--", "h", "docker system dial-stdio"]),
@@ -120,9 +124,11 @@ def test_missing_ssh_program_is_reported(
         ("ssh://h/a;b", ["--", "h", "docker --host=unix://'/a;b' system dial-stdio"]),
     ],
 )
-def test_command_is_that_of_docker(address: str, words: list[str]) -> None:
-    made = ssh_command(address)
-    assert [word for word in made if word not in ("ssh", "-T", "-oConnectTimeout=30")] == words
+def test_command_matches_the_docker_cli(address: str, arguments: list[str]) -> None:
+    command = ssh_command(address)
+    assert [
+        argument for argument in command if argument not in ("ssh", "-T", "-oConnectTimeout=30")
+    ] == arguments
 
 
 @pytest.mark.parametrize("address", ["ssh://", "ssh://me:secret@h", "ssh://h?x=1", "ssh://h:port"])

@@ -1,4 +1,4 @@
-"""The proxy looks after the names of its containers without the plugin, and leaves all others alone."""
+"""The proxy maintains the names of its own containers without the plugin, and ignores all others."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ class Host:
     def event(self, action: str, old_name: str = "") -> None:
         self.registrar.on_event(ContainerEvent(action=action, container_id=self.web.id, old_name=old_name))
 
-    async def settle(self) -> None:
-        """Wait until the registrar has done what it was told so far."""
+    async def flush(self) -> None:
+        """Wait until the registrar has processed its queue."""
         barrier = asyncio.Barrier(2)
 
         async def meet() -> None:
@@ -50,10 +50,10 @@ class Host:
         await self.router.stop()
         await until(lambda: self.registrar._monitor.contact is None)
         yield
-        await self.settle()
+        await self.flush()
         await self.router.start()
 
-    async def has(self, *names: str) -> None:
+    async def wait_for_names(self, *names: str) -> None:
         await until(lambda: self.router.fqdns(self.web.id) == list(names))
 
 
@@ -69,7 +69,7 @@ async def running(*, wants_dns: bool = True) -> AsyncIterator[Host]:
     async with running_router() as router, AsyncRouterClient(router.address) as client:
         engine, monitor = FakeEngine(), RouterMonitor(client, interval_s=0.02)
         registrar = ProxyRegistrar(FakeDocker(engine), client, monitor, wants_dns=wants_dns)
-        tasks = [asyncio.create_task(one.run()) for one in (monitor, registrar)]
+        tasks = [asyncio.create_task(service.run()) for service in (monitor, registrar)]
         try:
             await until(lambda: "list containers" in engine.queries)
             yield Host(router, engine, registrar)
@@ -77,15 +77,15 @@ async def running(*, wants_dns: bool = True) -> AsyncIterator[Host]:
             await cancel(*tasks)
 
 
-async def test_rename_replaces_the_name_that_attaching_gave() -> None:
+async def test_rename_replaces_the_name_registered_during_attach() -> None:
     async with running() as host:
         await host.attach()
         host.web.name = "shop"
         host.event("rename", "web")
-        await host.has("shop.weave.local.=10.32.0.9")
+        await host.wait_for_names("shop.weave.local.=10.32.0.9")
 
 
-async def test_former_names_are_gone_before_a_restarted_container_is_attached() -> None:
+async def test_old_names_are_removed_before_a_restarted_container_is_attached() -> None:
     async with running() as host:
         await host.attach()
         host.event("die")
@@ -93,13 +93,13 @@ async def test_former_names_are_gone_before_a_restarted_container_is_attached() 
         assert not host.router.names
 
 
-async def test_names_return_if_the_events_of_a_restart_come_after_attaching() -> None:
+async def test_names_are_restored_if_restart_events_arrive_after_attach() -> None:
     async with running() as host:
         await host.attach()
         host.event("die")
-        await host.has()
+        await host.wait_for_names()
         host.event("start")
-        await host.has(WEB)
+        await host.wait_for_names(WEB)
 
 
 async def test_removed_container_loses_names_and_addresses() -> None:
@@ -112,7 +112,7 @@ async def test_removed_container_loses_names_and_addresses() -> None:
 
 
 @pytest.mark.parametrize("wants_dns", [True, False])
-async def test_comparison_names_only_containers_of_the_proxy(wants_dns: bool) -> None:
+async def test_resync_names_only_proxied_containers(wants_dns: bool) -> None:
     async with running(wants_dns=wants_dns) as host:
         host.engine.add("unnamed", hostname="unnamed.weave.local")
         other = host.engine.add("other", is_running=False)
@@ -122,20 +122,20 @@ async def test_comparison_names_only_containers_of_the_proxy(wants_dns: bool) ->
         host.registrar.on_event(ContainerEvent(action="start", container_id=other.id))
         host.registrar.resync()
         await host.registrar.track(host.web.id, is_attached=False)  # waits for the queue
-        await host.has(*[WEB] * wants_dns)
+        await host.wait_for_names(*[WEB] * wants_dns)
         assert {name[0] for name in host.router.names} - {host.web.id} == {other.id}
 
 
-async def test_rename_while_the_router_is_away_removes_the_old_name_later() -> None:
+async def test_rename_while_the_router_is_down_removes_the_old_name_later() -> None:
     async with running() as host:
         await host.attach()
         async with host.without_router():
             host.web.name = "shop"
             host.event("rename", "web")
-        await host.has("shop.weave.local.=10.32.0.9")
+        await host.wait_for_names("shop.weave.local.=10.32.0.9")
 
 
-async def test_restart_while_the_router_is_away_keeps_the_plugins_names() -> None:
+async def test_restart_while_the_router_is_down_keeps_the_plugins_names() -> None:
     async with running() as host:
         await host.attach()
         async with host.without_router():
@@ -143,14 +143,14 @@ async def test_restart_while_the_router_is_away_keeps_the_plugins_names() -> Non
             host.event("start")
             host.router.names.clear()
             host.router.add_name(host.web.id, "10.40.0.2", "web.weave.local.")
-        await host.has(WEB, "web.weave.local.=10.40.0.2")
+        await host.wait_for_names(WEB, "web.weave.local.=10.40.0.2")
 
 
-async def test_container_that_starts_during_a_comparison_keeps_its_names(
+async def test_container_that_starts_during_a_resync_keeps_its_names(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with running() as host:
-        await host.settle()
+        await host.flush()
         host.web.is_running = False
         host.router.add_name(host.web.id, "10.32.0.9", "web.weave.local.")
 
@@ -161,5 +161,5 @@ async def test_container_that_starts_during_a_comparison_keeps_its_names(
 
         monkeypatch.setattr(host.registrar, "_select", start_meanwhile)
         host.registrar.resync()
-        await host.settle()
+        await host.flush()
         assert WEB in host.router.fqdns(host.web.id)

@@ -55,7 +55,7 @@ async def claim_attached(docker: AsyncDockerClient, router: AsyncRouterClient) -
         except RouterUnreachable:
             raise
         except RouterError as error:
-            log.error("cannot claim %s, which container %s has: %s", entry.cidr, container[:12], error)
+            log.error("cannot claim %s for container %s: %s", entry.cidr, container[:12], error)
         else:
             claimed.add(address)
     return not claimed or claimed <= (await _map_owners(router)).keys()
@@ -67,7 +67,7 @@ def _list_in_use() -> list[BridgeAddress]:
 
 
 def _map_ports(client: Docker) -> dict[str, str]:
-    """Container ids by the name that their bridge port has if they are attached."""
+    """Container IDs by the name that their bridge port has if they are attached."""
     return {f"{HOST_LINK_PREFIX}{container.pid}": container.id for container in list_running(client)}
 
 

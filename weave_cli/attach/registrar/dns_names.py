@@ -1,15 +1,13 @@
-"""A container's DNS names: those that it should have, by what Docker knows of it, and those it has."""
+"""Computes the DNS names that a container should have, and reads those that are registered."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from weave_cli.engine.facts import CONTAINER_ID as CONTAINER_ID
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.router_api.aio import AsyncRouterClient
-
-CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -20,33 +18,37 @@ class DnsName:
     address: int
     fqdn: str
     local_subnet: str = ""
-    """Of the address, if its network exists on this host only: the name stays on this host then."""
+    """The address's subnet if its network is local to this host. Such a name is not shared with peers."""
     is_hostname: bool = field(default=False, compare=False)
-    """It is the container's own host name, which is the answer to reverse look-ups."""
+    """Whether this is the container's hostname, which reverse lookups return."""
 
 
 def make_names(
-    container: RunningContainer, address: int, domain: str, more: Iterable[str] = (), local_subnet: str = ""
+    container: RunningContainer,
+    address: int,
+    domain: str,
+    extra_names: Iterable[str] = (),
+    local_subnet: str = "",
 ) -> set[DnsName]:
-    """The names that `weave attach` gives, and `more`, as far as they are within the domain.
+    """The names that `weave attach` registers plus `extra_names`, limited to those within the domain.
 
     domain: with trailing dot.
     """
     suffix, hostname = f".{domain.lower()}", absolute(container.fqdn or "")
     return {
         DnsName(container.id, address, fqdn, local_subnet, is_hostname=fqdn == hostname)
-        for fqdn in map(absolute, (*container.list_names(domain), *more))
+        for fqdn in map(absolute, (*container.list_names(domain), *extra_names))
         if fqdn.endswith(suffix) and fqdn != suffix
     }
 
 
 async def read_registered(router: AsyncRouterClient) -> frozenset[DnsName]:
     """Names of containers that were registered on this host, by daemons or by commands."""
-    own = await router.own_name()
+    own_name = await router.own_name()
     return frozenset(
         DnsName(record.container, record.address, absolute(record.fqdn), record.local_subnet)
         for record in await router.list_names()
-        if record.origin == own and CONTAINER_ID.fullmatch(record.container)
+        if record.origin == own_name and CONTAINER_ID.fullmatch(record.container)
     )
 
 

@@ -1,11 +1,11 @@
-"""Keeps the router's DNS names and addresses in step with containers that start, stop and are renamed.
+"""Keeps the router's DNS names and addresses in sync with containers that start, stop and are renamed.
 
-The router knows no containers. Plugin and proxy each run a Registrar, as either may run without the other;
-they differ in which containers they name, and in where they find the addresses of these.
+The router does not track containers. Plugin and proxy each run a Registrar, because either may run without
+the other. They differ in which containers they name and where they read the addresses.
 
-One queue serializes Docker's events and `resync`, which compares all names after each subscription and each
-return of the router. Work is delayed a little so that it does not compete with `docker run` for the
-processors: a container is inspected shortly after its start, and skipped if it has ended by then.
+One queue serializes Docker's events and `resync`, which reconciles all names after each subscription and each
+time the router returns. Work is delayed briefly so that it does not compete with `docker run` for CPU: a
+container is inspected shortly after its start, and skipped if it has exited by then.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
 
-#: Many containers end immediately; this delay saves naming them.
+#: Many containers exit immediately; this delay avoids registering them.
 _UPDATE_DELAY_S: Final = 0.05
 #: After this time `docker run --rm` has removed the container.
 _REMOVAL_DELAY_S: Final = 0.5
@@ -45,7 +45,7 @@ _RETRY_S: Final = 5.0
 
 
 class Registrar(ABC):
-    """Give it Docker's subscriptions and events, and run it."""
+    """Run `run` as a task, pass Docker's events to `on_event`, and call `resync` on each subscription."""
 
     def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient, monitor: RouterMonitor) -> None:
         self._docker = docker
@@ -57,12 +57,12 @@ class Registrar(ABC):
         #: Containers to inspect once they run.
         self._starting: set[str] = set()
         self._died: set[str] = set()
-        #: Stopped containers for which somebody else may have registered names.
+        #: Stopped containers for which another process may have registered names.
         self._maybe_named: set[str] = set()
-        #: Stopped containers whose names the router was not told to remove. After a restart it answers with
-        #: former names for a while.
+        #: Stopped containers whose names could not be removed from the router. After a restart it keeps
+        #: serving old names for a while.
         self._unreported: set[str] = set()
-        #: Containers that were renamed while the router was away, and their former names.
+        #: Containers that were renamed while the router was down, and their former names.
         self._renamed: list[tuple[str, str]] = []
         #: Names that we registered. Only these may be removed while a container runs.
         self._names: dict[str, Set[DnsName]] = {}
@@ -70,14 +70,14 @@ class Registrar(ABC):
 
     @abstractmethod
     async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
-        """Those that may need names; running: ids of the networks of each container."""
+        """The containers that may need names. `running` maps container IDs to their network IDs."""
 
     @abstractmethod
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
-        """The names that it should have."""
+        """The names that the container should have."""
 
     def _is_ours(self, container_id: str) -> bool:
-        """Whether we remove its names when it stops, also those that others registered."""
+        """Whether we remove its names when it stops, including those that others registered."""
         return True
 
     def _has_names(self, container_id: str) -> bool:
@@ -92,7 +92,7 @@ class Registrar(ABC):
             self._queue.put_nowait(partial(self._handle, event))
 
     def resync(self) -> None:
-        """Compare everything: events or the router's data may have been lost."""
+        """Reconcile everything: events or the router's data may have been lost."""
         self._reaper.resync()
         self._queue.put_nowait(self._compare_all)
 
@@ -111,7 +111,7 @@ class Registrar(ABC):
 
     @property
     def _domain(self) -> str | None:
-        """None if weaveDNS is off, and while the router is away: a resync follows its return."""
+        """None if weaveDNS is disabled or the router is down; a resync follows when it returns."""
         return None if self._monitor.contact is None else self._monitor.contact.domain
 
     def _schedule(self, delay_s: float, work: Callable[[], Awaitable[None]]) -> None:
@@ -145,7 +145,7 @@ class Registrar(ABC):
                 self._schedule(_REMOVAL_DELAY_S, partial(self._withdraw_maybe_named, container_id))
 
     def _update_later(self, container_id: str, delay_s: float) -> None:
-        """Update its names, unless that was done or it has ended by then."""
+        """Update its names, unless that was done or it has exited by then."""
 
         async def update() -> None:
             if container_id in self._starting:
@@ -159,13 +159,13 @@ class Registrar(ABC):
         domain = self._domain
         if old_name and self._monitor.contact is None:
             self._renamed.append((container_id, old_name))
-        if domain is None or (found := await self._docker.call(find_running, container_id)) is None:
+        if domain is None or (container := await self._docker.call(find_running, container_id)) is None:
             return
         self._starting.discard(container_id)
-        wanted = await self._find_wanted(found, domain)
+        wanted = await self._find_wanted(container, domain)
         present = self._names.get(container_id, frozenset())
         if old_name:  # `weave attach` may have registered it
-            present = present | (await self._find_wanted(replace(found, name=old_name), domain) - wanted)
+            present = present | (await self._find_wanted(replace(container, name=old_name), domain) - wanted)
         self._remember(container_id, wanted)
         kept = {name.address for name in wanted}
         for name in sorted(present - wanted):
@@ -190,7 +190,7 @@ class Registrar(ABC):
     async def _compare_all(self) -> None:
         """Compare the names that should exist with those that the router has.
 
-        The router is asked first, or a container that starts in between would look dead.
+        The router is queried first; otherwise a container that starts in between would look dead.
         """
         self._has_retry = False
         if self._monitor.contact is not None:
@@ -215,8 +215,8 @@ class Registrar(ABC):
         running = await self._docker.call(list_running_networks)
         wanted: dict[str, Set[DnsName]] = {}
         for container_id in sorted(await self._select(running)):
-            if (found := await self._docker.call(find_running, container_id)) is not None:
-                wanted[container_id] = await self._find_wanted(found, domain)
+            if (container := await self._docker.call(find_running, container_id)) is not None:
+                wanted[container_id] = await self._find_wanted(container, domain)
         await self._replace_all(present, wanted, stopped=named.difference(running))
 
     async def _replace_all(
@@ -224,7 +224,7 @@ class Registrar(ABC):
     ) -> None:
         """Add missing names; remove outdated ones of ours, and all names of stopped containers.
 
-        Other names of running containers come from `weave dns-add` and stay, as do names whose owner is no
+        Other names of running containers come from `weave dns-add` and stay, as do names whose owner is not a
         container, such as weave:extern.
         """
         old, new = (set[DnsName]().union(*names.values()) for names in (self._names, wanted))
@@ -247,10 +247,12 @@ class Registrar(ABC):
                 local_subnet=name.local_subnet,
                 is_hostname=name.is_hostname,
             )
-            log.info("%s is %s at %s", name.fqdn, name.container[:12], format_address(name.address))
+            log.info(
+                "registered %s for %s at %s", name.fqdn, name.container[:12], format_address(name.address)
+            )
 
     async def _remove(self, name: DnsName, *, with_address: bool = False) -> None:
-        """with_address: remove all names for the address, which another container may get now."""
+        """with_address: remove all names for the address, which may now be reassigned."""
         with self._logging_failure(f"withdraw {name.fqdn}"):
             fqdn = None if with_address else name.fqdn
             await self._router.remove_names(name.container, name.address, fqdn=fqdn)
@@ -264,10 +266,10 @@ class Registrar(ABC):
                 raise
 
     @contextmanager
-    def _logging_failure(self, doing: str) -> Iterator[None]:
+    def _logging_failure(self, action: str) -> Iterator[None]:
         try:
             yield
         except RouterError as error:
-            log.warning("cannot %s: %s", doing, error)
+            log.warning("cannot %s: %s", action, error)
             if isinstance(error, RouterUnreachable):
                 self._monitor.report_failure()

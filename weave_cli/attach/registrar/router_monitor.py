@@ -1,4 +1,4 @@
-"""Watches whether the router answers, and waits for it while the host boots."""
+"""Watches whether the router is reachable, and waits for it while the host boots."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 #: Seconds after our start during which the router may still be starting.
 _GRACE_S: Final = 60.0
-_PAUSE_S: Final = 0.1
+_RETRY_INTERVAL_S: Final = 0.1
 _INTERVAL_S: Final = 2.0
 
 
@@ -33,31 +33,31 @@ class RouterMonitor:
         self._interval_s = interval_s
         self._listeners: list[Callable[[], None]] = []
         self.contact: Contact | None = None
-        """The router as last seen; None while it is away."""
+        """The router as last seen; None while it is down."""
 
     def add_listener(self, on_return: Callable[[], None]) -> None:
         self._listeners.append(on_return)
 
     def report_failure(self) -> None:
-        """Another request to the router failed: treat its next answer as a return."""
+        """Another request to the router failed: treat its next response as a reconnection."""
         self.contact = None
 
     async def run(self) -> None:
-        is_lost = False
+        is_down = False
         while True:
             try:
                 contact = await self._router.contact()
             except RouterError as error:
-                if not is_lost:
+                if not is_down:
                     log.warning("router unavailable: %s", error)
-                is_lost, self.contact = True, None
+                is_down, self.contact = True, None
             else:
                 if contact != self.contact:
-                    log.info("router is available%s", " again" if is_lost else "")
-                    is_lost, self.contact = False, contact
+                    log.info("router is available%s", " again" if is_down else "")
+                    is_down, self.contact = False, contact
                     for on_return in self._listeners:
                         on_return()
-            # Poll faster while it is away: others wait for its return.
+            # Poll faster while it is down: others wait for its return.
             await asyncio.sleep(self._interval_s if self.contact else self._interval_s / 4)
 
 
@@ -65,19 +65,19 @@ class StartupGrace:
     """Retries while the router may still be starting.
 
     At boot Docker starts the router, the plugin and all containers at the same time, and does not retry a
-    container that fails for want of an address or a bridge. Later a missing router is an error at once.
+    container that fails for lack of an address or a bridge. Later, a missing router is an immediate error.
     """
 
     def __init__(self, *, grace_s: float = _GRACE_S, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._ends_at = clock() + grace_s
 
-    async def retry(self, begin: Callable[[], Awaitable[T]], absence: type[Exception]) -> T:
-        """Return what `begin` returns; repeat it while it raises `absence` during the grace period."""
+    async def retry(self, operation: Callable[[], Awaitable[T]], retry_on: type[Exception]) -> T:
+        """Run `operation`, retrying on `retry_on` until the grace period ends."""
         while True:
             try:
-                return await begin()
-            except absence:
+                return await operation()
+            except retry_on:
                 if self._clock() >= self._ends_at:
                     raise
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(_RETRY_INTERVAL_S)

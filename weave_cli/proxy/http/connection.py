@@ -1,7 +1,7 @@
-"""Serves one client: passes its requests to Docker, one after the other.
+"""Serves one client: passes its requests to Docker, one at a time.
 
-Each client has its own connection to Docker, so whatever one side closes is closed for the other, too.
-Requests that need no change pass as bytes; HTTP is parsed only to find where each one ends.
+Each client has its own connection to Docker, and a close on either side is passed on to the other.
+Requests that need no change are relayed as bytes; HTTP is parsed only to find where each one ends.
 """
 
 from __future__ import annotations
@@ -17,28 +17,28 @@ from weave_cli.base.errors import DockerError
 from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.exchange import (
     Exchange,
-    Refusal,
     Request,
+    RequestRejected,
     Rewriter,
     Target,
-    describe,
-    error_answer,
+    describe_with_hint,
+    error_response,
     parse_target,
 )
 from weave_cli.proxy.http.http1 import (
-    HEAD_LIMIT,
+    MAX_HEAD_SIZE,
     NO_BODY,
     Body,
     BodyParser,
-    Malformed,
+    BodyTooLarge,
+    MalformedMessage,
     RequestHead,
-    TooLarge,
     parse_request,
-    write_answer,
     write_request,
+    write_response,
 )
 from weave_cli.proxy.http.pipe import BufferedReader, copy_to_end
-from weave_cli.proxy.http.relay import Hangup, Relay
+from weave_cli.proxy.http.relay import ConnectionAborted, Relay
 from weave_cli.proxy.http.streams import Stream
 
 log = logging.getLogger(__name__)
@@ -50,12 +50,12 @@ _HTTP2 = b"PRI * HTTP/2.0\r\n\r\n"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientTimeouts:
-    """How long a client may be silent, in seconds."""
+    """How long a client may be inactive, in seconds."""
 
     first_s: float = 60.0
     """Until the first request."""
     head_s: float = 60.0
-    """For a whole head, or a whole body that may be changed."""
+    """To send a complete request head, or a complete body that may be rewritten."""
     idle_s: float = 3600.0
     """Between requests."""
     linger_s: float = 2.0
@@ -80,10 +80,10 @@ class ClientConnection:
         self._rewriter = rewriter
         self._timeouts = ClientTimeouts() if timeouts is None else timeouts
         self.is_idle = True
-        """Whether it is between requests, so that closing it loses nothing."""
+        """Whether the connection is between requests and can be closed safely."""
 
     async def serve(self) -> None:
-        """Serve until the connection ends; raises Hangup or OSError if it ends early."""
+        """Serve until the connection ends; raises ConnectionAborted or OSError if it ends early."""
         try:
             while await self._serve_request():
                 pass
@@ -102,17 +102,17 @@ class ClientConnection:
             if data == _HTTP2 and self._docker is None:
                 return await self._relay_http2(data)
             request, target = _parse(data)
-        except Malformed as error:
+        except MalformedMessage as error:
             await self._fail(HTTPStatus.BAD_REQUEST, error.message, None)
             await self._linger()
-            raise Hangup(f"sends what is no request: {error.message}") from error
+            raise ConnectionAborted(f"invalid request: {error.message}") from error
         try:
             if self._docker is None:
                 self._docker = BufferedReader(await self._dial())
         except DockerError as error:
-            await self._fail(HTTPStatus.BAD_GATEWAY, describe(error), request)
+            await self._fail(HTTPStatus.BAD_GATEWAY, describe_with_hint(error), request)
             return False
-        exchange = self._rewriter.wants(request.method, target)
+        exchange = self._rewriter.intercept(request.method, target)
         if exchange is None:
             await self._docker.stream.send(data)
             return await Relay(self._client, self._docker, request, BodyParser(request.framing), None).run()
@@ -126,7 +126,7 @@ class ClientConnection:
         try:
             self._docker = BufferedReader(await self._dial())
         except DockerError as error:
-            raise Hangup(f"speaks HTTP/2, and {describe(error)}") from error
+            raise ConnectionAborted(f"cannot relay HTTP/2: {describe_with_hint(error)}") from error
         await self._docker.stream.send(data)
         await asyncio.gather(copy_to_end(self._client, self._docker), copy_to_end(self._docker, self._client))
         return False
@@ -137,51 +137,51 @@ class ClientConnection:
             return None
         self.is_idle = False
         if not self._client.buffer[:1].isalpha():
-            raise Malformed(f"begins with {bytes(self._client.buffer[:8])!r}")
+            raise MalformedMessage(f"request starts with {bytes(self._client.buffer[:8])!r}")
         try:
             async with asyncio.timeout(self._timeouts.head_s):
-                return await self._client.read_head(HEAD_LIMIT)
+                return await self._client.read_head(MAX_HEAD_SIZE)
         except TimeoutError:
-            raise Hangup(f"has not ended its head after {self._timeouts.head_s:.0f} s") from None
+            raise ConnectionAborted(f"request head incomplete after {self._timeouts.head_s:.0f} s") from None
 
     async def _await_client(self) -> bool:
         """Wait for data; returns False if the client or Docker closes, or after idle_s."""
         self.is_idle = True
         is_first = self._docker is None
-        limit_s = self._timeouts.first_s if is_first else self._timeouts.idle_s
-        waited = [asyncio.create_task(self._client.fill())]
+        timeout_s = self._timeouts.first_s if is_first else self._timeouts.idle_s
+        tasks = [asyncio.create_task(self._client.fill())]
         if self._docker is not None:
             # Between requests, Docker can only close.
-            waited.append(asyncio.create_task(_ended(self._docker.stream)))
+            tasks.append(asyncio.create_task(_wait_closed(self._docker.stream)))
         try:
-            done, _ = await asyncio.wait(waited, timeout=limit_s, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if not done and is_first:
-                raise Hangup(f"says nothing for {limit_s:.0f} s")
+                raise ConnectionAborted(f"no request within {timeout_s:.0f} s")
             return all(task.result() for task in done) and bool(self._client.buffer)
         finally:
-            await cancel(*waited)
+            await cancel(*tasks)
 
     async def _rewrite(self, exchange: Exchange, request: RequestHead, target: Target) -> bool:
-        """Let the exchange change the request, and perhaps the answer."""
+        """Let the exchange change the request, and perhaps the response."""
         try:
-            asked = await self._read_request(request, target)
-        except TooLarge as error:
+            original = await self._read_request(request, target)
+        except BodyTooLarge as error:
             await self._fail(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, error.message, request)
             return False
         try:
-            wanted = await exchange.prepare(asked)
-        except Refusal as error:
-            return await self._refuse(error, request)
+            rewritten = await exchange.prepare(original)
+        except RequestRejected as error:
+            return await self._reject(error, request)
         except Exception as error:
             log.exception("%s %s: unexpected error", request.method, request.target)
-            return await self._refuse(Refusal(f"weave proxy: {error!r}"), request)
+            return await self._reject(RequestRejected(f"weave proxy: {error!r}"), request)
         assert self._docker is not None
-        await self._docker.stream.send(write_request(wanted, request))
-        holder = exchange if exchange.holds_answer else None
-        return await Relay(self._client, self._docker, request, BodyParser(NO_BODY), holder).run()
+        await self._docker.stream.send(write_request(rewritten, request))
+        buffering = exchange if exchange.buffers_response else None
+        return await Relay(self._client, self._docker, request, BodyParser(NO_BODY), buffering).run()
 
     async def _read_request(self, request: RequestHead, target: Target) -> Request:
-        """Read the body; raises TooLarge, and Hangup if it is incomplete."""
+        """Read the body; raises BodyTooLarge, and ConnectionAborted if it is incomplete."""
         body = Body()
         parser = BodyParser(request.framing, sink=body.add)
         if request.waits_for_continue and not parser.is_complete and not self._client.buffer:
@@ -189,13 +189,13 @@ class ClientConnection:
         try:
             async with asyncio.timeout(self._timeouts.head_s):
                 if not await self._client.drain(parser):
-                    raise Hangup("ends in the middle of a body")
+                    raise ConnectionAborted("request body is truncated")
         except TimeoutError:
-            raise Hangup(f"has not ended its body after {self._timeouts.head_s:.0f} s") from None
-        except TooLarge:
+            raise ConnectionAborted(f"request body incomplete after {self._timeouts.head_s:.0f} s") from None
+        except BodyTooLarge:
             raise
-        except Malformed as error:
-            raise Hangup(f"sends what is no body: {error.message}") from error
+        except MalformedMessage as error:
+            raise ConnectionAborted(f"invalid request body: {error.message}") from error
         return Request(
             method=request.method,
             target=target,
@@ -203,19 +203,19 @@ class ClientConnection:
             body=bytes(body.data),
         )
 
-    async def _refuse(self, problem: Refusal, request: RequestHead) -> bool:
-        answer = error_answer(problem.status, str(problem))
-        await self._client.stream.send(write_answer(answer, request, closes=not request.keeps_alive))
+    async def _reject(self, error: RequestRejected, request: RequestHead) -> bool:
+        response = error_response(error.status, str(error))
+        await self._client.stream.send(write_response(response, request, closes=not request.keeps_alive))
         return request.keeps_alive
 
     async def _fail(self, status: int, reason: str, request: RequestHead | None) -> None:
-        answer = error_answer(status, f"weave proxy: {reason}")
-        await self._client.stream.send(write_answer(answer, request, closes=True))
+        response = error_response(status, f"weave proxy: {reason}")
+        await self._client.stream.send(write_response(response, request, closes=True))
 
     async def _linger(self) -> None:
-        """Close our direction, and read what the client still sends.
+        """Half-close the connection, and discard what the client still sends.
 
-        Closing a socket with unread data resets the connection, and the client could lose our last answer.
+        Closing a socket with unread data resets the connection, and the client could lose our last response.
         """
         await self._client.stream.end()
         with suppress(TimeoutError, OSError):
@@ -230,9 +230,9 @@ def _parse(data: bytes) -> tuple[RequestHead, Target]:
     try:
         return request, parse_target(request.target)
     except ValueError as error:
-        raise Malformed(f"not a target: {error}") from None
+        raise MalformedMessage(f"invalid request target: {error}") from None
 
 
-async def _ended(stream: Stream) -> bool:
+async def _wait_closed(stream: Stream) -> bool:
     await stream.readable()
     return False

@@ -1,7 +1,7 @@
-"""What connects the relaying of API calls with the code that changes some of them. No I/O.
+"""The interface between the HTTP relay and the code that rewrites API calls. No I/O.
 
-The relay does not know any call. For each request, it asks a Rewriter for an Exchange, by method and path;
-without one, the request passes unchanged.
+The relay knows nothing about Docker's API. For each request it asks a Rewriter for an Exchange, by method and
+path. If there is none, the request passes unchanged.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from urllib.parse import parse_qs, urlsplit
 
 from weave_cli.base.errors import WeaveError
 
-#: Largest body that can be changed, in bytes. Larger requests get status 413, larger answers pass unchanged.
-#: A container that publishes all ports takes 8 MB, and 25 MB in the answer to `docker inspect`.
-BODY_LIMIT: Final = 64 * 2**20
+#: Largest rewritable body, in bytes. Larger requests get status 413; larger responses pass unchanged.
+#: A container that publishes all ports takes 8 MB, and 25 MB in the response to `docker inspect`.
+MAX_BODY_SIZE: Final = 64 * 2**20
 
 _VERSION = re.compile(r"/v(\d+\.\d+)(?=/)", re.ASCII)
 
@@ -39,7 +39,7 @@ class Headers:
         dropped = {name.lower() for name in names}
         return Headers(tuple(line for line in self.lines if line[0].lower() not in dropped))
 
-    def with_line(self, name: str, value: str) -> Headers:
+    def with_header(self, name: str, value: str) -> Headers:
         """Replaces other lines of that name."""
         return Headers((*self.without(name).lines, (name, value)))
 
@@ -53,7 +53,7 @@ class Target:
     version: str | None
     """API version in the path, such as `1.41`; None: unversioned."""
     path: str
-    """Without version and query, percent signs as sent: `/containers/web/start`."""
+    """Without version and query, still percent-encoded: `/containers/web/start`."""
     query: str
 
     def parameter(self, name: str) -> str | None:
@@ -79,9 +79,9 @@ def parse_target(text: str) -> Target:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """A request with its whole body, without the coding that it travelled in.
+    """A request with its complete body, without transfer encoding.
 
-    Lines about length and coding of the body are made anew from `body`; a change of it changes them.
+    The length and encoding headers are regenerated from `body` when the request is sent.
     """
 
     method: str
@@ -91,8 +91,8 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
-    """Docker's answer with its whole body, or ours in its place."""
+class Response:
+    """Docker's response with its complete body, or the proxy's replacement for it."""
 
     status: int
     reason: str = ""
@@ -100,17 +100,17 @@ class Answer:
     body: bytes = b""
 
 
-class Refusal(Exception):
-    """Raised by an Exchange. The client gets the message as one of Docker's errors."""
+class RequestRejected(Exception):
+    """Raised by an Exchange. The client gets the message in the format of a Docker error."""
 
     def __init__(self, message: str, *, status: int = 500) -> None:
         super().__init__(message)
         self.status = status
 
 
-def error_answer(status: int, message: str) -> Answer:
-    """In the format of Docker's errors, including the line feed."""
-    return Answer(
+def error_response(status: int, message: str) -> Response:
+    """A response in the format of Docker's errors, including the final newline."""
+    return Response(
         status=status,
         headers=Headers((("Content-Type", "application/json"),)),
         body=json.dumps({"message": message}).encode() + b"\n",
@@ -118,59 +118,59 @@ def error_answer(status: int, message: str) -> Answer:
 
 
 class Exchange:
-    """One call that may be changed. Its methods are called in this order, each at most once.
+    """One API call that may be rewritten. Its methods are called in this order, each at most once.
 
-    Exceptions other than Refusal are bugs: they are logged, and the client gets status 500.
+    Exceptions other than RequestRejected are bugs: they are logged, and the client gets status 500.
     """
 
     @property
-    def holds_answer(self) -> bool:
-        """Whether `conclude` gets the answer; read after `prepare`.
+    def buffers_response(self) -> bool:
+        """Whether `finish` gets the response; read after `prepare`.
 
-        Streams and upgraded connections pass unchanged in any case.
+        Streams and upgraded connections always pass unchanged.
         """
         return False
 
     async def prepare(self, request: Request) -> Request:
-        """Return the request to send to Docker. May take long. Raises Refusal to answer without Docker."""
+        """Return the request to send to Docker. May be slow. Raises RequestRejected to bypass Docker."""
         return request
 
-    async def conclude(self, answer: Answer) -> Answer:
-        """Return the answer for the client. Raises Refusal to answer with an error."""
-        return answer
+    async def finish(self, response: Response) -> Response:
+        """Return the response for the client. Raises RequestRejected to send an error instead."""
+        return response
 
     async def close(self) -> None:
         """Always called, however the call ended."""
 
 
 class Rewriter:
-    """Changes some of the calls; this one changes none."""
+    """Selects the API calls to rewrite. This base class rewrites none."""
 
-    def wants(self, method: str, target: Target) -> Exchange | None:
-        """Return an exchange if this call is to be changed. Must not block."""
+    def intercept(self, method: str, target: Target) -> Exchange | None:
+        """Return an exchange if this call should be rewritten. Must not block."""
         return None
 
     async def run(self) -> None:
-        """Work in the background, such as following Docker's events. Restarted if it ends.
+        """Do background work, such as following Docker's events. Restarted if it returns.
 
-        Calls may come before it is ready.
+        Requests may arrive before it is ready.
         """
 
     async def close(self) -> None:
-        """Called at the end, after the last call."""
+        """Called at shutdown, after the last request."""
 
 
 def join_headers(lines: Iterable[tuple[str, str]]) -> bytes:
-    """The lines as bytes, each with its line end."""
+    """Serialize header lines, each terminated by CRLF."""
     return "".join(f"{name}: {value}\r\n" for name, value in lines).encode("latin-1")
 
 
-_ENDS = (".", "?", "!", ":")
+_PUNCTUATION = (".", "?", "!", ":")
 
 
-def describe(problem: WeaveError) -> str:
+def describe_with_hint(error: WeaveError) -> str:
     """The message and the hint, as sentences."""
-    if problem.hint is None:
-        return problem.message
-    stop = "" if problem.message.endswith(_ENDS) else "."
-    return f"{problem.message}{stop} {problem.hint}"
+    if error.hint is None:
+        return error.message
+    period = "" if error.message.endswith(_PUNCTUATION) else "."
+    return f"{error.message}{period} {error.hint}"

@@ -1,6 +1,6 @@
 """HTTP/1 (RFC 9112): parses heads, finds the end of bodies as they pass, writes messages. No I/O.
 
-Refuses what Docker could understand differently, as this allows request smuggling: two lengths, a length
+To prevent request smuggling, it rejects what Docker could interpret differently: two lengths, a length
 with a transfer coding, folded lines, spaces before a colon.
 """
 
@@ -12,10 +12,10 @@ from http import HTTPStatus
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.proxy.http.exchange import BODY_LIMIT, Answer, Headers, Request, join_headers
+from weave_cli.proxy.http.exchange import MAX_BODY_SIZE, Headers, Request, Response, join_headers
 
-#: The limit of Go's server. Tokens of registries can be large.
-HEAD_LIMIT: Final = 2**20
+#: The same limit as in Go's HTTP server. Registry tokens can be large.
+MAX_HEAD_SIZE: Final = 2**20
 
 _END = re.compile(rb"\r?\n\r?\n")
 _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", re.ASCII)
@@ -23,7 +23,7 @@ _REQUEST = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([^\s\x00-\x1f]+) HTT
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-9]\d\d)(?: (.*))?", re.ASCII)
 
 
-class Malformed(WeaveError):
+class MalformedMessage(WeaveError):
     """Not HTTP, or ambiguous."""
 
 
@@ -31,7 +31,7 @@ class Framing(NamedTuple):
     """What ends a body: its length, its last chunk, or the end of the stream."""
 
     length: int | None = 0
-    """None: ended by something else."""
+    """None if the body is chunked or lasts until the connection closes."""
     is_chunked: bool = False
 
     @property
@@ -50,7 +50,7 @@ class RequestHead(NamedTuple):
     method: str
     target: str
     minor: int
-    """Of HTTP/1.x."""
+    """The x of HTTP/1.x."""
     headers: Headers
     framing: Framing
 
@@ -64,7 +64,7 @@ class RequestHead(NamedTuple):
         return self.minor == 1 and (self.headers.get("Expect") or "").lower() == "100-continue"
 
 
-class AnswerHead(NamedTuple):
+class ResponseHead(NamedTuple):
     """Status line and header lines."""
 
     status: int
@@ -75,7 +75,7 @@ class AnswerHead(NamedTuple):
 
     @property
     def is_interim(self) -> bool:
-        """Whether another head follows. After 101, HTTP is over."""
+        """Whether another head follows. After 101 the connection no longer carries HTTP."""
         return 100 <= self.status < 200 and self.status != 101
 
     @property
@@ -90,31 +90,31 @@ def find_end(data: bytes | bytearray, start: int = 0) -> int | None:
 
 
 def parse_request(head: bytes) -> RequestHead:
-    """Raises Malformed with the reason."""
+    """Raises MalformedMessage with the reason."""
     first, headers = _split(head)
     match = _REQUEST.fullmatch(first)
     if match is None:
-        raise Malformed(f"not a request line of HTTP/1: {_shown(first)}")
-    framing = _announced(headers)
+        raise MalformedMessage(f"invalid HTTP/1 request line: {_excerpt(first)}")
+    framing = _declared_framing(headers)
     if framing is not None and framing.is_chunked and match[3] == "0":
-        raise Malformed("a chunked body in HTTP/1.0")
+        raise MalformedMessage("chunked bodies are not allowed in HTTP/1.0")
     return RequestHead(
         method=match[1], target=match[2], minor=int(match[3]), headers=headers, framing=framing or NO_BODY
     )
 
 
-def parse_answer(head: bytes, *, method: str) -> AnswerHead:
-    """method: of the request, because there is no body after HEAD."""
+def parse_response(head: bytes, *, method: str) -> ResponseHead:
+    """`method` is the request's method: a response to HEAD has no body."""
     first, headers = _split(head)
     match = _STATUS.fullmatch(first)
     if match is None:
-        raise Malformed(f"not a status line of HTTP/1: {_shown(first)}")
+        raise MalformedMessage(f"invalid HTTP/1 status line: {_excerpt(first)}")
     status = int(match[2])
     if method == "HEAD" or status < 200 or status in (204, 304):
         framing = NO_BODY
     else:
-        framing = _announced(headers) or UNTIL_CLOSE
-    return AnswerHead(
+        framing = _declared_framing(headers) or UNTIL_CLOSE
+    return ResponseHead(
         status=status, reason=match[3] or "", minor=int(match[1]), headers=headers, framing=framing
     )
 
@@ -127,25 +127,25 @@ def _split(head: bytes) -> tuple[str, Headers]:
 def _parse_line(line: str) -> tuple[str, str]:
     name, colon, value = line.partition(":")
     if not colon or not _TOKEN.fullmatch(name) or "\r" in value or "\0" in value:
-        raise Malformed(f"not a header line: {_shown(line)}")
+        raise MalformedMessage(f"invalid header line: {_excerpt(line)}")
     return name, value.strip(" \t")
 
 
-def _announced(headers: Headers) -> Framing | None:
+def _declared_framing(headers: Headers) -> Framing | None:
     """The framing in the headers, if any."""
     codings = headers.get_all("Transfer-Encoding")
     lengths = headers.get_all("Content-Length")
     if codings:
         if [coding.lower() for coding in codings] != ["chunked"]:
-            raise Malformed(f"unknown Transfer-Encoding: {_shown(', '.join(codings))}")
+            raise MalformedMessage(f"unknown Transfer-Encoding: {_excerpt(', '.join(codings))}")
         if lengths:
-            raise Malformed("both Transfer-Encoding and Content-Length")
+            raise MalformedMessage("both Transfer-Encoding and Content-Length")
         return CHUNKED
     if not lengths:
         return None
     text = lengths[0]
     if len(lengths) > 1 or not (text.isascii() and text.isdigit() and len(text) <= 18):
-        raise Malformed(f"invalid Content-Length: {_shown(', '.join(lengths))}")
+        raise MalformedMessage(f"invalid Content-Length: {_excerpt(', '.join(lengths))}")
     return Framing(length=int(text))
 
 
@@ -158,28 +158,28 @@ def _keeps_alive(minor: int, headers: Headers) -> bool:
     return minor == 1 or "keep-alive" in options
 
 
-def _shown(text: str) -> str:
-    """Short and without control characters, for the log."""
+def _excerpt(text: str) -> str:
+    """Shorten text and escape control characters, for the log."""
     return repr(text if len(text) <= 60 else f"{text[:60]}...")
 
 
-#: Of the line before a chunk, with extensions.
-_LINE_LIMIT: Final = 4096
+#: Includes chunk extensions.
+_MAX_CHUNK_LINE_SIZE: Final = 4096
 #: Bytes searched at a time for the end of a line; hardly any line is longer.
 _WINDOW: Final = 32
-#: Of all trailers of a body.
-_TRAILER_LIMIT: Final = 65536
+#: For all trailers of a body together.
+_MAX_TRAILER_SIZE: Final = 65536
 _HEX: Final = frozenset(b"0123456789abcdefABCDEF")
 
 
 class BodyParser:
-    """Says how many of the bytes it is given belong to a body, chunk lines and trailers included."""
+    """Finds the end of a body in a byte stream, including chunk size lines and trailers."""
 
     def __init__(self, framing: Framing, *, sink: Callable[[memoryview], None] | None = None) -> None:
         """sink: receives the content of the body, without chunk lines."""
         self._sink = sink
         self._is_chunked = framing.is_chunked
-        self._left = framing.length
+        self._remaining = framing.length
         """Bytes until the end of the body or chunk; None: until the stream ends."""
         self._line = bytearray()
         self._trailers = -1
@@ -187,69 +187,69 @@ class BodyParser:
         self._awaits_chunk_end = False
         self.is_complete = framing.length == 0
         if self._is_chunked:
-            self._left = 0
+            self._remaining = 0
 
     def feed(self, data: memoryview) -> int:
         """Return how many of these bytes belong to the body: all, until it is complete.
 
-        Raises Malformed for invalid chunks.
+        Raises MalformedMessage for invalid chunks.
         """
         if self._is_chunked:
             return self._feed_chunks(data)
-        if self._left is None:
-            self._show(data)
+        if self._remaining is None:
+            self._emit(data)
             return len(data)
-        taken = min(self._left, len(data))
-        self._show(data[:taken])
-        self._left -= taken
-        self.is_complete = self._left == 0
-        return taken
+        consumed = min(self._remaining, len(data))
+        self._emit(data[:consumed])
+        self._remaining -= consumed
+        self.is_complete = self._remaining == 0
+        return consumed
 
     def _feed_chunks(self, data: memoryview) -> int:
-        at, size = 0, len(data)
-        while at < size and not self.is_complete:
-            if self._left:
-                end = min(at + self._left, size)
-                self._show(data[at:end])
-                self._left -= end - at
-                self._awaits_chunk_end = self._left == 0
-                at = end
+        position, size = 0, len(data)
+        while position < size and not self.is_complete:
+            if self._remaining:
+                end = min(position + self._remaining, size)
+                self._emit(data[position:end])
+                self._remaining -= end - position
+                self._awaits_chunk_end = self._remaining == 0
+                position = end
             else:
-                at = self._take_line(data, at)
-        return at
+                position = self._read_line(data, position)
+        return position
 
-    def _take_line(self, data: memoryview, at: int) -> int:
+    def _read_line(self, data: memoryview, position: int) -> int:
         """Parse a line, or the next part of it, and return the position after it."""
-        window = bytes(data[at : at + _WINDOW])
+        window = bytes(data[position : position + _WINDOW])
         end = window.find(b"\n") + 1
         self._line += window[: end or len(window)]
         if not end:
-            if len(self._line) >= _LINE_LIMIT and self._trailers < 0:
-                raise Malformed("the line before a chunk is too long")
-            if len(self._line) > _TRAILER_LIMIT:
-                raise Malformed("a line of the trailers is too long")
-            return at + len(window)
+            if len(self._line) >= _MAX_CHUNK_LINE_SIZE and self._trailers < 0:
+                raise MalformedMessage("chunk size line is too long")
+            if len(self._line) > _MAX_TRAILER_SIZE:
+                raise MalformedMessage("trailer line is too long")
+            return position + len(window)
         line = bytes(self._line).rstrip(b"\r\n")
-        self._count_line(line, len(self._line))
+        self._handle_line(line, len(self._line))
         self._line.clear()
-        return at + end
+        return position + end
 
-    def _count_line(self, line: bytes, size: int) -> None:
+    def _handle_line(self, line: bytes, size: int) -> None:
         if self._awaits_chunk_end:
             if line:
-                raise Malformed("a chunk is longer than its line says")
+                raise MalformedMessage("chunk is longer than its declared size")
             self._awaits_chunk_end = False
         elif self._trailers >= 0:
             self._trailers += size
-            if self._trailers > _TRAILER_LIMIT:
-                raise Malformed("too many trailers")
+            if self._trailers > _MAX_TRAILER_SIZE:
+                raise MalformedMessage("too many trailers")
             self.is_complete = not line
         else:
-            self._left = _parse_size(line)
-            if self._left == 0:
+            self._remaining = _parse_size(line)
+            if self._remaining == 0:
                 self._trailers = 0
 
-    def _show(self, data: memoryview) -> None:
+    def _emit(self, data: memoryview) -> None:
         if self._sink is not None:
             self._sink(data)
 
@@ -257,12 +257,12 @@ class BodyParser:
 def _parse_size(line: bytes) -> int:
     digits = line.partition(b";")[0].strip(b" \t")
     if not digits or len(digits) > 15 or not _HEX.issuperset(digits):
-        raise Malformed(f"not the size of a chunk: {line[:40]!r}")
+        raise MalformedMessage(f"invalid chunk size: {line[:40]!r}")
     return int(digits, 16)
 
 
-class TooLarge(Malformed):
-    """A body above BODY_LIMIT."""
+class BodyTooLarge(MalformedMessage):
+    """A body above MAX_BODY_SIZE."""
 
 
 class Body:
@@ -272,36 +272,43 @@ class Body:
         self.data = bytearray()
 
     def add(self, data: memoryview) -> None:
-        """Raises TooLarge."""
-        if len(self.data) + len(data) > BODY_LIMIT:
-            raise TooLarge(f"a body of more than {BODY_LIMIT} bytes")
+        """Raises BodyTooLarge."""
+        if len(self.data) + len(data) > MAX_BODY_SIZE:
+            raise BodyTooLarge(f"body is larger than {MAX_BODY_SIZE} bytes")
         self.data += data
 
 
-def write_request(wanted: Request, asked: RequestHead) -> bytes:
-    """With a Content-Length, whatever the original framing was."""
-    headers = _framed(wanted.headers, wanted.body, is_needed=asked.framing.length != 0)
-    line = f"{wanted.method} {wanted.target.text} HTTP/1.{asked.minor}\r\n"
-    return line.encode("latin-1") + join_headers(headers.lines) + b"\r\n" + wanted.body
+def write_request(request: Request, original: RequestHead) -> bytes:
+    """Serialize a request with a Content-Length, whatever the original framing was."""
+    headers = _with_length(request.headers, request.body, is_needed=original.framing.length != 0)
+    line = f"{request.method} {request.target.text} HTTP/1.{original.minor}\r\n"
+    return line.encode("latin-1") + join_headers(headers.lines) + b"\r\n" + request.body
 
 
-def write_answer(answer: Answer, asked: RequestHead | None, *, closes: bool = False) -> bytes:
-    """asked: the request, or None if it was invalid; closes: the connection ends after it."""
-    has_body = answer.status >= 200 and answer.status not in (204, 304)
+def write_response(response: Response, original: RequestHead | None, *, closes: bool = False) -> bytes:
+    """Serialize a response. `original` is None for an invalid request; `closes` ends the connection."""
+    has_body = response.status >= 200 and response.status not in (204, 304)
     # A response to HEAD has the length of the body that GET would return.
-    is_shown = has_body and not (asked is not None and asked.method == "HEAD")
-    headers = _framed(answer.headers, answer.body, is_needed=has_body) if is_shown else answer.headers
+    sends_body = has_body and not (original is not None and original.method == "HEAD")
+    headers = (
+        _with_length(response.headers, response.body, is_needed=has_body) if sends_body else response.headers
+    )
     if closes:
-        headers = headers.with_line("Connection", "close")
-    elif asked is not None and asked.minor == 0:
-        headers = headers.with_line("Connection", "keep-alive")
-    line = f"HTTP/1.1 {answer.status} {answer.reason or _phrase(answer.status)}\r\n"
-    return line.encode("latin-1") + join_headers(headers.lines) + b"\r\n" + (answer.body if is_shown else b"")
+        headers = headers.with_header("Connection", "close")
+    elif original is not None and original.minor == 0:
+        headers = headers.with_header("Connection", "keep-alive")
+    line = f"HTTP/1.1 {response.status} {response.reason or _phrase(response.status)}\r\n"
+    return (
+        line.encode("latin-1")
+        + join_headers(headers.lines)
+        + b"\r\n"
+        + (response.body if sends_body else b"")
+    )
 
 
-def _framed(headers: Headers, body: bytes, *, is_needed: bool) -> Headers:
+def _with_length(headers: Headers, body: bytes, *, is_needed: bool) -> Headers:
     bare = headers.without("Transfer-Encoding", "Content-Length", "Trailer")
-    return bare.with_line("Content-Length", str(len(body))) if body or is_needed else bare
+    return bare.with_header("Content-Length", str(len(body))) if body or is_needed else bare
 
 
 def _phrase(status: int) -> str:

@@ -1,4 +1,4 @@
-"""Listens on TCP ports, and on unix sockets with the owner and mode of Docker's, and tells commands where.
+"""The proxy's listeners: TCP ports, Unix sockets with the owner and mode of Docker's, and the beacon.
 
 Unix sockets are created through the host's root directory, so their directories need not be mounted.
 """
@@ -28,17 +28,17 @@ from weave_cli.net.proxy_listeners import ANYWHERE, Place
 
 log = logging.getLogger(__name__)
 
-#: As many as the kernel allows by default.
+#: The kernel's default maximum.
 _BACKLOG: Final = 4096
-#: Pause after an error that may last, such as too many open files.
-_ACCEPT_PAUSE_S: Final = 0.2
+#: Delay after an error that may persist, such as too many open files.
+_ACCEPT_RETRY_S: Final = 0.2
 
 
 class Listener:
-    """A listening socket. If somebody removes its file, it listens again."""
+    """A listening socket. It is recreated if its file is removed."""
 
     def __init__(self, place: Place, bind: Callable[[], socket.socket], file: Path | None = None) -> None:
-        """bind: raises HostError; file: of a unix socket, as it is found from here."""
+        """`bind` raises HostError. `file` is the path of a Unix socket as this process sees it."""
         self.place = place
         self._bind = bind
         self._file = file
@@ -72,12 +72,12 @@ class Listener:
                 client, _ = await asyncio.get_running_loop().sock_accept(self._socket)
             except OSError as error:
                 log.error("cannot accept a client at %s: %s", self.place, error.strerror)
-                await asyncio.sleep(_ACCEPT_PAUSE_S)
+                await asyncio.sleep(_ACCEPT_RETRY_S)
             else:
                 on_client(client)
 
     def close(self) -> None:
-        """Stop listening, and remove the file if it is still ours. May be repeated."""
+        """Stop listening, and remove the file if it is still ours. Idempotent."""
         self._socket.close()
         with suppress(OSError):
             if self._file is not None and self._file.lstat().st_ino == self._inode:
@@ -94,7 +94,7 @@ def open_listener(place: Place, *, like: str) -> Listener:
 
 
 def open_beacon() -> Listener:
-    """The socket at which commands ask where the proxy listens. Raises HostError if another proxy runs."""
+    """Open the socket that reports the proxy's addresses. Raises HostError if another proxy is running."""
 
     def bind() -> socket.socket:
         try:
@@ -102,16 +102,16 @@ def open_beacon() -> Listener:
         except OSError as error:
             raise HostError(
                 f"cannot listen on {PROXY_BEACON}: {error.strerror}",
-                hint="Does another proxy run on this host? See 'docker ps' and 'ss -lxp'.",
+                hint="Is another proxy running on this host? See 'docker ps' and 'ss -lxp'.",
             ) from None
 
     return Listener(Place(path=PROXY_BEACON), bind, on_host(PROXY_BEACON))
 
 
-def announce(addresses: Sequence[str], caller: socket.socket) -> None:
-    """Answer a caller of the beacon. The text fits into the buffer of a new socket, so this never blocks."""
-    with caller, suppress(OSError):  # it may have disconnected
-        caller.send("".join(f"{address}\n" for address in addresses).encode())
+def announce(addresses: Sequence[str], client: socket.socket) -> None:
+    """Send the addresses to a beacon client. They fit into a new socket's buffer, so this never blocks."""
+    with client, suppress(OSError):  # it may have disconnected
+        client.send("".join(f"{address}\n" for address in addresses).encode())
 
 
 def _bind_port(place: Place) -> socket.socket:
@@ -120,19 +120,19 @@ def _bind_port(place: Place) -> socket.socket:
             place.address or ANYWHERE, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
     except socket.gaierror as error:
-        raise _refusal(place, error.strerror, "Give an address of this host with -H.") from None
-    opened = socket.socket(family, socket.SOCK_STREAM)
+        raise _listen_error(place, error.strerror, "Specify an address of this host with -H.") from None
+    sock = socket.socket(family, socket.SOCK_STREAM)
     try:
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        opened.bind(address)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind(address)
     except OSError as error:
-        opened.close()
+        sock.close()
         owner = find_listener("tcp", place.port, str(address[0]) if family == socket.AF_INET else None)
         if owner is None:
-            raise _refusal(place, error.strerror, "Give an address of this host with -H.") from None
+            raise _listen_error(place, error.strerror, "Specify an address of this host with -H.") from None
         hint = "Stop that program, or choose another port with -H."
-        raise _refusal(place, f"in use by {owner}", hint, Code.PORT_IN_USE) from None
-    return opened
+        raise _listen_error(place, f"in use by {owner}", hint, Code.PORT_IN_USE) from None
+    return sock
 
 
 def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
@@ -140,26 +140,26 @@ def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
         file.parent.mkdir(parents=True, exist_ok=True)
     try:
         if os.path.lexists(file) and not stat.S_ISSOCK(file.lstat().st_mode):
-            raise _refusal(place, "there is something that is no socket", "Choose another path with -H.")
-        # Through its directory, because a socket's path may only have 108 bytes.
+            raise _listen_error(place, "the path exists and is not a socket", "Choose another path with -H.")
+        # Bind through a directory descriptor, because socket paths are limited to 108 bytes.
         directory = os.open(file.parent, os.O_PATH | os.O_DIRECTORY)
         try:
-            short = Path(f"/proc/self/fd/{directory}", file.name)
-            opened = bind_unix_socket(short, mode=0o600)
+            short_path = Path(f"/proc/self/fd/{directory}", file.name)
+            sock = bind_unix_socket(short_path, mode=0o600)
             if os.path.exists(like):
-                model = os.stat(like)
-                os.chown(short, model.st_uid, model.st_gid)
-                short.chmod(stat.S_IMODE(model.st_mode))
+                template = os.stat(like)
+                os.chown(short_path, template.st_uid, template.st_gid)
+                short_path.chmod(stat.S_IMODE(template.st_mode))
         finally:
             os.close(directory)
     except (FileExistsError, BlockingIOError, TimeoutError):  # the last two: its backlog is full
         hint = "Stop that program, or choose another path with -H."
-        raise _refusal(place, "another program listens there", hint, Code.PORT_IN_USE) from None
+        raise _listen_error(place, "another program is listening on it", hint, Code.PORT_IN_USE) from None
     except OSError as error:
-        hint = f"Is there a directory {Path(place.path or '').parent} on this host?"
-        raise _refusal(place, error.strerror, hint) from None
-    return opened
+        hint = f"Does the directory {Path(place.path or '').parent} exist on this host?"
+        raise _listen_error(place, error.strerror, hint) from None
+    return sock
 
 
-def _refusal(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostError:
+def _listen_error(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostError:
     return HostError(f"cannot listen on {place}: {reason}", hint=hint, code=code)

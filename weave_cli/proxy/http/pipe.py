@@ -1,4 +1,4 @@
-"""Copies bytes from one stream to another, as fast as the receiver takes them."""
+"""Copies bytes from one stream to another, as fast as the receiver accepts them."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.proxy.http.http1 import BodyParser, Malformed, find_end
+from weave_cli.proxy.http.http1 import BodyParser, MalformedMessage, find_end
 from weave_cli.proxy.http.streams import Stream
 
-#: Let other connections run after so many chunks without a pause.
-_CHUNKS_IN_A_ROW: Final = 8
+#: Let other connections run after this many chunks without a pause.
+_CHUNKS_PER_YIELD: Final = 8
 
 
 class BufferedReader:
@@ -35,16 +35,16 @@ class BufferedReader:
         return False
 
     async def read_head(self, limit: int) -> bytes | None:
-        """Read up to the empty line; returns None at the end of the stream. Raises Malformed."""
+        """Read up to the empty line; returns None at the end of the stream. Raises MalformedMessage."""
         start = 0
         while (end := find_end(self.buffer, start)) is None:
             start = len(self.buffer)
             if start > limit:
-                raise Malformed(f"a head of more than {limit} bytes")
+                raise MalformedMessage(f"message head is larger than {limit} bytes")
             if not await self.fill():
                 if not self.buffer:
                     return None
-                raise Malformed("ends in the middle of a head")
+                raise MalformedMessage("message head is truncated")
         head = bytes(self.buffer[:end])
         del self.buffer[:end]
         return head
@@ -54,8 +54,8 @@ class BufferedReader:
         while not parser.is_complete:
             if self.buffer:
                 with memoryview(bytes(self.buffer)) as view:
-                    taken = parser.feed(view)
-                del self.buffer[:taken]
+                    consumed = parser.feed(view)
+                del self.buffer[:consumed]
             elif not await self.fill():
                 return False
         return True
@@ -66,9 +66,9 @@ class BufferedReader:
         while not parser.is_complete and len(data) <= limit:
             if self.buffer:
                 with memoryview(bytes(self.buffer)) as view:
-                    taken = parser.feed(view)
-                    data += view[:taken]
-                del self.buffer[:taken]
+                    consumed = parser.feed(view)
+                    data += view[:consumed]
+                del self.buffer[:consumed]
             elif not await self.fill():
                 break
         return data
@@ -77,7 +77,7 @@ class BufferedReader:
 async def copy(reader: BufferedReader, target: Stream, parser: BodyParser | None = None) -> bool:
     """Copy one body, or without a parser everything; returns False if the stream ends before the body.
 
-    Bytes after the body stay in the reader. Raises Malformed, and OSError if a connection breaks.
+    Bytes after the body stay in the reader. Raises MalformedMessage, and OSError if a connection breaks.
     """
     chunks = 0
     while parser is None or not parser.is_complete:
@@ -96,14 +96,14 @@ async def copy(reader: BufferedReader, target: Stream, parser: BodyParser | None
                 reader.has_ended = True
                 continue
             data = received
-        taken = len(data) if parser is None else parser.feed(data)
-        if taken < len(data):
-            reader.buffer[:0] = data[taken:]
+        consumed = len(data) if parser is None else parser.feed(data)
+        if consumed < len(data):
+            reader.buffer[:0] = data[consumed:]
         # Usually everything is sent at once; only the rest is copied.
-        if (sent := target.send_now(data[:taken])) < taken:
-            await target.send(bytes(data[sent:taken]))
+        if (sent := target.send_now(data[:consumed])) < consumed:
+            await target.send(bytes(data[sent:consumed]))
         chunks += 1
-        if chunks % _CHUNKS_IN_A_ROW == 0:
+        if chunks % _CHUNKS_PER_YIELD == 0:
             await asyncio.sleep(0)
     return True
 

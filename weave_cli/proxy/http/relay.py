@@ -1,7 +1,7 @@
-"""Relays one request and its answer, both at the same time, because either may be an endless stream.
+"""Relays one request and its response, concurrently, because either may be an endless stream.
 
-After status 101, or an answer that lasts until the connection closes (as with `docker attach`), HTTP is over,
-and all bytes pass both ways.
+After status 101, or a response that lasts until the connection closes (as with `docker attach`), the
+connection no longer carries HTTP, and raw bytes are relayed in both directions.
 """
 
 from __future__ import annotations
@@ -12,28 +12,28 @@ from http import HTTPStatus
 from typing import Final
 
 from weave_cli.daemon.tasks import cancel
-from weave_cli.proxy.http.exchange import BODY_LIMIT, Answer, Exchange, Refusal, error_answer
+from weave_cli.proxy.http.exchange import MAX_BODY_SIZE, Exchange, RequestRejected, Response, error_response
 from weave_cli.proxy.http.http1 import (
-    HEAD_LIMIT,
-    AnswerHead,
+    MAX_HEAD_SIZE,
     Body,
     BodyParser,
-    Malformed,
+    MalformedMessage,
     RequestHead,
-    parse_answer,
-    write_answer,
+    ResponseHead,
+    parse_response,
+    write_response,
 )
 from weave_cli.proxy.http.pipe import BufferedReader, copy, copy_to_end
 
 log = logging.getLogger(__name__)
 
-#: Bytes that are read ahead during an answer: of the next request, or of a stream that is about to open. One
-#: more chunk may follow.
-_AHEAD_LIMIT: Final = 65536
+#: Client bytes to buffer during a response: the next request, or the start of a stream. One more chunk may
+#: exceed this.
+_MAX_READ_AHEAD: Final = 65536
 
 
-class Hangup(Exception):
-    """The connection has to be closed; the reason is logged."""
+class ConnectionAborted(Exception):
+    """The connection must be closed; the message is logged."""
 
 
 class Relay:
@@ -45,154 +45,156 @@ class Relay:
         docker: BufferedReader,
         request: RequestHead,
         body: BodyParser,
-        holder: Exchange | None,
+        exchange: Exchange | None,
     ) -> None:
-        """body: of the request, as far as not sent yet; holder: gets the whole answer, to change it."""
+        """`body` parses the unsent part of the request body. `exchange` may rewrite the whole response."""
         self._client = client
         self._docker = docker
         self._request = request
         self._body = body
-        self._holder = holder
-        self._has_sent = asyncio.Event()
+        self._exchange = exchange
+        self._request_sent = asyncio.Event()
         self._is_stream = False
-        self._up: asyncio.Task[None] | None = None
+        self._upload: asyncio.Task[None] | None = None
 
     async def run(self) -> bool:
-        """Relay until the answer ends; returns False if no other request can follow.
+        """Relay until the response ends; returns False if no other request can follow.
 
-        Raises Hangup, and OSError if the client's connection breaks.
+        Raises ConnectionAborted, and OSError if the client's connection breaks.
         """
-        up = self._up = asyncio.create_task(self._send_request())
-        down = asyncio.create_task(self._return_answer())
+        upload = self._upload = asyncio.create_task(self._send_request())
+        download = asyncio.create_task(self._relay_response())
         try:
-            await asyncio.wait((up, down), return_when=asyncio.FIRST_COMPLETED)
-            if not down.done() and not up.cancelled():
-                up.result()  # may raise
-            return await down
+            await asyncio.wait((upload, download), return_when=asyncio.FIRST_COMPLETED)
+            if not download.done() and not upload.cancelled():
+                upload.result()  # may raise
+            return await download
         finally:
-            await cancel(down)
-            await cancel(self._up)  # not always `up`: _stream replaces it
+            await cancel(download)
+            await cancel(self._upload)  # not always `upload`: _stream replaces it
 
     async def _send_request(self) -> None:
-        """Send the body; then watch whether the client closes, to tell Docker."""
+        """Send the body; then pass on the client's half-close to Docker."""
         try:
             if not await copy(self._client, self._docker.stream, self._body):
                 await self._docker.stream.end()
                 return
-            self._has_sent.set()
+            self._request_sent.set()
             if self._is_stream:
                 await copy_to_end(self._client, self._docker)
                 return
-            while len(self._client.buffer) < _AHEAD_LIMIT:
+            while len(self._client.buffer) < _MAX_READ_AHEAD:
                 if not await self._client.fill():
                     if not self._client.buffer:
                         await self._docker.stream.end()
                     return
-        except Malformed as error:
-            raise Hangup(f"sends what is no body: {error.message}") from error
+        except MalformedMessage as error:
+            raise ConnectionAborted(f"invalid request body: {error.message}") from error
         except OSError:
-            # Either side may be gone. Docker may have answered already, so only end the request.
+            # Either side may be gone. Docker may have responded already, so only end the request.
             await self._docker.stream.end()
 
-    async def _return_answer(self) -> bool:
-        """Pass interim answers and the final one."""
+    async def _relay_response(self) -> bool:
+        """Pass interim responses and the final one."""
         try:
-            data, head = await self._read_answer()
-            holder = self._holder
-            body = await self._read_answer_body(head) if holder and head and self._may_be_held(head) else None
-        except (Malformed, OSError) as error:
-            return await self._fail(f"Docker's answer cannot be understood: {error}")
+            data, head = await self._read_response()
+            exchange = self._exchange
+            body = (
+                await self._read_response_body(head) if exchange and head and self._can_buffer(head) else None
+            )
+        except (MalformedMessage, OSError) as error:
+            return await self._fail(f"invalid response from Docker: {error}")
         if head is None:
-            return await self._fail("Docker closed the connection without an answer")
-        if holder is not None and body is not None:
-            return await self._conclude(holder, head, body)
+            return await self._fail("Docker closed the connection without a response")
+        if exchange is not None and body is not None:
+            return await self._finish(exchange, head, body)
         if head.status == HTTPStatus.SWITCHING_PROTOCOLS or head.framing.is_until_close:
             await self._client.stream.send(data)
             await self._stream()
             return False
-        if not await self._copy_answer(data, head):
+        if not await self._copy_response(data, head):
             return False
         return await self._wait_for_request() and self._request.keeps_alive and head.keeps_alive
 
-    async def _read_answer(self) -> tuple[bytes, AnswerHead | None]:
+    async def _read_response(self) -> tuple[bytes, ResponseHead | None]:
         while True:
-            data = await self._docker.read_head(HEAD_LIMIT)
+            data = await self._docker.read_head(MAX_HEAD_SIZE)
             if data is None:
                 return b"", None
-            head = parse_answer(data, method=self._request.method)
+            head = parse_response(data, method=self._request.method)
             if not head.is_interim:
                 return data, head
             await self._client.stream.send(data)
 
     async def _fail(self, reason: str) -> bool:
-        answer = error_answer(HTTPStatus.BAD_GATEWAY, f"weave proxy: {reason}")
-        await self._client.stream.send(write_answer(answer, self._request, closes=True))
+        response = error_response(HTTPStatus.BAD_GATEWAY, f"weave proxy: {reason}")
+        await self._client.stream.send(write_response(response, self._request, closes=True))
         return False
 
-    async def _copy_answer(self, data: bytes, head: AnswerHead) -> bool:
-        """Send the head together with what has come of the body, so that the client wakes up once."""
+    async def _copy_response(self, data: bytes, head: ResponseHead) -> bool:
+        """Send the head together with the buffered part of the body, so that the client wakes up once."""
         body = BodyParser(head.framing)
         try:
             with memoryview(bytes(self._docker.buffer)) as view:
-                taken = body.feed(view)
-                await self._client.stream.send(data + view[:taken])
-            del self._docker.buffer[:taken]
+                consumed = body.feed(view)
+                await self._client.stream.send(data + view[:consumed])
+            del self._docker.buffer[:consumed]
             return await copy(self._docker, self._client.stream, body)
-        except Malformed as error:
-            raise Hangup(f"gets an answer from Docker that is none: {error.message}") from error
+        except MalformedMessage as error:
+            raise ConnectionAborted(f"invalid response from Docker: {error.message}") from error
 
-    def _may_be_held(self, head: AnswerHead) -> bool:
-        """Whether it is no stream. In HTTP/1.0, every answer may last until the connection closes."""
+    def _can_buffer(self, head: ResponseHead) -> bool:
+        """Whether the response is not a stream. In HTTP/1.0, any response may end at connection close."""
         if head.status == HTTPStatus.SWITCHING_PROTOCOLS:
             return False
         return not head.framing.is_until_close or self._request.minor == 0
 
-    async def _read_answer_body(self, head: AnswerHead) -> bytes | None:
+    async def _read_response_body(self, head: ResponseHead) -> bytes | None:
         """Read the whole body; returns None and leaves it unread if it is too large to be changed."""
         parser = BodyParser(head.framing)
-        coded = await self._docker.read_body(parser, BODY_LIMIT)
-        if len(coded) > BODY_LIMIT:
-            self._docker.buffer[:0] = coded
+        encoded = await self._docker.read_body(parser, MAX_BODY_SIZE)
+        if len(encoded) > MAX_BODY_SIZE:
+            self._docker.buffer[:0] = encoded
             return None
         if not parser.is_complete and not head.framing.is_until_close:
-            raise Malformed("it ends in the middle")
+            raise MalformedMessage("the body is truncated")
         body = Body()
-        with memoryview(coded) as view:
+        with memoryview(encoded) as view:
             BodyParser(head.framing, sink=body.add).feed(view)
         return bytes(body.data)
 
-    async def _conclude(self, holder: Exchange, head: AnswerHead, body: bytes) -> bool:
+    async def _finish(self, exchange: Exchange, head: ResponseHead, body: bytes) -> bool:
         keeps_alive = self._request.keeps_alive and head.keeps_alive and not head.framing.is_until_close
-        told = Answer(status=head.status, reason=head.reason, headers=head.headers, body=body)
+        response = Response(status=head.status, reason=head.reason, headers=head.headers, body=body)
         try:
-            told = await holder.conclude(told)
-        except Refusal as error:
-            told = error_answer(error.status, str(error))
+            response = await exchange.finish(response)
+        except RequestRejected as error:
+            response = error_response(error.status, str(error))
         except Exception as error:
             log.exception("%s %s: unexpected error", self._request.method, self._request.target)
-            told = error_answer(HTTPStatus.INTERNAL_SERVER_ERROR, f"weave proxy: {error!r}")
-        await self._client.stream.send(write_answer(told, self._request, closes=not keeps_alive))
+            response = error_response(HTTPStatus.INTERNAL_SERVER_ERROR, f"weave proxy: {error!r}")
+        await self._client.stream.send(write_response(response, self._request, closes=not keeps_alive))
         return await self._wait_for_request() and keeps_alive
 
     async def _stream(self) -> None:
         """Copy everything both ways, until Docker closes and then the client."""
         self._is_stream = True
-        if self._has_sent.is_set():
-            if self._up is not None:
-                await cancel(self._up)
-            self._up = asyncio.create_task(copy_to_end(self._client, self._docker))
+        if self._request_sent.is_set():
+            if self._upload is not None:
+                await cancel(self._upload)
+            self._upload = asyncio.create_task(copy_to_end(self._client, self._docker))
         await copy_to_end(self._docker, self._client)
-        if self._up is not None:
-            await asyncio.wait((self._up,))
+        if self._upload is not None:
+            await asyncio.wait((self._upload,))
 
     async def _wait_for_request(self) -> bool:
-        """Wait until Docker has the whole request, as it may answer earlier; returns False if it closes."""
-        if self._body.is_complete or self._has_sent.is_set():
+        """Wait until Docker has the whole request, as it may respond early; False if it closes."""
+        if self._body.is_complete or self._request_sent.is_set():
             return True
-        sent = asyncio.create_task(self._has_sent.wait())
-        ended = asyncio.create_task(self._docker.stream.readable())
+        sent = asyncio.create_task(self._request_sent.wait())
+        closed = asyncio.create_task(self._docker.stream.readable())
         try:
-            await asyncio.wait((sent, ended), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((sent, closed), return_when=asyncio.FIRST_COMPLETED)
             return sent.done()
         finally:
-            await cancel(sent, ended)
+            await cancel(sent, closed)

@@ -1,4 +1,4 @@
-"""Byte streams over a socket, plain or with TLS, each direction of which can be closed on its own.
+"""Byte streams over a socket, plain or with TLS, that support half-close.
 
 asyncio's TLS streams close both directions when the other side closes one. `docker run -i` would then lose
 what the container prints after the end of its input.
@@ -15,16 +15,16 @@ from typing import Final
 #: Bytes received at once; usually all that a socket's buffer holds.
 CHUNK_SIZE: Final = 256 * 1024
 
-#: Shared by all streams: what is in it is used before the next await.
+#: Shared by all streams: its content is consumed before the next await.
 _chunk = bytearray(CHUNK_SIZE)
 
 
 class Stream:
     """A connection without TLS."""
 
-    def __init__(self, opened: socket.socket) -> None:
-        opened.setblocking(False)
-        self._socket = opened
+    def __init__(self, sock: socket.socket) -> None:
+        sock.setblocking(False)
+        self._socket = sock
 
     async def readable(self) -> None:
         """Wait until `receive` may return something."""
@@ -39,7 +39,7 @@ class Stream:
     def receive(self) -> memoryview | None:
         """Return received bytes, which are valid until the next await.
 
-        Empty: the other side has closed its direction. None: nothing has come yet.
+        The result is empty at end of stream, and None if no data is available yet.
         """
         try:
             return memoryview(_chunk)[: self._socket.recv_into(_chunk)]
@@ -47,7 +47,7 @@ class Stream:
             return None
 
     def send_now(self, data: memoryview) -> int:
-        """Send what the socket takes without waiting, and return its size."""
+        """Send as much as possible without blocking, and return the number of bytes sent."""
         try:
             return self._socket.send(data)
         except BlockingIOError:
@@ -58,12 +58,12 @@ class Stream:
         await asyncio.get_running_loop().sock_sendall(self._socket, data)
 
     async def end(self) -> None:
-        """Close our direction; the other side may go on sending."""
+        """Half-close the connection; the peer may continue sending."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
-        """Close both directions at once. May be repeated."""
+        """Close both directions at once. Idempotent."""
         if self._socket.fileno() >= 0:
             with suppress(RuntimeError):
                 asyncio.get_running_loop().remove_reader(self._socket.fileno())
@@ -73,8 +73,8 @@ class Stream:
 class TlsStream(Stream):
     """The server's side of TLS; call `handshake` first."""
 
-    def __init__(self, opened: socket.socket, context: ssl.SSLContext) -> None:
-        super().__init__(opened)
+    def __init__(self, sock: socket.socket, context: ssl.SSLContext) -> None:
+        super().__init__(sock)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._sending = asyncio.Lock()
@@ -123,7 +123,7 @@ class TlsStream(Stream):
             return 0
 
     def _feed(self) -> bool | None:
-        """True: received more. False: the other side has closed. None: nothing has come yet."""
+        """Pass received bytes to TLS. Returns False at end of stream, and None if no data is available."""
         if (data := super().receive()) is None:
             return None
         if data:
@@ -133,7 +133,7 @@ class TlsStream(Stream):
         return bool(data)
 
     def send_now(self, data: memoryview) -> int:
-        """Nothing, because data has to be sent once it is encrypted, even if that takes waiting."""
+        """Send nothing: once data is encrypted it must be sent, which may block."""
         return 0
 
     async def send(self, data: bytes | memoryview) -> None:

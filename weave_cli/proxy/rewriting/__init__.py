@@ -1,1 +1,1 @@
-"""Changes calls of Docker's API so that new containers are attached to the network."""
+"""Rewrites Docker API calls so that new containers are attached to the network."""

@@ -1,14 +1,15 @@
-"""Changes requests to create a container. No I/O.
+"""Rewrites container creation requests. No I/O.
 
-The container starts with the entrypoint wrapper, and gets weaveDNS and a host name. What Docker would refuse
-stays unchanged, so that Docker answers with its own error.
+The container starts with the entrypoint wrapper, and gets weaveDNS and a hostname. An invalid request
+stays unchanged, so that Docker responds with its own error.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from weave_cli.base.names import WAIT_PROGRAM
 from weave_cli.engine.facts import is_wrapped, is_wrapper
@@ -22,7 +23,39 @@ from weave_cli.proxy.rewriting.documents import (
 )
 from weave_cli.proxy.rewriting.entrypoint import add_mount, choose_directory
 from weave_cli.proxy.rewriting.hostname import HostnameRule, fits
-from weave_cli.proxy.rewriting.proxied import ProxiedContainer, is_of_driver, uses_other_namespace
+from weave_cli.proxy.rewriting.proxied import ProxiedContainer, is_named_network, uses_other_namespace
+
+#: Alternative architecture names that Docker accepts.
+_ALIASES: Final = {
+    "x86_64": "amd64",
+    "x86-64": "amd64",
+    "aarch64": "arm64",
+    "i386": "386",
+    "armhf": "arm",
+    "armel": "arm",
+}
+
+
+class Platform(NamedTuple):
+    """The platform of an image, as in `docker run --platform linux/arm64/v8`."""
+
+    architecture: str
+    variant: str = ""
+
+    def to_json(self) -> str:
+        """The `platform` parameter of image inspect, available since API version 1.49."""
+        fields = {"os": "linux", "architecture": self.architecture}
+        return json.dumps({**fields, "variant": self.variant} if self.variant else fields)
+
+
+def parse_platform(text: str | None) -> Platform | None:
+    """Parse `OS[/ARCH[/VARIANT]]` or `ARCH`; None if it names no architecture."""
+    parts = (text or "").lower().split("/")
+    if len(parts) == 1 and parts[0] != "linux":
+        parts.insert(0, "linux")
+    if len(parts) < 2 or not parts[1]:
+        return None
+    return Platform(architecture=_ALIASES.get(parts[1], parts[1]), variant=parts[2] if len(parts) > 2 else "")
 
 
 class ImageFacts(NamedTuple):
@@ -33,20 +66,20 @@ class ImageFacts(NamedTuple):
     environment: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
     directory: str = ""
-    """Where programs start."""
+    """The working directory."""
     architecture: str = ""
 
 
 class Resolver(NamedTuple):
-    """weaveDNS, for a container."""
+    """The weaveDNS settings for a container."""
 
     address: str
     domain: str
-    """With final dot."""
+    """Ends with a dot."""
 
 
 class Naming(NamedTuple):
-    """Makes the host name of a container that has none."""
+    """How to derive the hostname of a container that has none."""
 
     rule: HostnameRule
     label: str | None = None
@@ -58,10 +91,10 @@ class Creation:
 
     document: Document
     name: str
-    """Of the container; if empty, Docker chooses one."""
+    """The container name; if empty, Docker chooses one."""
     image: ImageFacts
     warnings: list[str] = field(default_factory=list)
-    """For Docker's answer."""
+    """Added to Docker's response."""
 
     @property
     def network_mode(self) -> str:
@@ -69,13 +102,15 @@ class Creation:
 
     @property
     def networks(self) -> tuple[str, ...]:
-        """Names or ids of its networks that have a driver, but for Docker's default one."""
+        """The names or IDs of its networks, except for Docker's built-in ones."""
         endpoints = get_object(get_object(self.document, "NetworkingConfig"), "EndpointsConfig")
-        return tuple(dict.fromkeys(name for name in (self.network_mode, *endpoints) if is_of_driver(name)))
+        return tuple(
+            dict.fromkeys(name for name in (self.network_mode, *endpoints) if is_named_network(name))
+        )
 
     @property
     def environment(self) -> Sequence[str]:
-        """Variables of the request, which take precedence, then of the image."""
+        """The request's variables, which take precedence, followed by the image's."""
         return (*(get_texts(self.document, "Env") or ()), *self.image.environment)
 
     def add_wrapper(self) -> bool:
@@ -83,7 +118,7 @@ class Creation:
         entrypoint, command = self._find_program()
         if not (entrypoint or command):
             return False
-        host_config = self._open_host_config()
+        host_config = self._ensure_host_config()
         # A mount would hide what the image has there.
         in_use = (
             *self.image.volumes,
@@ -100,7 +135,7 @@ class Creation:
     def remove_wrapper(self) -> bool:
         """Start without the entrypoint wrapper, if the image was committed from a container of the proxy.
 
-        Returns False if it was not, and nothing is changed.
+        Otherwise changes nothing and returns False.
         """
         if get_texts(self.document, "Entrypoint") is not None or not is_wrapped(self.image.entrypoint):
             return False
@@ -111,30 +146,30 @@ class Creation:
 
     def _find_program(self) -> tuple[list[str], list[str]]:
         """Entrypoint and command as Docker chooses them, without the entrypoint wrapper."""
-        given = get_texts(self.document, "Entrypoint")
+        requested = get_texts(self.document, "Entrypoint")
         command = get_texts(self.document, "Cmd") or []
-        entrypoint = [] if given == [""] else list(given or ())  # [""] removes the image's entrypoint
-        if not given:
+        entrypoint = [] if requested == [""] else list(requested or ())  # [""] removes the image's entrypoint
+        if not requested:
             command = command or list(self.image.command)
-            if given is None:
+            if requested is None:
                 entrypoint = list(self.image.entrypoint)
         while entrypoint and is_wrapper(entrypoint[0]):
             del entrypoint[0]
         return entrypoint, command
 
     def use_resolver(self, resolver: Resolver, naming: Naming) -> None:
-        """Set host name, name server and search domain, unless the user did."""
+        """Set hostname, name server and search domain, unless the user did."""
         name = self._derive_name(naming)
         self._set_hostname(name, resolver.domain.rstrip("."))
         hostname = get_text(self.document, "Hostname")
-        # As with `-h db`: the host name has no domain to search.
+        # As with `-h db`: the hostname has no domain to search.
         is_bare = bool(hostname) and "." not in hostname and not get_text(self.document, "Domainname")
-        set_resolver(self._open_host_config(), resolver, is_named=bool(name) and not is_bare)
+        set_resolver(self._ensure_host_config(), resolver, is_named=bool(name) and not is_bare)
 
     def _derive_name(self, naming: Naming) -> str:
         label = ""
         if naming.label:
-            label = get_text_exactly(get_object(self.document, "Labels"), naming.label)
+            label = _get_label(get_object(self.document, "Labels"), naming.label)
         return naming.rule.apply(label or self.name.removeprefix("/"))
 
     def _set_hostname(self, name: str, domain: str) -> None:
@@ -147,28 +182,28 @@ class Creation:
         else:
             self.warnings.append(f"Container name {name} too long to be used as hostname")
 
-    def _open_host_config(self) -> Document:
+    def _ensure_host_config(self) -> Document:
         """The document's HostConfig, created if necessary."""
-        found = get_field(self.document, "HostConfig")
-        if not isinstance(found, dict):
-            found = {}
-            set_field(self.document, "HostConfig", found)
-        return found
+        host_config = get_field(self.document, "HostConfig")
+        if not isinstance(host_config, dict):
+            host_config = {}
+            set_field(self.document, "HostConfig", host_config)
+        return host_config
 
 
 def set_resolver(host_config: Document, resolver: Resolver, *, is_named: bool) -> None:
-    """Add weaveDNS after other name servers; is_named: the host name has weaveDNS's domain."""
+    """Add weaveDNS after other name servers; is_named: the hostname has weaveDNS's domain."""
     servers = get_texts(host_config, "Dns") or []
     set_field(host_config, "Dns", [*servers, resolver.address])
     if not get_texts(host_config, "DnsSearch"):
-        # "." means no search list; the resolver then searches the domain of the host name.
+        # "." means no search list; the resolver then searches the domain of the hostname.
         set_field(host_config, "DnsSearch", ["." if is_named else resolver.domain])
 
 
 def restore_host_config(
     document: Document, container: ProxiedContainer, resolver: Resolver | None
 ) -> str | None:
-    """Restore our changes in the configuration that an old client sends with the start of a container.
+    """Reapply the proxy's changes to the host configuration that an old client sends with a start request.
 
     Before API 1.22, it replaces the one from creation. It may be under `HostConfig` or at the top level.
     Returns its network mode, or None if there is no configuration.
@@ -187,25 +222,25 @@ def restore_host_config(
     return mode
 
 
-def read_image(facts: Document) -> ImageFacts:
-    config = get_object(facts, "Config")
+def read_image(details: Document) -> ImageFacts:
+    config = get_object(details, "Config")
     return ImageFacts(
         entrypoint=tuple(get_texts(config, "Entrypoint") or ()),
         command=tuple(get_texts(config, "Cmd") or ()),
         environment=tuple(get_texts(config, "Env") or ()),
         volumes=tuple(get_object(config, "Volumes")),
         directory=get_text(config, "WorkingDir"),
-        architecture=get_text(facts, "Architecture"),
+        architecture=get_text(details, "Architecture"),
     )
 
 
-def get_text_exactly(document: Document, name: str) -> str:
-    """A value whose key the user chose, so that case matters."""
-    found: Any = document.get(name)
-    return found if isinstance(found, str) else ""
+def _get_label(document: Document, name: str) -> str:
+    """A label's value. Unlike field names, label keys are case-sensitive."""
+    value: Any = document.get(name)
+    return value if isinstance(value, str) else ""
 
 
 def add_warnings(document: Document, warnings: Sequence[str]) -> None:
-    """Add warnings to Docker's answer, which clients show."""
+    """Add warnings to Docker's response, which clients show."""
     present = get_field(document, "Warnings") or []
     set_field(document, "Warnings", [*present, *warnings])

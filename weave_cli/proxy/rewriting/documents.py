@@ -15,26 +15,26 @@ T = TypeVar("T")
 Document = dict[str, Any]
 
 
-class Unreadable(ValueError):
-    """Docker would refuse this body. It gets it unchanged, to answer with its own error."""
+class InvalidDocument(ValueError):
+    """Docker would reject this body. It is forwarded unchanged, so that Docker reports the error."""
 
 
 def read_document(body: bytes) -> Document:
-    """Parse a JSON object; raises Unreadable."""
+    """Parse a JSON object; raises InvalidDocument."""
     return _parse(body, dict)
 
 
 def read_rows(body: bytes) -> list[Document]:
-    """Parse a list of JSON objects; raises Unreadable."""
-    return [_checked(one, dict, "a row") for one in _parse(body, list)]
+    """Parse a list of JSON objects; raises InvalidDocument."""
+    return [_require_type(item, dict, "a row") for item in _parse(body, list)]
 
 
 def _parse(body: bytes, kind: type[T]) -> T:
     try:
-        found = json.loads(body.decode("utf-8", "replace"))
+        value = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError) as error:
-        raise Unreadable(f"no JSON: {error}") from None
-    return _checked(found, kind, "the body")
+        raise InvalidDocument(f"invalid JSON: {error}") from None
+    return _require_type(value, kind, "the body")
 
 
 def write_document(document: Any) -> bytes:
@@ -42,7 +42,7 @@ def write_document(document: Any) -> bytes:
 
 
 def get_field(document: Document, name: str) -> Any:
-    """The value, if any. Of several spellings, the exact one counts, else the last, as in Docker."""
+    """The value, if any. As in Docker, an exact match of the key wins, then the last other spelling."""
     if name in document:
         return document[name]
     return next((value for key, value in reversed(document.items()) if key.lower() == name.lower()), None)
@@ -56,31 +56,35 @@ def set_field(document: Document, name: str, value: Any) -> None:
 
 
 def get_text(document: Document, name: str) -> str:
-    """A string, empty if absent or null; raises Unreadable for other types."""
-    found = get_field(document, name)
-    return "" if found is None else str(_checked(found, str, name))
+    """A string, empty if absent or null; raises InvalidDocument for other types."""
+    value = get_field(document, name)
+    return "" if value is None else str(_require_type(value, str, name))
 
 
 def get_object(document: Document, name: str) -> Document:
     """The object itself; if absent, a new one that is not part of the document."""
-    found = get_field(document, name)
-    return {} if found is None else _checked(found, dict, name)
+    value = get_field(document, name)
+    return {} if value is None else _require_type(value, dict, name)
 
 
 def get_texts(document: Document, name: str) -> list[str] | None:
     """A list of strings, or None if absent or null. A single string counts as a list."""
-    found = get_field(document, name)
-    if found is None:
+    value = get_field(document, name)
+    if value is None:
         return None
-    if isinstance(found, str):
-        return [found]
-    return [_checked(one, str, name) for one in _checked(found, list, name)]
+    if isinstance(value, str):
+        return [value]
+    return [_require_type(item, str, name) for item in _require_type(value, list, name)]
 
 
 def get_rows(document: Document, name: str) -> list[Document]:
-    """A list of objects, empty if absent or null; raises Unreadable for other types."""
-    found = get_field(document, name)
-    return [] if found is None else [_checked(one, dict, name) for one in _checked(found, list, name)]
+    """A list of objects, empty if absent or null; raises InvalidDocument for other types."""
+    value = get_field(document, name)
+    return (
+        []
+        if value is None
+        else [_require_type(item, dict, name) for item in _require_type(value, list, name)]
+    )
 
 
 def find_variable(environment: Sequence[str], name: str) -> str | None:
@@ -89,7 +93,7 @@ def find_variable(environment: Sequence[str], name: str) -> str | None:
     return next((line.removeprefix(prefix) for line in environment if line.startswith(prefix)), None)
 
 
-def _checked(found: Any, kind: type[T], name: str) -> T:
-    if not isinstance(found, kind):
-        raise Unreadable(f"{name} is {type(found).__name__}")
-    return found
+def _require_type(value: Any, kind: type[T], name: str) -> T:
+    if not isinstance(value, kind):
+        raise InvalidDocument(f"{name} is {type(value).__name__}")
+    return value

@@ -1,6 +1,6 @@
 """Adds the entrypoint wrapper to the mounts, recognizes it, and hides it in `docker inspect`. No I/O.
 
-The program has the same path as in Weave Net, so containers of its proxy are recognized, too.
+The program has the same path as in Weave Net, so its proxy's containers are also recognized.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from weave_cli.proxy.rewriting.documents import (
 )
 
 
-def has_wrapper(facts: Document) -> bool:
-    """Whether the entrypoint is the wrapper; facts: of `docker inspect`."""
-    return is_wrapped(get_texts(get_object(facts, "Config"), "Entrypoint"))
+def has_wrapper(details: Document) -> bool:
+    """Whether the entrypoint in the output of `docker inspect` is the wrapper."""
+    return is_wrapped(get_texts(get_object(details, "Config"), "Entrypoint"))
 
 
 def has_wrapper_in_row(row: Document) -> bool:
-    """The same for a row of `docker ps`."""
+    """Whether the command in a row of `docker ps` starts with the wrapper."""
     return is_wrapper(get_text(row, "Command").partition(" ")[0])
 
 
 def choose_directory(host_config: Document, in_use: Collection[str]) -> str:
-    """The first directory where the user mounts nothing, else the last; in_use: more paths to keep free."""
+    """The first mount point that hides neither a user mount nor a path in `in_use`, or else the last."""
     used = {*_list_targets(host_config), *in_use}
     for directory in WAIT_MOUNTS[:-1]:
         if not any(target == directory or target.startswith(f"{directory}/") for target in used):
@@ -51,7 +51,7 @@ def add_mount(host_config: Document, directory: str) -> None:
     others = [mount for mount in mounts if not _is_ours(mount)]
     # Without `nocopy`, Docker would copy the image's files in that directory to an empty volume.
     if get_text(host_config, "VolumeDriver"):
-        # That of all volumes in Binds; ours has another one.
+        # VolumeDriver applies to all volumes in Binds, but the wrapper's volume needs the local driver.
         ours = {"Type": "volume", "Source": WAIT_VOLUME, "Target": directory, "ReadOnly": True}
         others.append({**ours, "VolumeOptions": {"NoCopy": True, "DriverConfig": {"Name": "local"}}})
     else:
@@ -61,33 +61,33 @@ def add_mount(host_config: Document, directory: str) -> None:
         set_field(host_config, "Mounts", others)
 
 
-def hide_wrapper(facts: Document) -> None:
-    """Remove the entrypoint wrapper from the answer of `docker inspect`."""
-    config = get_object(facts, "Config")
+def hide_wrapper(details: Document) -> None:
+    """Remove the entrypoint wrapper from the output of `docker inspect`."""
+    config = get_object(details, "Config")
     entrypoint = get_texts(config, "Entrypoint") or []
     if not (entrypoint and is_wrapper(entrypoint[0])):
         return
     config["Entrypoint"] = entrypoint[1:] or None
-    arguments = get_texts(facts, "Args") or []
-    if is_wrapper(get_text(facts, "Path")) and arguments:
-        facts["Path"], facts["Args"] = arguments[0], arguments[1:]
-    host_config = get_object(facts, "HostConfig")
+    arguments = get_texts(details, "Args") or []
+    if is_wrapper(get_text(details, "Path")) and arguments:
+        details["Path"], details["Args"] = arguments[0], arguments[1:]
+    host_config = get_object(details, "HostConfig")
     binds = get_texts(host_config, "Binds")
     if binds is not None:
-        own = [bind for bind in binds if not bind.startswith(f"{WAIT_VOLUME}:")]
-        host_config["Binds"] = own or None
+        user_binds = [bind for bind in binds if not bind.startswith(f"{WAIT_VOLUME}:")]
+        host_config["Binds"] = user_binds or None
     if get_field(host_config, "Mounts"):
-        host_config["Mounts"] = [one for one in get_rows(host_config, "Mounts") if not _is_ours(one)]
-    facts["Mounts"] = _without_ours(get_field(facts, "Mounts"))
+        host_config["Mounts"] = [mount for mount in get_rows(host_config, "Mounts") if not _is_ours(mount)]
+    details["Mounts"] = _without_ours(get_field(details, "Mounts"))
 
 
-def describe_image(document: Document | None, facts: Document) -> Document:
+def make_commit_config(document: Document | None, details: Document) -> Document:
     """The configuration for `docker commit` of a container, without the entrypoint wrapper.
 
     document: what the client sends, if anything. Docker takes what is absent there from the container, so an
     empty entrypoint is a list, not null.
     """
-    config = get_object(facts, "Config")
+    config = get_object(details, "Config")
     entrypoint = (get_texts(config, "Entrypoint") or [])[1:]
     if document is None:
         return {**config, "Entrypoint": entrypoint}
@@ -99,7 +99,7 @@ def describe_image(document: Document | None, facts: Document) -> Document:
 
 
 def hide_wrapper_in_row(row: Document) -> None:
-    """Remove it from a row of `docker ps`."""
+    """Remove the entrypoint wrapper from a row of `docker ps`."""
     first, _, rest = get_text(row, "Command").partition(" ")
     if is_wrapper(first):
         row["Command"] = rest
@@ -107,19 +107,19 @@ def hide_wrapper_in_row(row: Document) -> None:
             row["Mounts"] = _without_ours(row["Mounts"])
 
 
-def show_network(facts: Document, mac: str, address: str, prefix_len: int) -> None:
-    """Put the weave address where Docker shows that of its own bridge."""
-    settings = get_object(facts, "NetworkSettings")
+def show_network(details: Document, mac: str, address: str, prefix_len: int) -> None:
+    """Put the weave address in the fields that Docker uses for its default bridge."""
+    settings = get_object(details, "NetworkSettings")
     settings["MacAddress"] = mac
     settings["IPAddress"] = address
     settings["IPPrefixLen"] = prefix_len
-    facts["NetworkSettings"] = settings
+    details["NetworkSettings"] = settings
 
 
-def show_ipv6(facts: Document, address: str, prefix_len: int) -> None:
-    """The same for IPv6, after `show_network`."""
-    facts["NetworkSettings"]["GlobalIPv6Address"] = address
-    facts["NetworkSettings"]["GlobalIPv6PrefixLen"] = prefix_len
+def show_ipv6(details: Document, address: str, prefix_len: int) -> None:
+    """Put the weave IPv6 address in Docker's default fields. Call `show_network` first."""
+    details["NetworkSettings"]["GlobalIPv6Address"] = address
+    details["NetworkSettings"]["GlobalIPv6PrefixLen"] = prefix_len
 
 
 def _is_ours(mount: Document) -> bool:
@@ -128,7 +128,9 @@ def _is_ours(mount: Document) -> bool:
 
 
 def _without_ours(mounts: Any) -> list[Any]:
-    return [one for one in mounts or () if not (isinstance(one, dict) and one.get("Name") == WAIT_VOLUME)]
+    return [
+        mount for mount in mounts or () if not (isinstance(mount, dict) and mount.get("Name") == WAIT_VOLUME)
+    ]
 
 
 def _list_targets(host_config: Document) -> list[str]:

@@ -1,4 +1,4 @@
-"""One class for each API call that is changed, but for the creation of containers."""
+"""One Exchange class for each API call that the proxy rewrites."""
 
 from __future__ import annotations
 
@@ -6,66 +6,187 @@ import asyncio
 import logging
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from http import HTTPStatus
 from typing import Final
 from urllib.parse import unquote
 
-from weave_cli.base.errors import WeaveError
+from weave_cli.base.errors import DockerError, UsageError, WeaveError
+from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.settings import DOCKER_SOCKET
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.netlink.netns import is_in_our_namespace, read_interfaces
 from weave_cli.net.addresses import format_address
-from weave_cli.proxy.http.exchange import Answer, Exchange, Refusal, Request, describe
+from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejected, Response, describe_with_hint
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.rewriting import documents
-from weave_cli.proxy.rewriting.attaching import Attacher, NotAttached
-from weave_cli.proxy.rewriting.creation import restore_host_config
-from weave_cli.proxy.rewriting.engine import Engine
+from weave_cli.proxy.rewriting.attacher import Attacher, AttachFailed
+from weave_cli.proxy.rewriting.creation import (
+    Creation,
+    Naming,
+    add_warnings,
+    parse_platform,
+    restore_host_config,
+)
 from weave_cli.proxy.rewriting.entrypoint import (
-    describe_image,
     has_wrapper,
     hide_wrapper,
     hide_wrapper_in_row,
+    make_commit_config,
     show_ipv6,
     show_network,
 )
-from weave_cli.proxy.rewriting.proxied import ProxiedContainer, uses_other_namespace
+from weave_cli.proxy.rewriting.proxied import (
+    NONE,
+    VARIABLE,
+    Attachment,
+    ProxiedContainer,
+    Skipped,
+    decide,
+    uses_other_namespace,
+)
+from weave_cli.proxy.rewriting.queries import Queries
 
 log = logging.getLogger(__name__)
 
-_OK: Final = 200
-_BAD_REQUEST: Final = 400
-_CONFLICT: Final = 409
-#: How long `docker exec` waits for the network; longer than an address may take.
-_EXEC_LIMIT_S: Final = 15.0
+#: How long `docker exec` waits for the network; longer than the timeout for an address.
+_EXEC_TIMEOUT_S: Final = 15.0
+
+_WEAVE_DRIVERS: Final = frozenset({MESH_DRIVER, GLOBAL_DRIVER})
+_SILENCE_HINT: Final = f"('-e {VARIABLE}={NONE}' silences this warning)"
+
+
+class Create(Exchange):
+    """POST /containers/create: prepares the container to be attached when it starts."""
+
+    def __init__(self, queries: Queries, options: RewritingOptions, naming: Naming) -> None:
+        self._queries = queries
+        self._options = options
+        self._naming = naming
+        self._warnings: list[str] = []
+
+    @property
+    def buffers_response(self) -> bool:
+        return bool(self._warnings)
+
+    async def prepare(self, request: Request) -> Request:
+        try:
+            return await self._rewrite(request)
+        except documents.InvalidDocument as error:
+            log.info("forwarding a create request unchanged: %s", error)
+            return request
+        except UsageError as error:
+            raise RequestRejected(describe_with_hint(error), status=HTTPStatus.BAD_REQUEST) from None
+        except WeaveError as error:
+            raise RequestRejected(describe_with_hint(error)) from None
+
+    async def _rewrite(self, request: Request) -> Request:
+        document = documents.read_document(request.body)
+        platform = parse_platform(request.target.parameter("platform"))
+        image = await self._queries.find_image(documents.get_text(document, "Image"), platform)
+        if image is None:
+            return request
+        if platform is not None and image.architecture not in ("", platform.architecture):
+            # Either Docker will reject the request, or it has both images and cannot inspect this one.
+            self._warnings.append(
+                f"this Docker version cannot inspect the image for {platform.architecture}, so the proxy does"
+                " not attach the container to the weave network: use --net=weave, or Docker 28.1 or later"
+            )
+            return request
+        name = request.target.parameter("name") or ""
+        creation = Creation(document=document, name=name, image=image, warnings=self._warnings)
+        decision = await self._decide(creation)
+        if isinstance(decision, Skipped):
+            log.info("not attaching a new container because %s", decision.reason)
+            is_changed = creation.remove_wrapper()
+        else:
+            is_changed = creation.add_wrapper()
+            if is_changed and self._options.wants_dns:
+                resolver = await self._queries.find_resolver()
+                if resolver is not None:
+                    creation.use_resolver(resolver, self._naming)
+        return replace(request, body=documents.write_document(document)) if is_changed else request
+
+    async def _decide(self, creation: Creation) -> Attachment | Skipped:
+        """Also warns if the user may have expected something else. Raises UsageError."""
+        mode = creation.network_mode
+        text = documents.find_variable(creation.environment, VARIABLE)
+        drivers = {} if text == NONE else await self._find_drivers(creation)
+        for network, driver in drivers.items():
+            if driver in _WEAVE_DRIVERS:
+                self._warn(
+                    f"network {network} is served by weave's network plugin: the proxy does not attach the"
+                    f" container, and {VARIABLE} is ignored {_SILENCE_HINT}"
+                )
+                return Skipped(reason=f"the plugin connects it to network {network}")
+        decision = decide(
+            mode, creation.environment, wants_default_ipalloc=self._options.wants_default_ipalloc
+        )
+        if isinstance(decision, Skipped) and mode in drivers:
+            self._warn(
+                f"the container is on network {mode}, so the proxy does not attach it to the weave network:"
+                f" add '-e {VARIABLE}=net:default', or use --net=weave {_SILENCE_HINT}"
+            )
+        elif text and text != NONE and uses_other_namespace(mode):
+            self._warn(f"{VARIABLE} has no effect with --net={mode}: the container has no network of its own")
+        return decision
+
+    async def _find_drivers(self, creation: Creation) -> dict[str, str]:
+        """The drivers of the container's networks, skipping networks that cannot be inspected."""
+        drivers: dict[str, str] = {}
+        for network in creation.networks:
+            try:
+                driver = await self._queries.find_driver(network)
+            except DockerError as error:
+                log.warning("cannot determine the driver of network %s: %s", network, error)
+                continue
+            if driver is not None:  # otherwise Docker reports the missing network
+                drivers[network] = driver
+        return drivers
+
+    def _warn(self, text: str) -> None:
+        log.warning("%s", text)
+        self._warnings.append(text)
+
+    async def finish(self, response: Response) -> Response:
+        if response.status != HTTPStatus.CREATED:
+            return response
+        try:
+            document = documents.read_document(response.body)
+        except documents.InvalidDocument:
+            return response
+        add_warnings(document, self._warnings)
+        return replace(response, body=documents.write_document(document) + b"\n")
 
 
 class Commit(Exchange):
     """POST /commit: the image starts without the wrapper, which only containers of the proxy have."""
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
+    def __init__(self, queries: Queries) -> None:
+        self._queries = queries
 
     async def prepare(self, request: Request) -> Request:
         try:
-            facts = await self._engine.find_container(request.target.parameter("container") or "")
-            if facts is None or not has_wrapper(facts):
+            details = await self._queries.find_container(request.target.parameter("container") or "")
+            if details is None or not has_wrapper(details):
                 return request
             is_empty = request.body.strip() in (b"", b"null")
-            document = describe_image(None if is_empty else documents.read_document(request.body), facts)
-        except documents.Unreadable as error:
-            log.info("leaving a commit to Docker: %s", error)
+            document = make_commit_config(
+                None if is_empty else documents.read_document(request.body), details
+            )
+        except documents.InvalidDocument as error:
+            log.info("forwarding a commit request unchanged: %s", error)
             return request
         except WeaveError as error:
-            raise Refusal(describe(error)) from None
-        headers = request.headers.with_line("Content-Type", "application/json")
+            raise RequestRejected(describe_with_hint(error)) from None
+        headers = request.headers.with_header("Content-Type", "application/json")
         return replace(request, headers=headers, body=documents.write_document(document))
 
 
 class Start(Exchange):
-    """POST /containers/X/start and restart: answered when the container is attached."""
+    """POST /containers/X/start and restart: the response is delayed until the container is attached."""
 
-    def __init__(self, engine: Engine, options: RewritingOptions, attacher: Attacher, name: str) -> None:
-        self._engine = engine
+    def __init__(self, queries: Queries, options: RewritingOptions, attacher: Attacher, name: str) -> None:
+        self._queries = queries
         self._options = options
         self._attacher = attacher
         self._name = unquote(name)
@@ -75,22 +196,22 @@ class Start(Exchange):
         self._stack = ExitStack()
 
     @property
-    def holds_answer(self) -> bool:
+    def buffers_response(self) -> bool:
         return self._container is not None
 
     async def prepare(self, request: Request) -> Request:
-        with suppress(WeaveError):  # Docker answers with its own error
-            self._container = await self._engine.find_proxied(self._name)
+        with suppress(WeaveError):  # Docker reports the error itself
+            self._container = await self._queries.find_proxied(self._name)
         if self._container is None:
             return request
-        self._before = self._stack.enter_context(self._attacher.awaited(self._container))
+        self._before = self._stack.enter_context(self._attacher.client_start(self._container))
         return await self._restore(request)
 
     async def _restore(self, request: Request) -> Request:
         """Keep our changes if an old client sends a new configuration with the start."""
-        with suppress(documents.Unreadable):
+        with suppress(documents.InvalidDocument):
             document = documents.read_document(request.body)
-            resolver = await self._engine.find_resolver() if self._options.wants_dns else None
+            resolver = await self._queries.find_resolver() if self._options.wants_dns else None
             assert self._container is not None
             mode = restore_host_config(document, self._container, resolver)
             if mode is not None:
@@ -98,16 +219,18 @@ class Start(Exchange):
                 return replace(request, body=documents.write_document(document))
         return request
 
-    async def conclude(self, answer: Answer) -> Answer:
-        if self._container is None or not 200 <= answer.status < 300:
-            return answer
+    async def finish(self, response: Response) -> Response:
+        if self._container is None or not 200 <= response.status < 300:
+            return response
         try:
-            await self._attacher.settle(self._container.id, self._before)
-        except NotAttached as error:
-            if self._uses_other_namespace and not error.is_its_own:
-                return answer  # it did not have to wait, and has ended already
-            raise Refusal(str(error), status=_BAD_REQUEST if error.is_its_own else 500) from None
-        return answer
+            await self._attacher.wait_attached(self._container.id, self._before)
+        except AttachFailed as error:
+            if self._uses_other_namespace and not error.is_exec_error:
+                return response  # it did not have to wait, and has already exited
+            raise RequestRejected(
+                str(error), status=HTTPStatus.BAD_REQUEST if error.is_exec_error else 500
+            ) from None
+        return response
 
     async def close(self) -> None:
         self._stack.close()
@@ -117,31 +240,31 @@ class Exec(Exchange):
     """POST /containers/X/exec: the command waits for the network, like the container's program."""
 
     def __init__(
-        self, engine: Engine, attacher: Attacher, name: str, *, limit_s: float = _EXEC_LIMIT_S
+        self, queries: Queries, attacher: Attacher, name: str, *, timeout_s: float = _EXEC_TIMEOUT_S
     ) -> None:
-        self._engine = engine
+        self._queries = queries
         self._attacher = attacher
         self._name = unquote(name)
-        self._limit_s = limit_s
+        self._timeout_s = timeout_s
 
     async def prepare(self, request: Request) -> Request:
         container = None
         try:
-            async with asyncio.timeout(self._limit_s):
-                container = await self._engine.find_proxied(self._name)
+            async with asyncio.timeout(self._timeout_s):
+                container = await self._queries.find_proxied(self._name)
                 if container is not None and container.pid:
-                    await self._attacher.settle(container.id)
-        except (WeaveError, NotAttached):
-            pass  # Docker answers that the container does not run
+                    await self._attacher.wait_attached(container.id)
+        except (WeaveError, AttachFailed):
+            pass  # Docker reports that the container is not running
         except TimeoutError:
-            raise Refusal(self._explain_wait(container), status=_CONFLICT) from None
+            raise RequestRejected(self._explain_timeout(container), status=HTTPStatus.CONFLICT) from None
         return request
 
-    def _explain_wait(self, container: ProxiedContainer | None) -> str:
-        reason = None if container is None else self._attacher.find_trouble(container.id)
+    def _explain_timeout(self, container: ProxiedContainer | None) -> str:
+        reason = None if container is None else self._attacher.find_last_error(container.id)
         return (
-            f"container {self._name} still waits for the network{f': {reason}' if reason else '.'}"
-            f" (a command is executed in it all the same with 'docker -H unix://{DOCKER_SOCKET} exec')"
+            f"container {self._name} is still waiting for the network{f': {reason}' if reason else '.'}"
+            f" (to run a command in it anyway, use 'docker -H unix://{DOCKER_SOCKET} exec')"
         )
 
 
@@ -149,58 +272,58 @@ class Inspect(Exchange):
     """GET /containers/X/json with --rewrite-inspect: shows the weave address, hides the wrapper."""
 
     @property
-    def holds_answer(self) -> bool:
+    def buffers_response(self) -> bool:
         return True
 
     def __init__(self, attacher: Attacher) -> None:
         self._attacher = attacher
 
-    async def conclude(self, answer: Answer) -> Answer:
-        if answer.status != _OK:
-            return answer
+    async def finish(self, response: Response) -> Response:
+        if response.status != HTTPStatus.OK:
+            return response
         try:
-            document = documents.read_document(answer.body)
+            document = documents.read_document(response.body)
             container_id = documents.get_text(document, "Id")
             if self._attacher.is_awaited(container_id):
-                with suppress(NotAttached):
-                    await self._attacher.settle(container_id)
+                with suppress(AttachFailed):
+                    await self._attacher.wait_attached(container_id)
             pid = documents.get_object(document, "State").get("Pid") or 0
             if pid:
                 await in_thread(lambda: _show_interface(document, int(pid)), "namespace")
             hide_wrapper(document)
-        except (documents.Unreadable, WeaveError) as error:
-            log.warning("an answer about a container stays as it is: %s", error)
-            return answer
-        return replace(answer, body=documents.write_document(document) + b"\n")
+        except (documents.InvalidDocument, WeaveError) as error:
+            log.warning("cannot rewrite an inspect response: %s", error)
+            return response
+        return replace(response, body=documents.write_document(document) + b"\n")
 
 
 class List(Exchange):
     """GET /containers/json with --rewrite-inspect: hides the entrypoint wrapper."""
 
     @property
-    def holds_answer(self) -> bool:
+    def buffers_response(self) -> bool:
         return True
 
-    async def conclude(self, answer: Answer) -> Answer:
-        if answer.status != _OK:
-            return answer
+    async def finish(self, response: Response) -> Response:
+        if response.status != HTTPStatus.OK:
+            return response
         try:
-            rows = documents.read_rows(answer.body)
+            rows = documents.read_rows(response.body)
             for row in rows:
                 hide_wrapper_in_row(row)
-        except documents.Unreadable as error:
-            log.warning("a list of containers stays as it is: %s", error)
-            return answer
-        return replace(answer, body=documents.write_document(rows) + b"\n")
+        except documents.InvalidDocument as error:
+            log.warning("cannot rewrite a container list: %s", error)
+            return response
+        return replace(response, body=documents.write_document(rows) + b"\n")
 
 
 def _show_interface(document: documents.Document, pid: int) -> None:
-    """Add its first weave interface, if any."""
+    """Add the container's first weave interface, if any."""
     with suppress(ProcessLookupError):
         for interface in () if is_in_our_namespace(pid) else read_interfaces(pid):
             if interface.is_guest and interface.addresses:
                 first = interface.addresses[0]
                 show_network(document, interface.mac, format_address(first.address), first.prefix_len)
-                for one in interface.addresses6[:1]:
-                    show_ipv6(document, format_address(one.address), one.prefix_len)
+                for address in interface.addresses6[:1]:
+                    show_ipv6(document, format_address(address.address), address.prefix_len)
                 return

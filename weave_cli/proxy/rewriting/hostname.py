@@ -1,4 +1,4 @@
-"""Makes host names from names and labels of containers. No I/O.
+"""Derives hostnames from container names and labels. No I/O.
 
 Patterns and replacements have the syntax of Go's regular expressions (RE2), which differs a little from
 Python's, as does the treatment of empty matches.
@@ -12,7 +12,7 @@ from typing import Final
 from weave_cli.base.errors import UsageError
 
 #: The kernel's limit.
-LONGEST: Final = 64
+MAX_HOSTNAME_LENGTH: Final = 64
 
 _CLASSES: Final = {
     "alnum": "0-9A-Za-z",
@@ -65,16 +65,16 @@ class HostnameRule:
     def _expand(self, match: re.Match[str]) -> str:
         """Expand `$1`, `${1}`, `$name`, `${name}` and `$$`; unknown groups are empty."""
 
-        def put_in(reference: re.Match[str]) -> str:
+        def substitute(reference: re.Match[str]) -> str:
             if reference[1]:
                 return "$"
-            word = reference[2] or reference[3]
+            group = reference[2] or reference[3]
             try:
-                return match[int(word) if word.isdigit() else word] or ""
+                return match[int(group) if group.isdigit() else group] or ""
             except IndexError:
                 return ""
 
-        return _REFERENCE.sub(put_in, self._replacement)
+        return _REFERENCE.sub(substitute, self._replacement)
 
 
 def _translate(pattern: str) -> str:
@@ -87,14 +87,14 @@ def _translate(pattern: str) -> str:
             return "(?P<"
         return {"z": r"\Z", "C": "."}.get(token["escaped"], token[0])
 
-    def list_class(found: re.Match[str]) -> str:
-        if found[1]:
-            raise KeyError(f"{found[0]} is not known here")
-        return _CLASSES[found[2]]
+    def expand_class(match: re.Match[str]) -> str:
+        if match[1]:
+            raise KeyError(f"{match[0]} is not supported")
+        return _CLASSES[match[2]]
 
-    return _CLASS.sub(list_class, _TOKEN.sub(rewrite, pattern))
+    return _CLASS.sub(expand_class, _TOKEN.sub(rewrite, pattern))
 
 
 def fits(name: str, domain: str) -> bool:
-    """Whether host name and domain, without final dot, are short enough together."""
-    return len(name) + 1 + len(domain) <= LONGEST
+    """Whether hostname and domain, without final dot, are short enough together."""
+    return len(name) + 1 + len(domain) <= MAX_HOSTNAME_LENGTH

@@ -1,4 +1,4 @@
-"""Which containers the proxy attaches, and what it reads of them in `docker inspect`. No I/O."""
+"""Decides which containers the proxy attaches, and parses their inspect output. No I/O."""
 
 from __future__ import annotations
 
@@ -21,29 +21,29 @@ class ProxiedContainer(NamedTuple):
 
     id: str
     pid: int
-    """Of its first process; 0 if it does not run."""
+    """The PID of its init process; 0 if it is not running."""
     network_mode: str
     environment: tuple[str, ...]
     extra_hosts: tuple[str, ...]
     has_own_hosts_file: bool
-    """Whether Docker made its /etc/hosts; otherwise it is the user's, and stays unchanged."""
+    """Whether Docker created its /etc/hosts; otherwise it is the user's, and stays unchanged."""
     program: str
     """Its own program, without arguments."""
     directory: str
     """Where the entrypoint wrapper is mounted."""
     hostname: str
 
-    def decide(self, *, wants_default_ipalloc: bool) -> Member | LeftAlone:
+    def decide(self, *, wants_default_ipalloc: bool) -> Attachment | Skipped:
         return decide(self.network_mode, self.environment, wants_default_ipalloc=wants_default_ipalloc)
 
 
-def read_proxied(facts: Document) -> ProxiedContainer | None:
+def read_proxied(details: Document) -> ProxiedContainer | None:
     """None for a container that was not created through the proxy."""
-    if not has_wrapper(facts):
+    if not has_wrapper(details):
         return None
-    state, config, host_config = (get_object(facts, name) for name in ("State", "Config", "HostConfig"))
-    container_id = get_text(facts, "Id")
-    arguments = get_texts(facts, "Args") or []
+    state, config, host_config = (get_object(details, name) for name in ("State", "Config", "HostConfig"))
+    container_id = get_text(details, "Id")
+    arguments = get_texts(details, "Args") or []
     entrypoint = get_texts(config, "Entrypoint") or []
     return ProxiedContainer(
         id=container_id,
@@ -51,7 +51,7 @@ def read_proxied(facts: Document) -> ProxiedContainer | None:
         network_mode=get_text(host_config, "NetworkMode"),
         environment=tuple(get_texts(config, "Env") or ()),
         extra_hosts=tuple(get_texts(host_config, "ExtraHosts") or ()),
-        has_own_hosts_file=get_text(facts, "HostsPath").endswith(f"/{container_id}/hosts"),
+        has_own_hosts_file=get_text(details, "HostsPath").endswith(f"/{container_id}/hosts"),
         program=arguments[0] if arguments else "",
         directory=entrypoint[0].rpartition("/")[0],
         hostname=get_text(config, "Hostname"),
@@ -63,15 +63,15 @@ def read_extra_hosts(lines: Sequence[str], gateway: str | None) -> tuple[ExtraHo
 
     gateway: the address of Docker's bridge, if it has one.
     """
-    found: list[ExtraHost] = []
+    hosts: list[ExtraHost] = []
     for line in lines:
-        at = min((place for place in (line.find(":"), line.find("=")) if place > 0), default=-1)
-        name, address = line[:at], line[at + 1 :].strip("[]")
+        split = min((index for index in (line.find(":"), line.find("=")) if index > 0), default=-1)
+        name, address = line[:split], line[split + 1 :].strip("[]")
         if address == _GATEWAY:
             address = gateway or ""
-        if at > 0 and address and f"{name}{address}".split() == [f"{name}{address}"]:
-            found.append(ExtraHost(name, address))
-    return tuple(found)
+        if split > 0 and address and f"{name}{address}".split() == [f"{name}{address}"]:
+            hosts.append(ExtraHost(name, address))
+    return tuple(hosts)
 
 
 def explain_exit(status: int | None, program: str) -> str | None:
@@ -89,7 +89,7 @@ def explain_exit(status: int | None, program: str) -> str | None:
     return None
 
 
-#: Addresses, or `none`.
+#: The environment variable with a container's addresses, or `none`.
 VARIABLE: Final = "WEAVE_CIDR"
 NONE: Final = "none"
 
@@ -97,40 +97,40 @@ NONE: Final = "none"
 _ATTACHED_MODES: Final = frozenset({"", "none", "default", "bridge"})
 
 
-class Member(NamedTuple):
-    """To be attached."""
+class Attachment(NamedTuple):
+    """The decision to attach a container, with these addresses."""
 
     specs: tuple[AddressSpec, ...]
 
 
-class LeftAlone(NamedTuple):
-    """Not to be attached."""
+class Skipped(NamedTuple):
+    """The decision not to attach a container."""
 
     reason: str
 
 
 def decide(
     network_mode: str, environment: Sequence[str], *, wants_default_ipalloc: bool
-) -> Member | LeftAlone:
+) -> Attachment | Skipped:
     """Raises UsageError for an invalid WEAVE_CIDR.
 
-    A container on another network of Docker is attached only if the variable has a value.
+    A container on another Docker network is attached only if the variable has a value.
     """
     text = find_variable(environment, VARIABLE)
-    if uses_other_namespace(network_mode) or (is_of_driver(network_mode) and not (text or "").strip()):
-        return LeftAlone(reason=f"the container has '--net={network_mode}'")
+    if uses_other_namespace(network_mode) or (is_named_network(network_mode) and not (text or "").strip()):
+        return Skipped(reason=f"the container has '--net={network_mode}'")
     if text == NONE:
-        return LeftAlone(reason="the container was created with the '-e WEAVE_CIDR=none' option")
+        return Skipped(reason="the container was created with the '-e WEAVE_CIDR=none' option")
     if text is None and not wants_default_ipalloc:
-        return LeftAlone(
+        return Skipped(
             reason="the container was created without specifying an IP address with '-e WEAVE_CIDR=...'"
             " and the proxy was started with the '--no-default-ipalloc' option"
         )
-    return Member(specs=_read_specs(text or ""))
+    return Attachment(specs=_read_specs(text or ""))
 
 
-def is_of_driver(network_mode: str) -> bool:
-    """Whether the mode is the name of a network, which has a driver."""
+def is_named_network(network_mode: str) -> bool:
+    """Whether the mode names a user-defined network."""
     return network_mode not in _ATTACHED_MODES and not uses_other_namespace(network_mode)
 
 
@@ -144,15 +144,15 @@ def _read_specs(text: str) -> tuple[AddressSpec, ...]:
         specs, others = split_address_specs(text.split())
         check_assignable(specs)
     except UsageError as error:
-        raise _bad(error.message) from None
+        raise _invalid_cidr(error.message) from None
     if others:
-        raise _bad(f"invalid CIDR address: {others[0]}")
+        raise _invalid_cidr(f"invalid CIDR address: {others[0]}")
     return specs
 
 
-def _bad(reason: str) -> UsageError:
+def _invalid_cidr(reason: str) -> UsageError:
     return UsageError(
         f"{VARIABLE}: {reason}",
-        hint="It takes A.B.C.D/N, net:A.B.C.D/N or net:default, several with blanks between, or none.",
+        hint="Use A.B.C.D/N, net:A.B.C.D/N or net:default (separate several with spaces), or none.",
         code=Code.BAD_ADDRESS,
     )

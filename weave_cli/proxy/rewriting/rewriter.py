@@ -1,4 +1,4 @@
-"""Chooses which API calls are changed, and attaches containers that start by themselves."""
+"""Selects the API calls to rewrite, and attaches containers that start without a client's request."""
 
 from __future__ import annotations
 
@@ -17,12 +17,11 @@ from weave_cli.host.netlink.messages import open_netlink
 from weave_cli.proxy.http.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
-from weave_cli.proxy.rewriting.attaching import Attacher
-from weave_cli.proxy.rewriting.create import Create
+from weave_cli.proxy.rewriting.attacher import Attacher
 from weave_cli.proxy.rewriting.creation import Naming
-from weave_cli.proxy.rewriting.engine import Engine
-from weave_cli.proxy.rewriting.exchanges import Commit, Exec, Inspect, List, Start
+from weave_cli.proxy.rewriting.exchanges import Commit, Create, Exec, Inspect, List, Start
 from weave_cli.proxy.rewriting.hostname import HostnameRule
+from weave_cli.proxy.rewriting.queries import Queries
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
@@ -31,11 +30,11 @@ _START: Final = re.compile(r"/containers/([^/]+)/(?:re)?start")
 _EXEC: Final = re.compile(r"/containers/([^/]+)/exec")
 _INSPECT: Final = re.compile(r"/containers/[^/]+/json")
 
-_LOOK_AGAIN_S: Final = 5.0
+_SCAN_RETRY_S: Final = 5.0
 
 
 class ContainerRewriter(Rewriter):
-    """Attaches containers, and changes the API calls that create and start them."""
+    """Attaches containers, and rewrites the API calls that create and start them."""
 
     def __init__(self, options: RewritingOptions, settings: Settings, http_address: str) -> None:
         self._options = options
@@ -43,24 +42,24 @@ class ContainerRewriter(Rewriter):
         self._naming = Naming(rule=rule, label=options.hostname_from_label)
         docker = self._docker = AsyncDockerClient(settings)
         router = self._router = AsyncRouterClient(http_address)
-        self._engine = Engine(settings)
+        self._queries = Queries(settings)
         self._monitor = RouterMonitor(router)
         self._registrar = ProxyRegistrar(docker, router, self._monitor, wants_dns=options.wants_dns)
         self._attacher = Attacher(docker, router, settings, options, self._registrar)
         self._monitor.add_listener(self._attacher.retry_now)
-        self._looking: asyncio.Task[None] | None = None
+        self._scan_task: asyncio.Task[None] | None = None
 
-    def wants(self, method: str, target: Target) -> Exchange | None:
+    def intercept(self, method: str, target: Target) -> Exchange | None:
         path = target.path
         if method == "POST":
             if path == "/containers/create":
-                return Create(self._engine, self._options, self._naming)
+                return Create(self._queries, self._options, self._naming)
             if path == "/commit":
-                return Commit(self._engine)
+                return Commit(self._queries)
             if match := _START.fullmatch(path):
-                return Start(self._engine, self._options, self._attacher, match[1])
+                return Start(self._queries, self._options, self._attacher, match[1])
             if match := _EXEC.fullmatch(path):
-                return Exec(self._engine, self._attacher, match[1])
+                return Exec(self._queries, self._attacher, match[1])
         elif method == "GET" and self._options.rewrites_inspect:
             if path == "/containers/json":
                 return List()
@@ -76,28 +75,28 @@ class ContainerRewriter(Rewriter):
             group.create_task(self._docker.follow_events(self.on_subscribed, self.on_event))
 
     async def close(self) -> None:
-        if self._looking is not None:
-            self._looking.cancel()
+        if self._scan_task is not None:
+            self._scan_task.cancel()
         await self._attacher.close()
         await self._router.close()
 
     def on_subscribed(self) -> None:
-        """Look for containers that started before; there are no events for them."""
+        """Scan for containers that started before the subscription; there are no events for them."""
         self._registrar.resync()
-        if self._looking is not None:
-            self._looking.cancel()
-        self._looking = asyncio.get_running_loop().create_task(self._look_at_all())
+        if self._scan_task is not None:
+            self._scan_task.cancel()
+        self._scan_task = asyncio.get_running_loop().create_task(self._scan())
 
-    async def _look_at_all(self) -> None:
-        """Repeat until it succeeds once."""
+    async def _scan(self) -> None:
+        """Attach all running containers, retrying until they can be listed."""
         while True:
             try:
-                return await self._attacher.look_at_all()
+                return await self._attacher.attach_all()
             except WeaveError as error:
-                log.warning("looking again in %.0f s: %s", _LOOK_AGAIN_S, error)
+                log.warning("container scan failed, retrying in %.0f s: %s", _SCAN_RETRY_S, error)
             except Exception:
-                log.exception("looking at all containers failed; again in %.0f s", _LOOK_AGAIN_S)
-            await asyncio.sleep(_LOOK_AGAIN_S)
+                log.exception("container scan failed, retrying in %.0f s", _SCAN_RETRY_S)
+            await asyncio.sleep(_SCAN_RETRY_S)
 
     def on_event(self, event: Event) -> None:
         self._registrar.on_event(event)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from weave_cli.proxy.http.exchange import Headers, error_answer, join_headers, parse_target
+from weave_cli.proxy.http.exchange import Headers, error_response, join_headers, parse_target
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ def test_target_is_split(text: str, version: str | None, path: str, query: str) 
     assert (target.text, target.version, target.path, target.query) == (text, version, path, query)
 
 
-def test_parameter_is_the_first_of_its_name() -> None:
+def test_parameter_returns_the_first_value() -> None:
     target = parse_target("/x?name=a%20b&name=c&empty=")
 
     assert target.parameter("name") == "a b"
@@ -33,19 +33,19 @@ def test_parameter_is_the_first_of_its_name() -> None:
     assert target.parameter("absent") is None
 
 
-def test_headers_keep_order_and_case_and_are_found_in_any_case() -> None:
+def test_headers_keep_order_and_case_and_match_case_insensitively() -> None:
     headers = Headers((("Host", "docker"), ("X-A", "1"), ("x-a", "2")))
 
     assert headers.get("x-A") == "1"
     assert headers.get_all("X-a") == ["1", "2"]
     assert headers.without("X-A").lines == (("Host", "docker"),)
-    assert headers.with_line("x-a", "3").lines == (("Host", "docker"), ("x-a", "3"))
+    assert headers.with_header("x-a", "3").lines == (("Host", "docker"), ("x-a", "3"))
     assert join_headers(headers.lines) == b"Host: docker\r\nX-A: 1\r\nx-a: 2\r\n"
 
 
-def test_error_has_the_form_of_dockers() -> None:
-    answer = error_answer(404, 'no "x"')
+def test_error_response_has_dockers_format() -> None:
+    response = error_response(404, 'no "x"')
 
-    assert answer.status == 404
-    assert json.loads(answer.body) == {"message": 'no "x"'}
-    assert answer.headers.get("content-type") == "application/json"
+    assert response.status == 404
+    assert json.loads(response.body) == {"message": 'no "x"'}
+    assert response.headers.get("content-type") == "application/json"

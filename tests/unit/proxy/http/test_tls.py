@@ -22,30 +22,30 @@ def _server(certificates: Path, *, verifies: bool = False) -> ssl.SSLContext:
     return make_context(TlsOptions(certificate=pair[0], key=pair[1], ca=pair[0] if verifies else None))
 
 
-def _client(certificates: Path, *, shows: bool = True) -> ssl.SSLContext:
+def _client(certificates: Path, *, has_certificate: bool = True) -> ssl.SSLContext:
     context = ssl.create_default_context(cafile=str(certificates / "cert.pem"))
-    if shows:
+    if has_certificate:
         context.load_cert_chain(certificates / "cert.pem", certificates / "key.pem")
     return context
 
 
 def _free_port() -> int:
-    with socket.socket() as tried:
-        tried.bind(("127.0.0.1", 0))
-        return int(tried.getsockname()[1])
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
 
 
-async def _after_the_end(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answers only once all of its input has come, as `docker run -i` may."""
+async def _respond_after_eof(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Respond only after the end of the input, as with `docker run -i`."""
     await reader.readuntil(_HEAD)
     writer.write(_SWITCHED)
-    typed = await reader.read()
-    writer.write(b"%d bytes, " % len(typed) + b"y" * 300_000)
+    stdin = await reader.read()
+    writer.write(b"%d bytes, " % len(stdin) + b"y" * 300_000)
     writer.close()
 
 
-def _talk(port: int, context: ssl.SSLContext, typed: bytes) -> bytes:
-    """With half-closed TLS, which asyncio does not know but Docker's own client does."""
+def _attach_with_half_close(port: int, context: ssl.SSLContext, stdin: bytes) -> bytes:
+    """Attach over TLS with half-close, which the docker CLI uses but asyncio does not support."""
     with socket.create_connection(("127.0.0.1", port), timeout=30) as plain:
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         tls = context.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
@@ -71,52 +71,56 @@ def _talk(port: int, context: ssl.SSLContext, typed: bytes) -> bytes:
             part = until(lambda: tls.read(65536))
             assert isinstance(part, bytes)
             opening += part
-        for at in range(0, len(typed), 65536):
-            tls.write(typed[at : at + 65536])
+        for offset in range(0, len(stdin), 65536):
+            tls.write(stdin[offset : offset + 65536])
         with pytest.raises(ssl.SSLWantReadError):
             tls.unwrap()
         plain.sendall(outgoing.read())
-        said = opening
+        output = opening
         while True:
             try:
                 part = until(lambda: tls.read(65536))
             except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
-                return said
+                return output
             assert isinstance(part, bytes)
             if not part:
-                return said
-            said += part
+                return output
+            output += part
 
 
-def _knock(port: int, context: ssl.SSLContext | None) -> bytes:
-    """What comes back for a request, if it gets that far."""
+def _try_request(port: int, context: ssl.SSLContext | None) -> bytes:
+    """Send a request and return the response; empty if the connection fails."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=30) as plain:
-            line = plain if context is None else context.wrap_socket(plain, server_hostname="127.0.0.1")
-            with line:
-                line.sendall(b"GET /info HTTP/1.1\r\nHost: d\r\n\r\n")
-                return line.recv(65536)
+            connection = plain if context is None else context.wrap_socket(plain, server_hostname="127.0.0.1")
+            with connection:
+                connection.sendall(b"GET /info HTTP/1.1\r\nHost: d\r\n\r\n")
+                return connection.recv(65536)
     except (ssl.SSLError, ConnectionError):
         return b""
 
 
 @pytest.mark.parametrize("verifies", [False, True])
-async def test_each_direction_ends_by_itself(tmp_path: Path, certificates: Path, verifies: bool) -> None:
+async def test_half_close(tmp_path: Path, certificates: Path, verifies: bool) -> None:
     port = _free_port()
-    async with passage(tmp_path, _after_the_end, tls=_server(certificates, verifies=verifies), port=port):
-        said = await asyncio.to_thread(_talk, port, _client(certificates, shows=verifies), b"x" * 1_000_000)
+    async with passage(tmp_path, _respond_after_eof, tls=_server(certificates, verifies=verifies), port=port):
+        output = await asyncio.to_thread(
+            _attach_with_half_close, port, _client(certificates, has_certificate=verifies), b"x" * 1_000_000
+        )
 
-    assert said == _SWITCHED + b"1000000 bytes, " + b"y" * 300_000
+    assert output == _SWITCHED + b"1000000 bytes, " + b"y" * 300_000
 
 
 @pytest.mark.parametrize("is_plain", [False, True])
-async def test_strangers_are_turned_away(tmp_path: Path, certificates: Path, is_plain: bool) -> None:
+async def test_clients_without_a_certificate_are_rejected(
+    tmp_path: Path, certificates: Path, is_plain: bool
+) -> None:
     port = _free_port()
-    async with passage(tmp_path, _after_the_end, tls=_server(certificates, verifies=True), port=port):
-        context = None if is_plain else _client(certificates, shows=False)
-        told = await asyncio.to_thread(_knock, port, context)
+    async with passage(tmp_path, _respond_after_eof, tls=_server(certificates, verifies=True), port=port):
+        context = None if is_plain else _client(certificates, has_certificate=False)
+        response = await asyncio.to_thread(_try_request, port, context)
 
-    assert b"HTTP" not in told
+    assert b"HTTP" not in response
 
 
 async def test_unfinished_handshakes_are_limited(
@@ -124,14 +128,14 @@ async def test_unfinished_handshakes_are_limited(
 ) -> None:
     monkeypatch.setattr(server, "_MAX_HANDSHAKES", 3)
     port = _free_port()
-    async with passage(tmp_path, _after_the_end, tls=_server(certificates), port=port):
-        opened = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
-        for reader, _ in opened[:2]:
+    async with passage(tmp_path, _respond_after_eof, tls=_server(certificates), port=port):
+        connections = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
+        for reader, _ in connections[:2]:
             async with asyncio.timeout(5):
                 assert await reader.read() == b""
-        assert not any(reader.at_eof() for reader, _ in opened[2:])
-        assert await asyncio.to_thread(_knock, port, _client(certificates))
-        for _, writer in opened:
+        assert not any(reader.at_eof() for reader, _ in connections[2:])
+        assert await asyncio.to_thread(_try_request, port, _client(certificates))
+        for _, writer in connections:
             writer.close()
 
 
@@ -143,7 +147,9 @@ async def test_unfinished_handshakes_are_limited(
         (("cert.pem", "key.pem", "key.pem"), "cannot use the certificates"),
     ],
 )
-def test_bad_files_are_named(certificates: Path, files: tuple[str, str, str | None], reason: str) -> None:
+def test_unusable_files_are_reported(
+    certificates: Path, files: tuple[str, str, str | None], reason: str
+) -> None:
     certificate, key, ca = (None if name is None else str(certificates / name) for name in files)
     assert certificate is not None
     assert key is not None

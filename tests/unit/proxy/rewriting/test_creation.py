@@ -1,4 +1,4 @@
-"""Requests to create containers, in every shape that Docker accepts (checklist: 610, 620, 630, 680)."""
+"""Requests to create containers, in every shape that Docker accepts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from weave_cli.proxy.rewriting.creation import (
     add_warnings,
     read_image,
 )
-from weave_cli.proxy.rewriting.documents import Unreadable, read_document, write_document
+from weave_cli.proxy.rewriting.documents import InvalidDocument, read_document, write_document
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 
 Json = dict[str, Any]
@@ -26,7 +26,7 @@ _MOUNT = "weavewait:/w:ro,nocopy"
 _RESOLVER = Resolver(address="172.17.0.1", domain="weave.local.")
 
 
-def _created(document: Json, *, name: str = "", image: ImageFacts = _PLAIN) -> Creation:
+def _creation(document: Json, *, name: str = "", image: ImageFacts = _PLAIN) -> Creation:
     return Creation(document=document, name=name, image=image)
 
 
@@ -37,32 +37,32 @@ def _naming(pattern: str = "(.*)", replacement: str = "$1", label: str | None = 
 @pytest.mark.parametrize(
     ("given", "image", "entrypoint", "command"),
     [
-        # Nothing given: all of the image's.
+        # Nothing given: the image's entrypoint and command.
         ({}, _IMAGE, ["/entry"], ["run"]),
         ({"Entrypoint": None, "Cmd": None}, _IMAGE, ["/entry"], ["run"]),
         ({"Cmd": []}, _IMAGE, ["/entry"], ["run"]),
         ({}, _PLAIN, [], ["sh"]),
-        # A command given: the image's entrypoint before it.
+        # A command is given: it follows the image's entrypoint.
         ({"Cmd": ["a", "b"]}, _IMAGE, ["/entry"], ["a", "b"]),
         ({"Cmd": "a b"}, _IMAGE, ["/entry"], ["a b"]),
         ({"cmd": ["a"]}, _IMAGE, ["/entry"], ["a"]),
-        # An entrypoint given: nothing of the image's.
+        # An entrypoint is given: the image's command is dropped.
         ({"Entrypoint": ["e"]}, _IMAGE, ["e"], []),
         ({"Entrypoint": "e", "Cmd": ["a"]}, _IMAGE, ["e"], ["a"]),
         ({"ENTRYPOINT": ["e"]}, _IMAGE, ["e"], []),
-        # Emptied: by an empty list the image's command stays, by an empty text nothing does.
+        # An empty list keeps the image's command; an empty string keeps nothing.
         ({"Entrypoint": []}, _IMAGE, [], ["run"]),
         ({"Entrypoint": [""], "Cmd": ["a"]}, _IMAGE, [], ["a"]),
-        # Committed from such a container: once is enough.
+        # Committed from a proxied container: the wrapper is not added twice.
         ({}, ImageFacts(entrypoint=("/w/w", "e"), command=("a",)), ["e"], ["a"]),
         ({"Entrypoint": ["/w/w"], "Cmd": ["a"]}, _IMAGE, [], ["a"]),
     ],
 )
-def test_620_the_program_is_what_it_was(
+def test_wrapper_preserves_entrypoint_and_command(
     given: Json, image: ImageFacts, entrypoint: list[str], command: list[str]
 ) -> None:
     document = {**given, "Image": "x"}
-    assert _created(document, image=image).add_wrapper()
+    assert _creation(document, image=image).add_wrapper()
     assert document == {
         "Image": "x",
         "Entrypoint": ["/w/w", *entrypoint],
@@ -74,10 +74,10 @@ def test_620_the_program_is_what_it_was(
 @pytest.mark.parametrize(
     "given", [{}, {"Entrypoint": []}, {"Entrypoint": [""]}, {"Entrypoint": [""], "Cmd": []}]
 )
-def test_610_without_a_command_docker_says_so_itself(given: Json) -> None:
+def test_request_without_a_command_is_unchanged(given: Json) -> None:
     document = json.loads(json.dumps(given))
     image = ImageFacts() if given.get("Entrypoint") != [""] else _IMAGE
-    assert not _created(document, image=image).add_wrapper()
+    assert not _creation(document, image=image).add_wrapper()
     assert document == given
 
 
@@ -99,20 +99,20 @@ def test_610_without_a_command_docker_says_so_itself(given: Json) -> None:
         ({"Binds": [_MOUNT]}, "/w"),
     ],
 )
-def test_610_the_waiting_program_is_mounted_where_nothing_else_is(given: Json | None, directory: str) -> None:
+def test_wrapper_mount_avoids_user_mounts(given: Json | None, directory: str) -> None:
     document: Json = {"HostConfig": json.loads(json.dumps(given))}
-    assert _created(document).add_wrapper()
+    assert _creation(document).add_wrapper()
     assert document["Entrypoint"][0] == f"{directory}/w"
     others = [bind for bind in (given or {}).get("Binds") or [] if bind != _MOUNT]
     assert document["HostConfig"]["Binds"] == [*others, f"weavewait:{directory}:ro,nocopy"]
     assert document["HostConfig"].get("Mounts") == (given or {}).get("Mounts")
 
 
-def test_a_volume_driver_is_not_that_of_the_waiting_program() -> None:
+def test_volume_driver_does_not_apply_to_the_wrapper() -> None:
     host_config = {"VolumeDriver": "nfs", "Binds": ["data:/data"], "Mounts": [{"Target": "/w"}]}
     document: Json = {"HostConfig": host_config}
     for _ in range(2):  # also when a client creates a container like another one
-        assert _created(document).add_wrapper()
+        assert _creation(document).add_wrapper()
         assert document["Entrypoint"][0] == "/.weavewait/w"
         assert document["HostConfig"]["Binds"] == ["data:/data"]
         other, mount = document["HostConfig"]["Mounts"]
@@ -121,7 +121,7 @@ def test_a_volume_driver_is_not_that_of_the_waiting_program() -> None:
         assert mount["VolumeOptions"] == {"NoCopy": True, "DriverConfig": {"Name": "local"}}
 
 
-def test_610_the_mount_hides_nothing_that_is_needed() -> None:
+def test_wrapper_mount_avoids_volumes_workdir_and_program() -> None:
     cases: list[tuple[Json, ImageFacts]] = [
         ({"Volumes": {"/w": {}}}, _PLAIN),
         ({}, ImageFacts(command=("sh",), volumes=("/w/data",))),
@@ -131,7 +131,7 @@ def test_610_the_mount_hides_nothing_that_is_needed() -> None:
         ({}, ImageFacts(command=("/w/run",))),
     ]
     for document, image in cases:
-        assert _created(document, image=image).add_wrapper()
+        assert _creation(document, image=image).add_wrapper()
         assert document["Entrypoint"][0] == "/.weavewait/w"
 
 
@@ -148,11 +148,11 @@ def test_610_the_mount_hides_nothing_that_is_needed() -> None:
         ({"Hostname": "db"}, "db", None, "weave.local."),
     ],
 )
-def test_630_a_container_has_its_name_and_weavedns(
+def test_hostname_and_weavedns_are_set(
     given: Json, name: str, hostname: tuple[str, str] | None, search: str
 ) -> None:
     document = json.loads(json.dumps(given))
-    _created(document, name=name).use_resolver(_RESOLVER, _naming())
+    _creation(document, name=name).use_resolver(_RESOLVER, _naming())
     if hostname is not None:
         assert (document["Hostname"], document["Domainname"]) == hostname
     else:
@@ -161,9 +161,9 @@ def test_630_a_container_has_its_name_and_weavedns(
     assert document["HostConfig"]["DnsSearch"] == [search]
 
 
-def test_630_name_servers_and_search_list_of_the_user_stay_first() -> None:
+def test_user_name_servers_and_search_list_take_precedence() -> None:
     document: Json = {"HostConfig": {"dns": ["8.8.8.8"], "DnsSearch": ["example.com"], "ExtraHosts": ["a:1"]}}
-    _created(document, name="web").use_resolver(_RESOLVER, _naming())
+    _creation(document, name="web").use_resolver(_RESOLVER, _naming())
     assert document["HostConfig"] == {
         "Dns": ["8.8.8.8", "172.17.0.1"],
         "DnsSearch": ["example.com"],
@@ -171,7 +171,7 @@ def test_630_name_servers_and_search_list_of_the_user_stay_first() -> None:
     }
 
 
-def test_680_a_hostname_comes_from_a_label_or_the_name_through_the_pattern() -> None:
+def test_hostname_is_derived_from_label_or_name() -> None:
     naming = _naming("^[^-]+-([^-]*)-[^-]+$", "$1", "hostname-label")
     for labels, name, expected in (
         (None, "a-seeone-b", "seeone"),
@@ -180,26 +180,26 @@ def test_680_a_hostname_comes_from_a_label_or_the_name_through_the_pattern() -> 
         ({"Hostname-Label": "other"}, "plain", "plain"),
     ):
         document: Json = {"Labels": labels}
-        _created(document, name=name).use_resolver(_RESOLVER, naming)
+        _creation(document, name=name).use_resolver(_RESOLVER, naming)
         assert document["Hostname"] == expected
 
 
-def test_680_a_name_that_is_too_long_is_told_and_not_set() -> None:
+def test_overlong_hostname_is_skipped_with_a_warning() -> None:
     document: Json = {}
-    creation = _created(document, name="x" * 53)
+    creation = _creation(document, name="x" * 53)
     creation.use_resolver(_RESOLVER, _naming())
     assert "Hostname" not in document and "too long" in creation.warnings[0]
-    answer: Json = {"Id": "i", "Warnings": None}
-    add_warnings(answer, creation.warnings)
-    assert answer == {"Id": "i", "Warnings": creation.warnings}
+    response: Json = {"Id": "i", "Warnings": None}
+    add_warnings(response, creation.warnings)
+    assert response == {"Id": "i", "Warnings": creation.warnings}
 
 
-def test_the_environment_is_the_makers_first_and_then_the_images() -> None:
-    creation = _created({"Env": ["A=1"]}, image=ImageFacts(environment=("A=2", "WEAVE_CIDR=none")))
+def test_request_environment_precedes_the_images() -> None:
+    creation = _creation({"Env": ["A=1"]}, image=ImageFacts(environment=("A=2", "WEAVE_CIDR=none")))
     assert creation.environment == ("A=1", "A=2", "WEAVE_CIDR=none")
 
 
-def test_an_image_is_read_from_what_docker_tells() -> None:
+def test_image_is_parsed() -> None:
     config: Json = {"Entrypoint": None, "Cmd": ["sh"], "Env": ["A=1"], "Volumes": {"/data": {}}}
     assert read_image({"Config": config}) == ImageFacts(
         command=("sh",), environment=("A=1",), volumes=("/data",)
@@ -208,10 +208,10 @@ def test_an_image_is_read_from_what_docker_tells() -> None:
     assert read_image({}) == ImageFacts()
 
 
-def test_numbers_and_unknown_fields_stay_as_they_are() -> None:
+def test_large_numbers_and_unknown_fields_are_preserved() -> None:
     body = b'{"HostConfig":{"Memory":9223372036854775807,"Odd":{"X":[1,null,true,"\\u00e9"]}},"Image":"x"}'
     document = read_document(body)
-    _created(document).add_wrapper()
+    _creation(document).add_wrapper()
     written = json.loads(write_document(document))
     assert b"9223372036854775807" in write_document(document)
     assert written["HostConfig"]["Odd"] == {"X": [1, None, True, "\u00e9"]}
@@ -220,8 +220,8 @@ def test_numbers_and_unknown_fields_stay_as_they_are() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"null", b"[]", b"{", b"7", b'{"HostConfig": 7}', b'{"Cmd": 7}', b'{"Cmd": [7]}']
 )
-def test_what_docker_would_refuse_is_left_to_it(body: bytes) -> None:
-    with pytest.raises(Unreadable):
-        creation = _created(read_document(body))
+def test_invalid_body_raises_invalid_document(body: bytes) -> None:
+    with pytest.raises(InvalidDocument):
+        creation = _creation(read_document(body))
         assert creation.network_mode == ""
         creation.add_wrapper()

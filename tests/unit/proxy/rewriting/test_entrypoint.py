@@ -1,4 +1,4 @@
-"""What `docker inspect` and `ps` show with --rewrite-inspect (checklist: 605), and old starts (666)."""
+"""Output of `docker inspect` and `ps` with --rewrite-inspect, and start requests of old clients."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import pytest
 from weave_cli.proxy.rewriting.creation import Resolver, restore_host_config
 from weave_cli.proxy.rewriting.documents import read_rows
 from weave_cli.proxy.rewriting.entrypoint import (
-    describe_image,
     has_wrapper,
     hide_wrapper,
     hide_wrapper_in_row,
+    make_commit_config,
     show_network,
 )
 from weave_cli.proxy.rewriting.proxied import explain_exit, read_extra_hosts, read_proxied
@@ -22,7 +22,7 @@ Json = dict[str, Any]
 _ID = "a" * 64
 
 
-def _facts(**config: Any) -> Json:
+def _details(**config: Any) -> Json:
     return {
         "Id": _ID,
         "Path": "/w/w",
@@ -40,28 +40,28 @@ def _facts(**config: Any) -> Json:
     }
 
 
-def test_605_nothing_of_the_waiting_is_shown() -> None:
-    facts = _facts()
-    hide_wrapper(facts)
-    assert (facts["Path"], facts["Args"]) == ("sh", ["-c", "true"])
-    assert facts["Config"]["Entrypoint"] is None and facts["Config"]["Cmd"] == ["sh", "-c", "true"]
-    assert facts["HostConfig"]["Binds"] == ["/a:/b"] and facts["Mounts"] == [{"Destination": "/b"}]
-    entry = _facts(Entrypoint=["/.weavewait/w", "/entry"])
+def test_inspect_hides_the_wrapper() -> None:
+    details = _details()
+    hide_wrapper(details)
+    assert (details["Path"], details["Args"]) == ("sh", ["-c", "true"])
+    assert details["Config"]["Entrypoint"] is None and details["Config"]["Cmd"] == ["sh", "-c", "true"]
+    assert details["HostConfig"]["Binds"] == ["/a:/b"] and details["Mounts"] == [{"Destination": "/b"}]
+    entry = _details(Entrypoint=["/.weavewait/w", "/entry"])
     hide_wrapper(entry)
     assert entry["Config"]["Entrypoint"] == ["/entry"]
 
 
-def test_605_other_containers_are_shown_as_they_are() -> None:
-    for facts in (_facts(Entrypoint=["/bin/w"]), _facts(Entrypoint=None), {}, {"Config": None}):
-        before = repr(facts)
-        hide_wrapper(facts)
-        assert repr(facts) == before
+def test_other_containers_are_unchanged() -> None:
+    for details in (_details(Entrypoint=["/bin/w"]), _details(Entrypoint=None), {}, {"Config": None}):
+        before = repr(details)
+        hide_wrapper(details)
+        assert repr(details) == before
 
 
-def test_605_the_networks_address_is_shown() -> None:
-    facts = _facts()
-    show_network(facts, "16:00:00:00:00:01", "10.32.0.1", 12)
-    assert facts["NetworkSettings"] == {
+def test_inspect_shows_the_weave_address() -> None:
+    details = _details()
+    show_network(details, "16:00:00:00:00:01", "10.32.0.1", 12)
+    assert details["NetworkSettings"] == {
         "MacAddress": "16:00:00:00:00:01",
         "IPAddress": "10.32.0.1",
         "IPPrefixLen": 12,
@@ -69,7 +69,7 @@ def test_605_the_networks_address_is_shown() -> None:
     }
 
 
-def test_605_lists_do_not_show_it_either() -> None:
+def test_list_hides_the_wrapper() -> None:
     rows = read_rows(
         b'[{"Command":"/w/w sh -c x","Mounts":[{"Name":"weavewait"}]},{"Command":"sh"},{"Command":""}]'
     )
@@ -79,7 +79,7 @@ def test_605_lists_do_not_show_it_either() -> None:
 
 
 @pytest.mark.parametrize(
-    ("own", "sent", "expected"),
+    ("entrypoint", "sent", "expected"),
     [
         ([], None, {"Entrypoint": [], "Cmd": ["sh", "-c", "true"], "Env": ["A=1"]}),
         (["e"], None, {"Entrypoint": ["e"], "Cmd": ["sh", "-c", "true"], "Env": ["A=1"]}),
@@ -88,27 +88,30 @@ def test_605_lists_do_not_show_it_either() -> None:
         (["e"], {"entrypoint": ["x"]}, {"entrypoint": ["x"]}),
     ],
 )
-def test_a_committed_image_starts_without_the_waiting_program(
-    own: list[str], sent: Json | None, expected: Json
-) -> None:
-    assert describe_image(sent, _facts(Entrypoint=["/w/w", *own])) == expected
+def test_committed_image_has_no_wrapper(entrypoint: list[str], sent: Json | None, expected: Json) -> None:
+    assert make_commit_config(sent, _details(Entrypoint=["/w/w", *entrypoint])) == expected
 
 
-def test_a_workload_is_read_from_what_docker_tells() -> None:
-    found = read_proxied(_facts(Hostname="h"))
-    assert found is not None
-    assert (found.id, found.pid, found.network_mode, found.environment) == (_ID, 77, "default", ("A=1",))
-    assert (found.has_own_hosts_file, found.program, found.directory) == (True, "sh", "/w")
-    assert read_proxied(_facts(Entrypoint=["sh"])) is None
+def test_proxied_container_is_parsed() -> None:
+    container = read_proxied(_details(Hostname="h"))
+    assert container is not None
+    assert (container.id, container.pid, container.network_mode, container.environment) == (
+        _ID,
+        77,
+        "default",
+        ("A=1",),
+    )
+    assert (container.has_own_hosts_file, container.program, container.directory) == (True, "sh", "/w")
+    assert read_proxied(_details(Entrypoint=["sh"])) is None
     assert not has_wrapper({})
-    ended = {**_facts(), "State": {"Running": False, "Pid": 77}, "HostsPath": "/home/me/hosts"}
-    found = read_proxied(ended)
-    assert found is not None and found.pid == 0 and not found.has_own_hosts_file
+    exited = {**_details(), "State": {"Running": False, "Pid": 77}, "HostsPath": "/home/me/hosts"}
+    container = read_proxied(exited)
+    assert container is not None and container.pid == 0 and not container.has_own_hosts_file
 
 
-def test_extra_hosts_are_read_as_docker_keeps_them() -> None:
+def test_extra_hosts_are_parsed() -> None:
     lines = ["box:10.9.9.9", "six:fe80::1", "eq=10.9.9.8", "gate:host-gateway", "bad", "x:", ":1", "a:1 b"]
-    assert [(one.name, one.address) for one in read_extra_hosts(lines, "172.17.0.1")] == [
+    assert [(host.name, host.address) for host in read_extra_hosts(lines, "172.17.0.1")] == [
         ("box", "10.9.9.9"),
         ("six", "fe80::1"),
         ("eq", "10.9.9.8"),
@@ -118,7 +121,7 @@ def test_extra_hosts_are_read_as_docker_keeps_them() -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "program", "says"),
+    ("status", "program", "message"),
     [
         (127, "foo", 'exec: "foo": executable file not found in $PATH'),
         (127, "/foo", 'exec: "/foo": no such file or directory'),
@@ -128,8 +131,8 @@ def test_extra_hosts_are_read_as_docker_keeps_them() -> None:
         (None, "foo", None),
     ],
 )
-def test_610_a_program_that_is_not_there_is_explained(status: int | None, program: str, says: str) -> None:
-    assert explain_exit(status, program) == says
+def test_exec_failure_is_explained(status: int | None, program: str, message: str) -> None:
+    assert explain_exit(status, program) == message
 
 
 _RESOLVER = Resolver(address="172.17.0.1", domain="weave.local.")
@@ -154,14 +157,14 @@ _BIND = "weavewait:/w:ro,nocopy"
         ),
     ],
 )
-def test_666_what_an_old_start_replaces_is_put_back(given: Json, expected: Json) -> None:
-    container = read_proxied(_facts(Hostname="h"))
+def test_host_config_of_an_old_start_request_is_restored(given: Json, expected: Json) -> None:
+    container = read_proxied(_details(Hostname="h"))
     assert container is not None
     assert restore_host_config(given, container, _RESOLVER) is not None and given == expected
 
 
 @pytest.mark.parametrize("given", [{}, {"HostConfig": None}])
-def test_666_a_start_that_says_nothing_passes(given: Json) -> None:
-    container = read_proxied(_facts())
+def test_start_request_without_host_config_is_unchanged(given: Json) -> None:
+    container = read_proxied(_details())
     assert container is not None
     assert restore_host_config(given, container, _RESOLVER) is None

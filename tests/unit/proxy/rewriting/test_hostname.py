@@ -1,4 +1,4 @@
-"""Host names from names and labels, by Go's regular expressions (checklist: 680)."""
+"""Hostnames from container names and labels, with Go's regular expressions."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _APP = r"^[^-]+-(?P<appname>[^-]*)-[^-]+$"
         (_APP, "$appname", "qiuds71y827hdi-seeone-1io9qd9i0wd", "seeone"),
         (_APP, "$appname", "doesnotmatchpattern", "doesnotmatchpattern"),
         (_APP, "${appname}x", "a-b-c", "bx"),
-        (_APP, "$appnamex", "a-b-c", ""),  # the longest name counts
+        (_APP, "$appnamex", "a-b-c", ""),  # the longest name wins
         ("^aws-[0-9]+-(.*)$", "my-$1", "aws-12798186823-foo", "my-foo"),
         ("(?<app>[a-z]+)-.*", "$app", "web-1", "web"),
-        (r"a*", "x", "baac", "xbxcx"),  # an empty match at the end of another one is none
+        (r"a*", "x", "baac", "xbxcx"),  # an empty match right after another match is ignored
         (r"^([[:alpha:]]+)[[:digit:]]*\z", "$1", "web12", "web"),
         (r"\Qa.b\E(.)", "$1", "a.bc", "c"),
         (r"(.)(.)?", "[$2]$$", "a", "[]$"),
@@ -29,15 +29,15 @@ _APP = r"^[^-]+-(?P<appname>[^-]*)-[^-]+$"
         ("web", r"\1$9", "web", r"\1"),
     ],
 )
-def test_680_a_name_is_replaced_as_go_does(pattern: str, replacement: str, name: str, expected: str) -> None:
+def test_replacement_matches_go(pattern: str, replacement: str, name: str, expected: str) -> None:
     assert HostnameRule(pattern, replacement).apply(name) == expected
 
 
 @pytest.mark.parametrize("pattern", ["(", "[[:nothing:]]", "a{2,1}", "*"])
-def test_680_a_bad_pattern_is_refused(pattern: str) -> None:
+def test_invalid_pattern_is_rejected(pattern: str) -> None:
     with pytest.raises(UsageError, match="incorrect hostname match"):
         HostnameRule(pattern, "$1")
 
 
-def test_a_name_and_its_domain_have_64_letters_together() -> None:
+def test_hostname_and_domain_are_limited_to_64_characters() -> None:
     assert fits("x" * 52, "weave.local") and not fits("x" * 53, "weave.local")

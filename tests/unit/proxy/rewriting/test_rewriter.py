@@ -1,4 +1,4 @@
-"""Calls as they go through those who look after them: before a Docker, and a router that is not there."""
+"""Rewriting of API calls, with a fake Docker and no router."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.events import ContainerEvent
-from weave_cli.proxy.http.exchange import Answer, Exchange, Refusal, Request, parse_target
+from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejected, Response, parse_target
 from weave_cli.proxy.options import RewritingOptions
-from weave_cli.proxy.rewriting import rewriter as room
+from weave_cli.proxy.rewriting import rewriter as rewriter_module
 from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
 
 Json = dict[str, Any]
 
 _ID = "c" * 64
-_NOBODY = "127.0.0.1:1"
+_NO_ROUTER = "127.0.0.1:1"
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def docker(tmp_path: Path) -> Iterator[FakeDockerApi]:
         yield api
 
 
-def _facts(*, is_running: bool = False, entrypoint: str = "/w/w") -> Json:
+def _details(*, is_running: bool = False, entrypoint: str = "/w/w") -> Json:
     return {
         "Id": _ID,
         "Path": entrypoint,
@@ -52,8 +52,8 @@ def _facts(*, is_running: bool = False, entrypoint: str = "/w/w") -> Json:
 async def _with_rewriter(
     docker: FakeDockerApi, options: RewritingOptions | None = None
 ) -> AsyncIterator[ContainerRewriter]:
-    settings = docker.settings(WEAVE_HTTP_ADDR=_NOBODY, DOCKER_BRIDGE="lo")
-    rewriter = ContainerRewriter(options or RewritingOptions(), settings, _NOBODY)
+    settings = docker.settings(WEAVE_HTTP_ADDR=_NO_ROUTER, DOCKER_BRIDGE="lo")
+    rewriter = ContainerRewriter(options or RewritingOptions(), settings, _NO_ROUTER)
     try:
         yield rewriter
     finally:
@@ -66,36 +66,36 @@ def _request(method: str, path: str, body: Any = None) -> Request:
     )
 
 
-_NO_HEADERS = Answer(status=200).headers
+_NO_HEADERS = Response(status=200).headers
 
 
-def _wanted(rewriter: ContainerRewriter, request: Request) -> Exchange:
-    found = rewriter.wants(request.method, request.target)
-    assert found is not None
-    return found
+def _intercept(rewriter: ContainerRewriter, request: Request) -> Exchange:
+    exchange = rewriter.intercept(request.method, request.target)
+    assert exchange is not None
+    return exchange
 
 
 def _create(
     docker: FakeDockerApi, body: Any, options: RewritingOptions | None = None, *, query: str = ""
 ) -> tuple[Json, Json]:
-    """What Docker is asked, and what the client is answered."""
+    """Return the request body that Docker gets and the response body that the client gets."""
 
     async def create() -> tuple[Json, Json]:
         async with _with_rewriter(docker, options) as rewriter:
             request = _request("POST", f"/v1.41/containers/create?name=web{query}", body)
-            exchange = _wanted(rewriter, request)
-            asked = await exchange.prepare(request)
-            answer = Answer(status=201, body=b'{"Id":"x","Warnings":null}')
-            if exchange.holds_answer:
-                answer = await exchange.conclude(answer)
+            exchange = _intercept(rewriter, request)
+            forwarded = await exchange.prepare(request)
+            response = Response(status=201, body=b'{"Id":"x","Warnings":null}')
+            if exchange.buffers_response:
+                response = await exchange.finish(response)
             await exchange.close()
-            return json.loads(asked.body), json.loads(answer.body)
+            return json.loads(forwarded.body), json.loads(response.body)
 
     return asyncio.run(create())
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "is_wanted", "is_wanted_for_inspect"),
+    ("method", "path", "is_intercepted", "with_rewrite_inspect"),
     [
         ("POST", "/containers/create", True, True),
         ("POST", "/v1.24/containers/create?name=x", True, True),
@@ -113,20 +113,20 @@ def _create(
         ("POST", "/images/create", False, False),
     ],
 )
-async def test_calls_that_nobody_knows_pass(
-    docker: FakeDockerApi, method: str, path: str, is_wanted: bool, is_wanted_for_inspect: bool
+async def test_only_known_calls_are_intercepted(
+    docker: FakeDockerApi, method: str, path: str, is_intercepted: bool, with_rewrite_inspect: bool
 ) -> None:
     for options, expected in (
-        (RewritingOptions(), is_wanted),
-        (RewritingOptions(rewrites_inspect=True), is_wanted_for_inspect),
+        (RewritingOptions(), is_intercepted),
+        (RewritingOptions(rewrites_inspect=True), with_rewrite_inspect),
     ):
         async with _with_rewriter(docker, options) as rewriter:
-            assert (rewriter.wants(method, parse_target(path)) is not None) == expected
+            assert (rewriter.intercept(method, parse_target(path)) is not None) == expected
 
 
-def test_610_a_new_container_waits_and_has_weavedns_while_the_router_is_away(docker: FakeDockerApi) -> None:
-    asked, answered = _create(docker, {"Image": "busybox", "HostConfig": {"NetworkMode": "bridge"}})
-    assert asked == {
+def test_create_adds_wrapper_and_weavedns_while_the_router_is_down(docker: FakeDockerApi) -> None:
+    forwarded, reply = _create(docker, {"Image": "busybox", "HostConfig": {"NetworkMode": "bridge"}})
+    assert forwarded == {
         "Image": "busybox",
         "Entrypoint": ["/w/w"],
         "Cmd": ["sh"],
@@ -139,12 +139,12 @@ def test_610_a_new_container_waits_and_has_weavedns_while_the_router_is_away(doc
             "DnsSearch": ["."],
         },
     }
-    assert answered == {"Id": "x", "Warnings": None}
+    assert reply == {"Id": "x", "Warnings": None}
 
 
-def test_630_without_dns_nothing_of_names_is_changed(docker: FakeDockerApi) -> None:
-    asked, _ = _create(docker, {"Image": "busybox"}, RewritingOptions(wants_dns=False))
-    assert asked == {
+def test_without_dns_leaves_name_settings_unchanged(docker: FakeDockerApi) -> None:
+    forwarded, _ = _create(docker, {"Image": "busybox"}, RewritingOptions(wants_dns=False))
+    assert forwarded == {
         "Image": "busybox",
         "Entrypoint": ["/w/w"],
         "Cmd": ["sh"],
@@ -168,23 +168,23 @@ def test_630_without_dns_nothing_of_names_is_changed(docker: FakeDockerApi) -> N
         None,
     ],
 )
-def test_660_other_containers_are_docker_alone(docker: FakeDockerApi, body: Any) -> None:
+def test_other_create_requests_are_unchanged(docker: FakeDockerApi, body: Any) -> None:
     assert _create(docker, body) == (body, {"Id": "x", "Warnings": None})
 
 
-def test_a_container_on_a_network_of_the_plugins_is_left_to_it_with_a_warning(docker: FakeDockerApi) -> None:
+def test_container_on_a_plugin_network_is_skipped_with_a_warning(docker: FakeDockerApi) -> None:
     body: Json = {"Image": "busybox", "HostConfig": {"NetworkMode": "weave"}}
-    asked, answered = _create(docker, body)
-    assert asked == body
-    (warning,) = answered["Warnings"]
+    forwarded, reply = _create(docker, body)
+    assert forwarded == body
+    (warning,) = reply["Warnings"]
     assert "network weave is served by weave's network plugin" in warning
-    _, answered = _create(docker, {**body, "Env": ["WEAVE_CIDR=none"]})
-    assert answered["Warnings"] is None
+    _, reply = _create(docker, {**body, "Env": ["WEAVE_CIDR=none"]})
+    assert reply["Warnings"] is None
 
 
 @pytest.mark.parametrize("mode", ["", "bridge", "blue"])
 @pytest.mark.parametrize("network", ["weave", "abcdef"])
-def test_a_network_of_the_plugin_counts_wherever_it_stands(
+def test_plugin_network_is_detected_in_endpoints_config(
     docker: FakeDockerApi, mode: str, network: str
 ) -> None:
     endpoints: Json = {"blue": {}, network: None}
@@ -194,173 +194,175 @@ def test_a_network_of_the_plugin_counts_wherever_it_stands(
         "HostConfig": {"NetworkMode": mode},
         "NetworkingConfig": {"EndpointsConfig": endpoints},
     }
-    asked, answered = _create(docker, body)
-    assert asked == body
-    (warning,) = answered["Warnings"]
+    forwarded, reply = _create(docker, body)
+    assert forwarded == body
+    (warning,) = reply["Warnings"]
     assert f"network {network} is served by weave's network plugin" in warning
 
 
-def test_a_container_on_another_network_is_attached_with_an_address(docker: FakeDockerApi) -> None:
+def test_container_on_another_network_is_attached_only_with_an_address(docker: FakeDockerApi) -> None:
     body: Json = {
         "Image": "busybox",
         "HostConfig": {"NetworkMode": "blue"},
         "NetworkingConfig": {"EndpointsConfig": {"blue": {"Aliases": ["db"]}}},
     }
-    asked, answered = _create(docker, {**body, "Env": ["WEAVE_CIDR=net:default"]})
-    assert asked["Entrypoint"] == ["/w/w"] and asked["HostConfig"]["NetworkMode"] == "blue"
-    assert answered["Warnings"] is None
-    for without in (body, {**body, "Env": ["WEAVE_CIDR="]}):
-        asked, answered = _create(docker, without)
-        assert asked == without
-        (warning,) = answered["Warnings"]
+    forwarded, reply = _create(docker, {**body, "Env": ["WEAVE_CIDR=net:default"]})
+    assert forwarded["Entrypoint"] == ["/w/w"] and forwarded["HostConfig"]["NetworkMode"] == "blue"
+    assert reply["Warnings"] is None
+    for plain_body in (body, {**body, "Env": ["WEAVE_CIDR="]}):
+        forwarded, reply = _create(docker, plain_body)
+        assert forwarded == plain_body
+        (warning,) = reply["Warnings"]
         assert "on network blue" in warning and "'-e WEAVE_CIDR=net:default'" in warning
 
 
-def test_an_address_without_a_network_namespace_is_told(docker: FakeDockerApi) -> None:
+def test_address_with_host_network_causes_a_warning(docker: FakeDockerApi) -> None:
     body = {"Image": "busybox", "Env": ["WEAVE_CIDR=net:default"], "HostConfig": {"NetworkMode": "host"}}
-    asked, answered = _create(docker, body)
-    assert asked == body
-    (warning,) = answered["Warnings"]
+    forwarded, reply = _create(docker, body)
+    assert forwarded == body
+    (warning,) = reply["Warnings"]
     assert "WEAVE_CIDR has no effect with --net=host" in warning
 
 
-def test_an_image_is_asked_for_the_platform_of_the_container(docker: FakeDockerApi) -> None:
-    """An image may be there for several, with programs of their own."""
-    wanted = "?platform=%7B%22os%22%3A%20%22linux%22%2C%20%22architecture%22%3A%20%22arm64%22%7D"
+def test_image_is_inspected_for_the_containers_platform(docker: FakeDockerApi) -> None:
+    """A multi-platform image may have a different entrypoint for each platform."""
+    query = "?platform=%7B%22os%22%3A%20%22linux%22%2C%20%22architecture%22%3A%20%22arm64%22%7D"
     arm = {"Config": {"Entrypoint": ["/arm"]}, "Architecture": "arm64"}
-    docker.responses[f"/images/busybox/json{wanted}"] = arm
-    asked, _ = _create(docker, {"Image": "busybox"}, query="&platform=linux%2Faarch64")
-    assert asked["Entrypoint"] == ["/w/w", "/arm"]
+    docker.responses[f"/images/busybox/json{query}"] = arm
+    forwarded, _ = _create(docker, {"Image": "busybox"}, query="&platform=linux%2Faarch64")
+    assert forwarded["Entrypoint"] == ["/w/w", "/arm"]
 
-    docker.responses[f"/images/busybox/json{wanted}"] = {**arm, "Architecture": "amd64"}
-    asked, answered = _create(docker, {"Image": "busybox"}, query="&platform=arm64")
-    assert asked == {"Image": "busybox"}, "better without the network than with the wrong program"
-    (warning,) = answered["Warnings"]
-    assert "how the image starts on arm64" in warning
+    docker.responses[f"/images/busybox/json{query}"] = {**arm, "Architecture": "amd64"}
+    forwarded, reply = _create(docker, {"Image": "busybox"}, query="&platform=arm64")
+    assert forwarded == {"Image": "busybox"}, "better without the network than with the wrong program"
+    (warning,) = reply["Warnings"]
+    assert "cannot inspect the image for arm64" in warning
 
 
 @pytest.mark.parametrize("env", ["WEAVE_CIDR=none", "A=b"])
-def test_an_image_that_waits_for_the_proxy_starts_without_it(docker: FakeDockerApi, env: str) -> None:
-    """Committed without the proxy from one of its containers."""
+def test_wrapper_in_the_image_is_removed_for_a_skipped_container(docker: FakeDockerApi, env: str) -> None:
+    """The image was committed from a proxied container, bypassing the proxy."""
     docker.responses["/images/made/json"] = {"Config": {"Entrypoint": ["/w/w", "/entry"], "Cmd": ["run"]}}
     body = {"Image": "made", "Env": [env], "HostConfig": {"NetworkMode": "weave"}}
-    asked, _ = _create(docker, body)
-    assert asked == {**body, "Entrypoint": ["/entry"], "Cmd": ["run"]}
+    forwarded, _ = _create(docker, body)
+    assert forwarded == {**body, "Entrypoint": ["/entry"], "Cmd": ["run"]}
 
 
-def test_bad_addresses_are_refused_before_there_is_a_container(docker: FakeDockerApi) -> None:
-    with pytest.raises(Refusal, match=r"WEAVE_CIDR: invalid CIDR address: 10\.2\.1\.1") as refused:
+def test_invalid_address_is_rejected_at_creation(docker: FakeDockerApi) -> None:
+    with pytest.raises(RequestRejected, match=r"WEAVE_CIDR: invalid CIDR address: 10\.2\.1\.1") as rejected:
         _create(docker, {"Image": "busybox", "Env": ["WEAVE_CIDR=10.2.1.1"]})
-    assert refused.value.status == 400
+    assert rejected.value.status == 400
 
 
-def test_an_image_that_docker_cannot_tell_of_is_not_taken_for_none(docker: FakeDockerApi) -> None:
-    """The container would begin without its network, or never."""
+def test_image_inspect_error_rejects_the_request(docker: FakeDockerApi) -> None:
+    """Otherwise the container would start without its network, or not at all."""
     docker.responses["/images/busybox/json"] = {"message": "the disk is gone"}
     docker.statuses["/images/busybox/json"] = 500
-    with pytest.raises(Refusal, match=r"Docker cannot tell of /images/busybox/json: the disk is gone"):
+    with pytest.raises(RequestRejected, match=r"cannot inspect image busybox: the disk is gone"):
         _create(docker, {"Image": "busybox"})
 
 
-def test_a_network_that_docker_cannot_tell_of_is_no_reason_to_refuse(docker: FakeDockerApi) -> None:
+def test_network_inspect_error_is_ignored(docker: FakeDockerApi) -> None:
     docker.statuses["/networks/weave"] = 500
     body = {"Image": "busybox", "HostConfig": {"NetworkMode": "weave"}}
     assert _create(docker, body) == (body, {"Id": "x", "Warnings": None})
 
 
-async def test_the_start_of_another_container_passes(docker: FakeDockerApi) -> None:
-    docker.responses["/containers/web/json"] = _facts(entrypoint="/bin/sh")
+async def test_start_of_an_unproxied_container_is_unchanged(docker: FakeDockerApi) -> None:
+    docker.responses["/containers/web/json"] = _details(entrypoint="/bin/sh")
     async with _with_rewriter(docker) as rewriter:
         for name in ("web", "absent"):
             request = _request("POST", f"/containers/{name}/start")
-            exchange = _wanted(rewriter, request)
-            assert await exchange.prepare(request) is request and not exchange.holds_answer
+            exchange = _intercept(rewriter, request)
+            assert await exchange.prepare(request) is request and not exchange.buffers_response
             await exchange.close()
 
 
-async def test_610_a_program_that_is_not_there_is_told_as_docker_does(docker: FakeDockerApi) -> None:
-    docker.responses["/containers/web/json"] = docker.responses[f"/containers/{_ID}/json"] = _facts()
+async def test_missing_program_is_reported_like_docker_does(docker: FakeDockerApi) -> None:
+    docker.responses["/containers/web/json"] = docker.responses[f"/containers/{_ID}/json"] = _details()
     async with _with_rewriter(docker) as rewriter:
         request = _request("POST", "/containers/web/start")
-        exchange = _wanted(rewriter, request)
+        exchange = _intercept(rewriter, request)
         await exchange.prepare(request)
-        assert exchange.holds_answer
-        concluding = asyncio.create_task(exchange.conclude(Answer(status=204)))
+        assert exchange.buffers_response
+        finishing = asyncio.create_task(exchange.finish(Response(status=204)))
         await asyncio.sleep(0)
         rewriter.on_event(ContainerEvent(action="die", container_id=_ID, exit_status=127))
-        with pytest.raises(Refusal, match=r'^exec: "foo": executable file not found in \$PATH$') as refused:
-            await concluding
-        assert refused.value.status == 400
+        with pytest.raises(
+            RequestRejected, match=r'^exec: "foo": executable file not found in \$PATH$'
+        ) as rejected:
+            await finishing
+        assert rejected.value.status == 400
         await exchange.close()
-    assert f"POST /containers/{_ID}/stop?t=0" in docker.requests, "its restart policy must not go on"
+    assert f"POST /containers/{_ID}/stop?t=0" in docker.requests, "its restart policy must not apply"
 
 
-async def test_an_image_of_a_container_runs_where_there_is_no_proxy(docker: FakeDockerApi) -> None:
-    docker.responses["/containers/web/json"] = _facts()
-    docker.responses["/containers/other/json"] = _facts(entrypoint="/entry")
+async def test_commit_removes_the_wrapper(docker: FakeDockerApi) -> None:
+    docker.responses["/containers/web/json"] = _details()
+    docker.responses["/containers/other/json"] = _details(entrypoint="/entry")
     async with _with_rewriter(docker) as rewriter:
         request = _request("POST", "/commit?container=web&repo=image")
-        asked = await _wanted(rewriter, request).prepare(request)
-        assert json.loads(asked.body) == {"Entrypoint": [], "Cmd": ["foo"]}
-        assert asked.headers.get("Content-Type") == "application/json"
+        forwarded = await _intercept(rewriter, request).prepare(request)
+        assert json.loads(forwarded.body) == {"Entrypoint": [], "Cmd": ["foo"]}
+        assert forwarded.headers.get("Content-Type") == "application/json"
         for name in ("other", "nosuch"):
             request = _request("POST", f"/commit?container={name}")
-            assert await _wanted(rewriter, request).prepare(request) == request
+            assert await _intercept(rewriter, request).prepare(request) == request
 
 
-async def test_what_docker_answers_to_a_start_that_it_refuses_is_passed_on(docker: FakeDockerApi) -> None:
-    docker.responses["/containers/web/json"] = _facts()
+async def test_failed_start_response_is_unchanged(docker: FakeDockerApi) -> None:
+    docker.responses["/containers/web/json"] = _details()
     async with _with_rewriter(docker) as rewriter:
         for status in (304, 404, 409, 500):
             request = _request("POST", "/containers/web/start")
-            exchange = _wanted(rewriter, request)
+            exchange = _intercept(rewriter, request)
             await exchange.prepare(request)
-            answer = Answer(status=status, body=b"x")
-            assert await exchange.conclude(answer) is answer
+            response = Response(status=status, body=b"x")
+            assert await exchange.finish(response) is response
             await exchange.close()
 
 
-async def test_605_inspect_and_list_show_no_trace(docker: FakeDockerApi) -> None:
+async def test_inspect_and_list_hide_the_wrapper(docker: FakeDockerApi) -> None:
     async with _with_rewriter(docker, RewritingOptions(rewrites_inspect=True)) as rewriter:
         for path, body, field in (
-            ("/containers/web/json", _facts(), "Path"),
+            ("/containers/web/json", _details(), "Path"),
             ("/containers/json", [{"Command": "/w/w foo"}], "Command"),
         ):
             request = _request("GET", path)
-            exchange = _wanted(rewriter, request)
-            assert await exchange.prepare(request) is request and exchange.holds_answer
-            answer = await exchange.conclude(Answer(status=200, body=json.dumps(body).encode()))
-            found = json.loads(answer.body)
-            assert (found[0] if isinstance(found, list) else found)[field] == "foo"
-            for other in (Answer(status=404, body=b"x"), Answer(status=200, body=b"nonsense")):
-                assert await exchange.conclude(other) is other
+            exchange = _intercept(rewriter, request)
+            assert await exchange.prepare(request) is request and exchange.buffers_response
+            response = await exchange.finish(Response(status=200, body=json.dumps(body).encode()))
+            document = json.loads(response.body)
+            assert (document[0] if isinstance(document, list) else document)[field] == "foo"
+            for other in (Response(status=404, body=b"x"), Response(status=200, body=b"nonsense")):
+                assert await exchange.finish(other) is other
 
 
-async def test_exec_in_a_container_that_does_not_run_is_dockers_to_refuse(docker: FakeDockerApi) -> None:
-    docker.responses["/containers/web/json"] = _facts()
+async def test_exec_in_a_stopped_container_is_forwarded(docker: FakeDockerApi) -> None:
+    docker.responses["/containers/web/json"] = _details()
     async with _with_rewriter(docker) as rewriter:
         for name in ("web", "absent"):
             request = _request("POST", f"/containers/{name}/exec", {"Cmd": ["x"]})
-            exchange = _wanted(rewriter, request)
+            exchange = _intercept(rewriter, request)
             assert await exchange.prepare(request) is request
-            assert not exchange.holds_answer
+            assert not exchange.buffers_response
 
 
-async def test_without_docker_calls_go_to_it_all_the_same(tmp_path: Path) -> None:
-    """So that its absence is told by whoever passes the call."""
+async def test_request_is_forwarded_if_docker_is_down(tmp_path: Path) -> None:
+    """The relay then reports that Docker is unreachable."""
     absent = FakeDockerApi(tmp_path / "absent.sock")
     async with _with_rewriter(absent) as rewriter:
         request = _request("POST", "/containers/web/start")
-        exchange = _wanted(rewriter, request)
+        exchange = _intercept(rewriter, request)
         assert await exchange.prepare(request) is request
     assert read_settings({}).docker_place
 
 
-async def test_containers_that_docker_cannot_list_at_first_are_found_all_the_same(
+async def test_failed_container_scan_is_retried(
     docker: FakeDockerApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No event will tell of them: a container that waits would wait for ever."""
-    monkeypatch.setattr(room, "_LOOK_AGAIN_S", 0.01)
+    """No event will report these containers, so they would wait forever."""
+    monkeypatch.setattr(rewriter_module, "_SCAN_RETRY_S", 0.01)
     docker.responses["/containers/json"] = {"message": "too busy"}
     docker.statuses["/containers/json"] = 500
     async with _with_rewriter(docker) as rewriter:

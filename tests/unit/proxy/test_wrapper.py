@@ -11,21 +11,21 @@ from weave_cli.proxy.wrapper import WRAPPERS, install_wrapper
 
 
 @pytest.mark.parametrize(("name", "machine"), [("x86_64", 62), ("aarch64", 183)])
-def test_the_file_is_a_program_that_needs_nothing(name: str, machine: int) -> None:
+def test_wrapper_is_a_small_static_executable(name: str, machine: int) -> None:
     data = WRAPPERS[name].read_bytes()
-    found = parse_elf(data)
-    assert found is not None
-    assert (found.kind, found.interpreter, found.needed) == ((2, machine), None, ())
+    elf = parse_elf(data)
+    assert elf is not None
+    assert (elf.kind, elf.interpreter, elf.needed) == ((2, machine), None, ())
     assert len(data) < 4096
 
 
-def test_other_processors_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unsupported_architecture_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "uname", lambda: os.uname_result(("Linux", "", "", "", "riscv64")))
     with pytest.raises(HostError, match="for riscv64 processors"):
         install_wrapper(tmp_path)
 
 
-def test_the_program_is_written_anew_without_leaving_anything(tmp_path: Path) -> None:
+def test_install_replaces_the_wrapper_and_leaves_no_temporary_file(tmp_path: Path) -> None:
     (tmp_path / "w").write_text("old")
     for _ in range(2):
         install_wrapper(tmp_path)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_passage import Docker, passage
+from tests.fakes.docker_passage import DockerHandler, passage
 from weave_cli.proxy.http.connection import ClientTimeouts
 
 _HEAD = b"\r\n\r\n"
@@ -17,15 +17,15 @@ _SWITCHED = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r
 _RAW = b"HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\n"
 
 
-def says(*answers: bytes, heard: list[bytes] | None = None, closes: bool = False) -> Docker:
-    """A Docker that gives these answers to heads, one each."""
+def scripted(*responses: bytes, received: list[bytes] | None = None, closes: bool = False) -> DockerHandler:
+    """A Docker that sends these responses, one for each request head."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        for answer in answers:
+        for response in responses:
             head = await reader.readuntil(_HEAD)
-            if heard is not None:
-                heard.append(head)
-            writer.write(answer)
+            if received is not None:
+                received.append(head)
+            writer.write(response)
         if not closes:
             await reader.read()
         writer.close()
@@ -33,7 +33,7 @@ def says(*answers: bytes, heard: list[bytes] | None = None, closes: bool = False
     return serve
 
 
-_ANSWERS = {
+_RESPONSES = {
     "length": b"HTTP/1.1 200 OK\r\nAPI-Version:1.41\r\ncontent-length:  3 \r\n\r\nabc",
     "nothing": b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
     "chunks": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -45,26 +45,26 @@ _ANSWERS = {
 }
 
 
-@pytest.mark.parametrize("name", _ANSWERS)
-async def test_bytes_pass_as_they_are(tmp_path: Path, name: str) -> None:
-    heard: list[bytes] = []
+@pytest.mark.parametrize("name", _RESPONSES)
+async def test_bytes_pass_unchanged(tmp_path: Path, name: str) -> None:
+    received: list[bytes] = []
     request = b"GET /v1.41/x?a=%20b HTTP/1.1\r\nhOst:docker\r\nX-odd:  two\t\r\nX-odd: \xe9\r\n\r\n"
     after = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nafter"
 
-    async with passage(tmp_path, says(_ANSWERS[name], after, heard=heard)) as proxy:
+    async with passage(tmp_path, scripted(_RESPONSES[name], after, received=received)) as proxy:
         reader, writer = await proxy.connect()
         writer.write(request)
-        assert await reader.readexactly(len(_ANSWERS[name])) == _ANSWERS[name]
+        assert await reader.readexactly(len(_RESPONSES[name])) == _RESPONSES[name]
         writer.write(_GET)
         assert await reader.readexactly(len(after)) == after
         writer.close()
 
-    assert heard == [request, _GET]
+    assert received == [request, _GET]
 
 
-async def test_an_answer_that_comes_in_one_piece_goes_in_one(tmp_path: Path) -> None:
-    """Else the client wakes up twice for it, which costs as much as all the rest."""
-    answer = _ANSWERS["length"]
+async def test_head_and_body_are_sent_in_one_write(tmp_path: Path) -> None:
+    """Otherwise the client wakes up twice, which costs as much as the rest of the relay."""
+    response = _RESPONSES["length"]
 
     def ask(path: str) -> set[bytes]:
         with socket.socket(socket.AF_UNIX) as client:
@@ -74,39 +74,39 @@ async def test_an_answer_that_comes_in_one_piece_goes_in_one(tmp_path: Path) -> 
                 client.sendall(_GET)
                 piece = client.recv(1000)
                 pieces.add(piece)
-                if piece != answer:
+                if piece != response:
                     break
             return pieces
 
-    async with passage(tmp_path, says(*[answer] * 200)) as proxy:
+    async with passage(tmp_path, scripted(*[response] * 200)) as proxy:
         assert proxy.place.path is not None
-        assert await asyncio.to_thread(ask, proxy.place.path) == {answer}
+        assert await asyncio.to_thread(ask, proxy.place.path) == {response}
 
 
-async def test_answer_to_head_has_no_body(tmp_path: Path) -> None:
-    told = b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n"
+async def test_response_to_head_has_no_body(tmp_path: Path) -> None:
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n"
 
-    async with passage(tmp_path, says(told, told)) as proxy:
+    async with passage(tmp_path, scripted(response, response)) as proxy:
         reader, writer = await proxy.connect()
         for _ in range(2):
             writer.write(b"HEAD /_ping HTTP/1.1\r\nHost: d\r\n\r\n")
-            assert await reader.readexactly(len(told)) == told
+            assert await reader.readexactly(len(response)) == response
         writer.close()
 
 
-async def test_requests_sent_ahead_are_answered_in_order(tmp_path: Path) -> None:
-    heard: list[bytes] = []
-    answers = [b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n%d" % number for number in range(5)]
+async def test_pipelined_requests_get_responses_in_order(tmp_path: Path) -> None:
+    received: list[bytes] = []
+    responses = [b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n%d" % number for number in range(5)]
     requests = [b"GET /%d HTTP/1.1\r\nHost: d\r\n\r\n" % number for number in range(5)]
 
-    async with passage(tmp_path, says(*answers, heard=heard)) as proxy:
-        assert await proxy.exchange(b"".join(requests)) == b"".join(answers)
+    async with passage(tmp_path, scripted(*responses, received=received)) as proxy:
+        assert await proxy.exchange(b"".join(requests)) == b"".join(responses)
 
-    assert heard == requests
+    assert received == requests
 
 
 @pytest.mark.parametrize("is_chunked", [False, True])
-async def test_large_bodies_pass_both_ways_at_once(tmp_path: Path, is_chunked: bool) -> None:
+async def test_large_bodies_pass_in_both_directions_concurrently(tmp_path: Path, is_chunked: bool) -> None:
     size = 40 * 2**20
     chunk = bytes(range(256)) * 128
 
@@ -143,7 +143,7 @@ async def test_large_bodies_pass_both_ways_at_once(tmp_path: Path, is_chunked: b
         writer.close()
 
 
-async def test_who_reads_slowly_is_not_buffered_for(tmp_path: Path) -> None:
+async def test_slow_reader_causes_backpressure(tmp_path: Path) -> None:
     sent = 0
 
     async def flood(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -163,7 +163,7 @@ async def test_who_reads_slowly_is_not_buffered_for(tmp_path: Path) -> None:
         while before != sent or not sent:
             before = sent
             await asyncio.sleep(0.2)
-        assert sent < 8 * 2**20  # socket buffers and our one turn, with what this test's own streams hold
+        assert sent < 8 * 2**20  # socket buffers, one chunk in the proxy, and this test's own buffers
         total = len(await reader.read())
         writer.close()
 
@@ -171,12 +171,12 @@ async def test_who_reads_slowly_is_not_buffered_for(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("opening", [_SWITCHED, _RAW])
-async def test_stream_is_open_both_ways_and_each_way_ends_by_itself(tmp_path: Path, opening: bytes) -> None:
+async def test_stream_is_bidirectional_and_supports_half_close(tmp_path: Path, opening: bytes) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(_HEAD)
         writer.write(opening)
-        typed = await reader.read()
-        writer.write(b"heard " + typed)
+        stdin = await reader.read()
+        writer.write(b"heard " + stdin)
         writer.write_eof()
         await reader.read()
         writer.close()
@@ -191,14 +191,14 @@ async def test_stream_is_open_both_ways_and_each_way_ends_by_itself(tmp_path: Pa
         writer.close()
 
 
-async def test_docker_may_end_its_way_first(tmp_path: Path) -> None:
-    typed = asyncio.get_running_loop().create_future()
+async def test_docker_may_half_close_first(tmp_path: Path) -> None:
+    stdin = asyncio.get_running_loop().create_future()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(_HEAD)
         writer.write(_SWITCHED + b"bye")
         writer.write_eof()
-        typed.set_result(await reader.read())
+        stdin.set_result(await reader.read())
         writer.close()
 
     async with passage(tmp_path, serve) as proxy:
@@ -208,11 +208,11 @@ async def test_docker_may_end_its_way_first(tmp_path: Path) -> None:
         writer.write(b"still here")
         await writer.drain()
         writer.write_eof()
-        assert await typed == b"still here"
+        assert await stdin == b"still here"
         writer.close()
 
 
-async def test_body_waits_for_dockers_word(tmp_path: Path) -> None:
+async def test_100_continue_is_relayed(tmp_path: Path) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(_HEAD)
         writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
@@ -230,26 +230,26 @@ async def test_body_waits_for_dockers_word(tmp_path: Path) -> None:
         writer.close()
 
 
-async def test_client_of_http_1_0(tmp_path: Path) -> None:
-    answer = b"HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\nuntil the end"
+async def test_http_1_0_client(tmp_path: Path) -> None:
+    response = b"HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\nuntil the end"
 
-    async with passage(tmp_path, says(answer, closes=True)) as proxy:
-        assert await proxy.ask(b"GET /info HTTP/1.0\r\n\r\n") == answer
+    async with passage(tmp_path, scripted(response, closes=True)) as proxy:
+        assert await proxy.ask(b"GET /info HTTP/1.0\r\n\r\n") == response
 
 
-async def test_answer_before_the_end_of_the_body(tmp_path: Path) -> None:
-    refusal = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 3\r\n\r\nno!"
+async def test_response_before_the_end_of_the_request_body(tmp_path: Path) -> None:
+    rejection = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 3\r\n\r\nno!"
 
-    async with passage(tmp_path, says(refusal, closes=True)) as proxy:
+    async with passage(tmp_path, scripted(rejection, closes=True)) as proxy:
         assert (
             await proxy.ask(
                 b"POST /build HTTP/1.1\r\nHost: d\r\nContent-Length: 100000000\r\n\r\n" + b"x" * 1000
             )
-            == refusal
+            == rejection
         )
 
 
-async def test_docker_hears_that_a_client_has_gone(tmp_path: Path) -> None:
+async def test_client_disconnect_reaches_docker(tmp_path: Path) -> None:
     ended = asyncio.Event()
 
     async def events(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -267,25 +267,25 @@ async def test_docker_hears_that_a_client_has_gone(tmp_path: Path) -> None:
         await ended.wait()
 
 
-async def test_client_hears_that_docker_has_gone(tmp_path: Path) -> None:
-    told = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+async def test_docker_disconnect_reaches_the_client(tmp_path: Path) -> None:
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-    async with passage(tmp_path, says(told, closes=True)) as proxy:
-        assert await proxy.ask(_GET) == told
+    async with passage(tmp_path, scripted(response, closes=True)) as proxy:
+        assert await proxy.ask(_GET) == response
 
 
 @pytest.mark.parametrize(
     ("docker", "reason"),
     [
         (None, "cannot reach Docker at unix://"),
-        (says(b"", closes=True), "without an answer"),
-        (says(b"SSH-2.0\r\n\r\n"), "not a status line"),
-        (says(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n"), "Content-Length"),
+        (scripted(b"", closes=True), "without a response"),
+        (scripted(b"SSH-2.0\r\n\r\n"), "invalid HTTP/1 status line"),
+        (scripted(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n"), "Content-Length"),
     ],
     ids=["away", "silent", "other protocol", "two lengths"],
 )
-async def test_docker_away_is_told_as_docker_tells_errors(
-    tmp_path: Path, docker: Docker | None, reason: str
+async def test_upstream_failure_is_reported_as_a_docker_error(
+    tmp_path: Path, docker: DockerHandler | None, reason: str
 ) -> None:
     async with passage(tmp_path, docker) as proxy:
         head, _, body = (await proxy.ask(_GET)).partition(_HEAD)
@@ -311,34 +311,36 @@ async def test_docker_away_is_told_as_docker_tells_errors(
         b"GET /" + b"x" * 2**21,
     ],
 )
-async def test_garbage_is_refused_and_hung_up_on(tmp_path: Path, data: bytes) -> None:
-    heard: list[bytes] = []
+async def test_malformed_request_gets_400_and_is_disconnected(tmp_path: Path, data: bytes) -> None:
+    received: list[bytes] = []
 
-    async with passage(tmp_path, says(b"", heard=heard), timeouts=ClientTimeouts(linger_s=0.1)) as proxy:
-        answer = await proxy.ask(data)
+    async with passage(
+        tmp_path, scripted(b"", received=received), timeouts=ClientTimeouts(linger_s=0.1)
+    ) as proxy:
+        response = await proxy.ask(data)
 
-    assert answer.startswith(b"HTTP/1.1 400 Bad Request\r\n")
-    assert "message" in json.loads(answer.partition(_HEAD)[2])
-    assert heard == []
+    assert response.startswith(b"HTTP/1.1 400 Bad Request\r\n")
+    assert "message" in json.loads(response.partition(_HEAD)[2])
+    assert received == []
 
 
 @pytest.mark.parametrize("data", [b"", b"GET /x HT"])
-async def test_silence_has_an_end(tmp_path: Path, data: bytes) -> None:
-    impatient = ClientTimeouts(first_s=0.05, head_s=0.05)
+async def test_inactive_client_times_out(tmp_path: Path, data: bytes) -> None:
+    timeouts = ClientTimeouts(first_s=0.05, head_s=0.05)
 
-    async with passage(tmp_path, says(), timeouts=impatient) as proxy:
+    async with passage(tmp_path, scripted(), timeouts=timeouts) as proxy:
         assert await proxy.ask(data) == b""
 
 
-async def test_wrong_chunks_end_the_connection(tmp_path: Path) -> None:
-    async with passage(tmp_path, says(b"")) as proxy:
+async def test_invalid_chunk_closes_the_connection(tmp_path: Path) -> None:
+    async with passage(tmp_path, scripted(b"")) as proxy:
         assert (
             await proxy.ask(b"POST /load HTTP/1.1\r\nHost: d\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
             == b""
         )
 
 
-async def test_hundreds_at_once(tmp_path: Path) -> None:
+async def test_hundreds_of_concurrent_streams(tmp_path: Path) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(_HEAD)
         writer.write(_SWITCHED + head.split()[1])
@@ -347,29 +349,29 @@ async def test_hundreds_at_once(tmp_path: Path) -> None:
 
     async with passage(tmp_path, serve) as proxy:
 
-        async def talk(number: int) -> bytes:
+        async def run_client(number: int) -> bytes:
             reader, writer = await proxy.connect()
             writer.write(b"GET /%d HTTP/1.1\r\nHost: d\r\n\r\n" % number)
             opening = await reader.readuntil(_HEAD)
-            await everybody.wait()
+            await barrier.wait()
             writer.write(b" typed")
             writer.write_eof()
-            said = await reader.read()
+            output = await reader.read()
             writer.close()
-            return opening + said
+            return opening + output
 
-        everybody = asyncio.Barrier(400)
-        answers = await asyncio.gather(*(talk(number) for number in range(400)))
+        barrier = asyncio.Barrier(400)
+        responses = await asyncio.gather(*(run_client(number) for number in range(400)))
 
-    assert answers == [_SWITCHED + b"/%d typed" % number for number in range(400)]
+    assert responses == [_SWITCHED + b"/%d typed" % number for number in range(400)]
 
 
-async def test_end_of_the_proxy_waits_for_calls_under_way(tmp_path: Path) -> None:
-    goes_on = asyncio.Event()
+async def test_shutdown_waits_for_requests_in_progress(tmp_path: Path) -> None:
+    may_respond = asyncio.Event()
 
     async def slow(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(_HEAD)
-        await goes_on.wait()
+        await may_respond.wait()
         writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
         await reader.read()
         writer.close()
@@ -381,22 +383,22 @@ async def test_end_of_the_proxy_waits_for_calls_under_way(tmp_path: Path) -> Non
         await asyncio.sleep(0.05)
         stopping = asyncio.create_task(proxy.server.stop())
         await asyncio.sleep(0)
-        goes_on.set()
+        may_respond.set()
         assert await reader.read() == b"HTTP/1.1 204 No Content\r\n\r\n"
         await stopping
         assert not (tmp_path / "weave.sock").exists()
         writer.close()
 
 
-async def test_http2_passes_both_ways_at_once(tmp_path: Path) -> None:
+async def test_http2_is_relayed_in_both_directions(tmp_path: Path) -> None:
     preface, frame = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"\0\0\0\4\0\0\0\0\0"
-    heard: list[bytes] = []
+    received: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(frame)  # a server's settings do not wait for the client's
-        heard.append(await reader.readexactly(len(preface + frame)))
+        received.append(await reader.readexactly(len(preface + frame)))
         writer.write(b"answer")
-        heard.append(await reader.read())
+        received.append(await reader.read())
         writer.write(b"the end")
         writer.close()
 
@@ -412,4 +414,4 @@ async def test_http2_passes_both_ways_at_once(tmp_path: Path) -> None:
     async with passage(tmp_path, None) as proxy:
         assert await proxy.exchange(preface) == b""
 
-    assert heard == [preface + frame, b""]
+    assert received == [preface + frame, b""]

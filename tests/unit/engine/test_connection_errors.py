@@ -1,14 +1,14 @@
-"""What the user is told when the way to Docker is broken: its address, its configuration, or a proxy."""
+"""Error messages for a bad Docker address, a bad configuration, or a failing reverse proxy."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 from pathlib import Path
 
 import pytest
 
 from tests.fakes.router_http import serving
-from tests.unit.base.test_docker_endpoint import make_context
 from weave_cli.base.docker_endpoint import find_config_warning, find_endpoint
 from weave_cli.base.escaping import redact_passwords
 from weave_cli.cli.root import run
@@ -88,7 +88,10 @@ def test_malformed_configuration_gets_one_warning(
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "latin-1"])
 def test_configuration_in_any_encoding_selects_the_context(encoding: str, tmp_path: Path) -> None:
-    make_context(tmp_path, "far", "tcp://far:2375")
+    meta = tmp_path / ".docker/contexts/meta" / hashlib.sha256(b"far").hexdigest()
+    meta.mkdir(parents=True)
+    context = {"Name": "far", "Endpoints": {"docker": {"Host": "tcp://far:2375"}}}
+    (meta / "meta.json").write_text(json.dumps(context))
     text = '\r\n{"currentContext": "far", "psFormat": "é"}\r\n'
     (tmp_path / ".docker/config.json").write_bytes(text.encode(encoding))
     assert find_endpoint({"HOME": str(tmp_path)}).host == "tcp://far:2375"

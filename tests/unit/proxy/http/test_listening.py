@@ -13,20 +13,20 @@ from weave_cli.proxy.http import listening
 from weave_cli.proxy.http.listening import announce, open_beacon
 
 
-async def test_callers_that_hang_up_at_once_do_not_silence_it(
+async def test_beacon_survives_a_client_that_disconnects_immediately(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(proxy_beacon, "is_served_by_root", lambda _: True)
     name = str(tmp_path / "new" / "proxy.sock")
-    for room in (listening, proxy_beacon):
-        monkeypatch.setattr(room, "PROXY_BEACON", name)
+    for module in (listening, proxy_beacon):
+        monkeypatch.setattr(module, "PROXY_BEACON", name)
     beacon = open_beacon()
-    with socket.socket(socket.AF_UNIX) as caller:
-        caller.connect(name)
+    with socket.socket(socket.AF_UNIX) as client:
+        client.connect(name)
     serving = asyncio.create_task(beacon.serve(partial(announce, ["tcp://0.0.0.0:12375", "unix:///x"])))
     try:
-        found = await in_thread(proxy_beacon.find_proxy, "caller")
-        assert found == ("tcp://0.0.0.0:12375", "unix:///x")
+        addresses = await in_thread(proxy_beacon.find_proxy, "caller")
+        assert addresses == ("tcp://0.0.0.0:12375", "unix:///x")
     finally:
         serving.cancel()
         await asyncio.gather(serving, return_exceptions=True)

@@ -1,0 +1,380 @@
+"""Attaches containers that were created through the proxy, once after each start.
+
+There is one job per container, whether a client, an event or a scan of running containers triggers it. On
+failure:
+
+- If a client is waiting for the start, it gets the error immediately, and the container is killed.
+- If Docker restarted the container, the job waits for an unreachable router. On other errors it kills the
+  container, so that the restart policy applies.
+- If the container was running before the proxy started, the job retries and never kills it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from weave_cli.attach.container import AttachOptions, attach
+from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
+from weave_cli.base.settings import Settings
+from weave_cli.daemon.tasks import cancel, in_thread
+from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.deploy.own_containers import kill_container
+from weave_cli.deploy.router_call import explain_unreachable
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.client import Docker
+from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
+from weave_cli.host.netlink.interfaces import find_interface_address
+from weave_cli.net.addresses import Fixed
+from weave_cli.proxy.http.exchange import describe_with_hint
+from weave_cli.proxy.options import RewritingOptions
+from weave_cli.proxy.registrar import ProxyRegistrar
+from weave_cli.proxy.rewriting.proxied import (
+    Attachment,
+    ProxiedContainer,
+    Skipped,
+    explain_exit,
+    read_extra_hosts,
+)
+from weave_cli.proxy.rewriting.queries import Queries
+from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.router_api.sync import RouterUnreachable
+
+log = logging.getLogger(__name__)
+
+_MIN_BACKOFF_S: Final = 1.0
+_BACKOFF_FACTOR: Final = 1.5
+_MAX_BACKOFF_S: Final = 20.0
+
+#: How long to wait for Docker's `die` event.
+_EVENT_TIMEOUT_S: Final = 10.0
+_MAX_EXIT_STATUSES: Final = 1000
+
+#: More would not help, because most of the work holds a lock.
+_MAX_CONCURRENT_JOBS: Final = 8
+
+_DIED: Final = frozenset({Code.CONTAINER_DIED, Code.CONTAINER_NOT_RUNNING, Code.CONTAINER_UNKNOWN})
+
+#: Timeout for obtaining one address; the plugin uses the same.
+_ADDRESS_TIMEOUT_S: Final = 10.0
+
+
+class AttachFailed(Exception):
+    """A container could not be attached. `is_exec_error`: its program could not be executed."""
+
+    def __init__(self, reason: str, *, is_exec_error: bool = False) -> None:
+        super().__init__(reason)
+        self.is_exec_error = is_exec_error
+
+
+@dataclass(slots=True, kw_only=True)
+class _ClientStart:
+    """A container start that a client is waiting for."""
+
+    program: str
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the container has started or exited."""
+
+
+@dataclass(slots=True)
+class _Job:
+    task: asyncio.Task[None]
+    retry: asyncio.Event = field(default_factory=asyncio.Event)
+    last_error: str | None = None
+    """Set while the job is retrying."""
+    is_restarted: bool = False
+    """The container was restarted while the job was running."""
+
+
+class Attacher:
+    def __init__(
+        self,
+        docker: AsyncDockerClient,
+        router: AsyncRouterClient,
+        settings: Settings,
+        options: RewritingOptions,
+        registrar: ProxyRegistrar,
+    ) -> None:
+        self._docker = docker
+        self._router = router
+        self._settings = settings
+        self._options = options
+        self._registrar = registrar
+        self._queries = Queries(settings)
+        self._jobs: dict[str, _Job] = {}
+        self._slots = asyncio.Semaphore(_MAX_CONCURRENT_JOBS)
+        self._client_starts: dict[str, list[_ClientStart]] = {}
+        #: The init PID of each container that needs no more work until it exits.
+        self._attached_pids: dict[str, int] = {}
+        #: Kept after removal, because `docker run --rm` removes a container before its exit is reported.
+        self._exit_statuses: dict[str, int | None] = {}
+        #: Successful jobs per container, so that `wait_attached` also sees one that has finished.
+        self._successes: dict[str, int] = {}
+
+    @contextmanager
+    def client_start(self, container: ProxiedContainer) -> Iterator[int]:
+        """Wrap a client's start request. Yields the `before` argument for `wait_attached`."""
+        starts = self._client_starts.setdefault(container.id, [])
+        starts.append(_ClientStart(program=container.program))
+        try:
+            yield self._successes.get(container.id, 0)
+        finally:
+            starts.pop()
+            if not starts:
+                del self._client_starts[container.id]
+
+    def is_awaited(self, container_id: str) -> bool:
+        return container_id in self._client_starts
+
+    def find_last_error(self, container_id: str) -> str | None:
+        """The last error, if the container is not attached yet."""
+        return self._jobs[container_id].last_error if container_id in self._jobs else None
+
+    async def wait_attached(self, container_id: str, before: int | None = None) -> None:
+        """Wait until the container is attached, if it should be. Raises AttachFailed.
+
+        before: from `client_start`. Any success since then counts, even if the container has exited.
+        """
+        if before is not None and self._successes.get(container_id, 0) > before:
+            return
+        await asyncio.shield(self._ensure_job(container_id, is_new=True))
+
+    def on_start(self, container_id: str) -> None:
+        self._exit_statuses.pop(container_id, None)
+        if container_id in self._jobs:
+            self._jobs[container_id].is_restarted = True
+            self._wake_clients(container_id)
+        self._ensure_job(container_id, is_new=True)
+
+    def on_end(self, container_id: str, status: int | None) -> None:
+        self._attached_pids.pop(container_id, None)
+        self._exit_statuses[container_id] = status
+        self._wake_clients(container_id)
+        while len(self._exit_statuses) > _MAX_EXIT_STATUSES:
+            del self._exit_statuses[next(iter(self._exit_statuses))]
+
+    def _wake_clients(self, container_id: str) -> None:
+        for start in self._client_starts.get(container_id, ()):
+            start.changed.set()
+
+    def on_removal(self, container_id: str) -> None:
+        self._successes.pop(container_id, None)
+        self._attached_pids.pop(container_id, None)
+
+    async def attach_all(self) -> None:
+        """Attach running containers that still need it."""
+        for container_id in await self._queries.list_proxied():
+            self._ensure_job(container_id, is_new=False)
+
+    def retry_now(self) -> None:
+        """Retry all jobs immediately; called when the router is back."""
+        for job in self._jobs.values():
+            job.retry.set()
+
+    async def close(self) -> None:
+        await cancel(*(job.task for job in self._jobs.values()))
+
+    def _ensure_job(self, container_id: str, *, is_new: bool) -> asyncio.Task[None]:
+        """Return the job for this container, or start one."""
+        if container_id in self._jobs:
+            self._jobs[container_id].retry.set()
+        else:
+            task = asyncio.create_task(self._run_job(container_id, is_new=is_new))
+            task.add_done_callback(lambda _: self._finish(container_id))
+            self._jobs[container_id] = _Job(task)
+        return self._jobs[container_id].task
+
+    def _finish(self, container_id: str) -> None:
+        job = self._jobs.pop(container_id)
+        if job.task.cancelled() or (error := job.task.exception()) is None:
+            return
+        if not isinstance(error, AttachFailed):
+            log.error("attaching %s failed: unexpected error", container_id[:12], exc_info=error)
+        if job.is_restarted:
+            # The job may have failed for the earlier start, so the new one needs its own.
+            self._ensure_job(container_id, is_new=True)
+
+    async def _run_job(self, container_id: str, *, is_new: bool) -> None:
+        job, delay_s = self._jobs[container_id], _MIN_BACKOFF_S
+        while True:
+            container = None
+            try:
+                container = await self._queries.find_proxied(container_id)
+                if container is None and not self.is_awaited(container_id):
+                    return  # not ours
+                if container is None or not container.pid:
+                    raise DockerError(f"Container {container_id[:12]} died", code=Code.CONTAINER_DIED)
+                if self._attached_pids.get(container_id) != container.pid:
+                    await self._attach(container)
+                    self._attached_pids[container_id] = container.pid
+                self._successes[container_id] = self._successes.get(container_id, 0) + 1
+                return
+            except Exception as failure:
+                error = _to_weave_error(failure, container_id)
+                if error.code in _DIED:
+                    await self._handle_exit(container_id, error)
+                    if not job.is_restarted:
+                        return
+                    job.is_restarted = False
+                    continue
+                reason = describe_with_hint(error)
+                # If Docker did not respond, there is no PID to kill.
+                is_transient = isinstance(error, RouterUnreachable) or (
+                    container is None and isinstance(error, DockerError)
+                )
+                if self.is_awaited(container_id) or (is_new and not is_transient):
+                    await self._give_up(container_id, container, reason)
+                    raise AttachFailed(reason) from None
+                log.warning("cannot attach %s yet: %s", container_id[:12], reason)
+                job.last_error = reason
+            await wait_for_event(job.retry, delay_s)
+            job.retry.clear()
+            delay_s = min(delay_s * _BACKOFF_FACTOR, _MAX_BACKOFF_S)
+
+    async def _attach(self, container: ProxiedContainer) -> None:
+        """Raises WeaveError."""
+        attachment = container.decide(wants_default_ipalloc=self._options.wants_default_ipalloc)
+        is_attached = False
+        with suppress(ProcessLookupError):  # the attach below reports the exit
+            is_attached = await in_thread(lambda: is_entrypoint_released(container.pid), "namespace")
+        await self._registrar.track(container.id, is_attached=is_attached)
+        if is_attached:
+            return
+        if isinstance(attachment, Skipped):
+            # The proxy had other options when it was created.
+            log.info("not attaching %s because %s", container.id[:12], attachment.reason)
+            with suppress(ProcessLookupError):
+                await in_thread(lambda: release_entrypoint(container.pid), "namespace")
+            return
+        try:
+            await obtain_addresses(self._router, self._settings, container.id, attachment)
+            async with self._slots:
+                await self._docker.call(attach_blocking, self._settings, self._options, container, attachment)
+        except Exception:
+            # Not on cancellation, because the thread keeps running for a moment.
+            with suppress(RouterError):
+                await self._router.release_all(container.id)
+            raise
+        log.info("attached %s", container.id[:12])
+
+    async def _handle_exit(self, container_id: str, error: WeaveError) -> None:
+        """Handle a container that exited before it was attached.
+
+        Returns normally if it was stopped or restarted while a client was waiting, because the start itself
+        succeeded. Otherwise raises AttachFailed.
+        """
+        starts = self._client_starts.get(container_id)
+        if not starts:
+            raise AttachFailed(error.message)
+        start, job = starts[-1], self._jobs[container_id]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_EVENT_TIMEOUT_S):
+                while container_id not in self._exit_statuses and not job.is_restarted:
+                    start.changed.clear()
+                    await start.changed.wait()
+        reason = explain_exit(self._exit_statuses.get(container_id), start.program)
+        if reason is None:
+            if container_id in self._exit_statuses or job.is_restarted:
+                return
+            raise AttachFailed(error.message)
+        # Stop restarts: Docker itself would not have started the container.
+        with suppress(DockerError):
+            await self._queries.stop(container_id)
+        raise AttachFailed(reason, is_exec_error=True)
+
+    async def _give_up(self, container_id: str, container: ProxiedContainer | None, reason: str) -> None:
+        log.warning("cannot attach %s, killing it: %s", container_id[:12], reason)
+        if self.is_awaited(container_id):
+            try:
+                return await self._docker.call(kill_container, container_id)
+            except DockerError as error:
+                log.warning("killing the process of %s directly: %s", container_id[:12], error)
+        if container is not None and container.pid:
+            with suppress(ProcessLookupError):
+                os.kill(container.pid, signal.SIGKILL)
+
+
+def _to_weave_error(failure: Exception, container_id: str) -> WeaveError:
+    """Convert unexpected exceptions into reportable errors, because the container is waiting."""
+    if isinstance(failure, WeaveError):
+        return failure
+    log.error("attaching %s failed", container_id[:12], exc_info=failure)
+    return HostError(f"attaching failed: {failure!r}", hint="See 'docker logs weaveproxy'.")
+
+
+async def obtain_addresses(
+    router: AsyncRouterClient, settings: Settings, owner: str, attachment: Attachment
+) -> None:
+    """Claim or allocate all addresses in advance, with a timeout. Raises RouterError."""
+    try:
+        for spec in attachment.specs:
+            async with asyncio.timeout(_ADDRESS_TIMEOUT_S):
+                if isinstance(spec, Fixed):
+                    await _claim(router, owner, spec)
+                else:
+                    await router.allocate(spec.subnet, ident=owner)
+    except RouterUnreachable as error:
+        explained = await in_thread(partial(explain_unreachable, error, settings), "docker")
+        if explained.code is not Code.ROUTER_ABSENT:
+            raise RouterUnreachable(explained.message, hint=explained.hint, code=explained.code) from None
+        # Fixed addresses are claimed by the next launch, as after 'weave attach'.
+        if not all(isinstance(requested, Fixed) for requested in attachment.specs):
+            raise RouterUnreachable(ABSENT, code=explained.code) from None
+    except TimeoutError:
+        raise RouterError(await _explain_timeout(router), hint="See 'weave status ipam'.") from None
+
+
+async def _claim(router: AsyncRouterClient, owner: str, spec: Fixed) -> None:
+    """Fail only if the router is unreachable; the attach step reports an address conflict."""
+    try:
+        await router.claim(spec.cidr, ident=owner)
+    except RouterUnreachable:
+        raise
+    except RouterError as error:
+        log.debug("%s", error)
+
+
+async def _explain_timeout(router: AsyncRouterClient) -> str:
+    prefix = f"no address within {_ADDRESS_TIMEOUT_S:.0f} s"
+    try:
+        status = await router.allocator_status()
+    except RouterError as error:
+        return f"{prefix}: {error}"
+    if status in (None, "ready"):
+        status = "all peers with free addresses are busy or unreachable"
+    return f"{prefix}: allocator status: {status}"
+
+
+def attach_blocking(
+    client: Docker,
+    settings: Settings,
+    options: RewritingOptions,
+    container: ProxiedContainer,
+    attachment: Attachment,
+) -> None:
+    """Attach the container as `weave attach` does, and let its program start. Raises WeaveError."""
+    attach_options = AttachOptions(
+        rewrites_hosts=options.rewrites_hosts and container.has_own_hosts_file,
+        extra_hosts=read_extra_hosts(container.extra_hosts, find_interface_address(settings.docker_bridge)),
+        wants_multicast_route=options.wants_multicast_route,
+        wants_dns=options.wants_dns,
+    )
+    attach(client, settings, container.id, attachment.specs, attach_options, _LogReporter())
+
+
+class _LogReporter:
+    """A Reporter that logs."""
+
+    def progress(self, text: str) -> None:
+        log.debug("%s", text)
+
+    def notice(self, text: str, code: NoticeCode = NoticeCode.NOTE) -> None:
+        log.info("%s", text)
