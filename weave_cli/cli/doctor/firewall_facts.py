@@ -46,7 +46,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
     backend = iptables.find_backend()
     listing = tuple(iptables.list_rules(backend))
     # Use the running router's settings where its report has them.
-    wanted = replace(
+    expected = replace(
         firewall_facts(context.settings, read_exposures()),
         mesh_port=context.port,
         clear_sources=context.clear_sources,
@@ -54,11 +54,11 @@ def read_firewall(context: Circumstances) -> FirewallState:
     )
     listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
     if not context.router_runs:
-        wanted = with_router_facts(wanted, listing, listing6)
+        expected = with_router_facts(expected, listing, listing6)
     port = context.port
     kernel_ports = (("udp", number) for number in list_kernel_ports(port, context.clear_sources))
     # Our rules close the VXLAN port to untrusted hosts, and without the router no trusted peer is known.
-    is_guarded = not context.router_runs and wanted.clear_sources
+    is_guarded = not context.router_runs and expected.clear_sources
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
     port_probe, probe_error = _probe_ports(context, ports, ipv6=False)
@@ -66,7 +66,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
         docker_in_nftables=bool(list_docker_bridges()),
-        repairs=tuple(iptables.find_repairs(wanted, backend)),
+        repairs=tuple(iptables.find_repairs(expected, backend)),
         listing=listing,
         ports=ports,
         router_runs=context.router_runs,
@@ -86,7 +86,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
     ipv6 = replace(
         state,
         backend=iptables.for_ipv6(backend),
-        repairs=tuple(iptables.find_repairs(wanted, backend, ipv6=True)),
+        repairs=tuple(iptables.find_repairs(expected, backend, ipv6=True)),
         listing=listing6,
         port_probe=port_probe,
         probe_error=probe_error,

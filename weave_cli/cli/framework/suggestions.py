@@ -35,8 +35,10 @@ def one_of(source: Source) -> Complete:
     """Complete with the source's values, omitting those already given."""
 
     def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        given = context.params.get(parameter.name or "") or ()
-        return _offer(source(read_settings()), incomplete, exclude=given if isinstance(given, tuple) else ())
+        previous = context.params.get(parameter.name or "") or ()
+        return _offer(
+            source(read_settings()), incomplete, exclude=previous if isinstance(previous, tuple) else ()
+        )
 
     return complete
 
@@ -68,9 +70,11 @@ def docker_run_arguments(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
     """Complete the networks of `weave run --net`."""
-    given = context.params.get(parameter.name or "") or ()
+    previous = context.params.get(parameter.name or "") or ()
     return (
-        _offer(weave_networks(read_settings()), incomplete) if given and given[-1] in _NETWORK_OPTIONS else []
+        _offer(weave_networks(read_settings()), incomplete)
+        if previous and previous[-1] in _NETWORK_OPTIONS
+        else []
     )
 
 

@@ -55,12 +55,12 @@ def test_host_has_one_entry_with_the_true_reason(
 
 
 def test_host_is_gone_only_after_a_day() -> None:
-    found = [
+    is_gone = [
         host.state is HostState.GONE
         for seconds in (GONE_AFTER_S - 1, GONE_AFTER_S)
         for host in list_absent_hosts(absent_host_report(seconds=seconds))
     ]
-    assert found == [False, True]
+    assert is_gone == [False, True]
 
 
 def test_nothing_is_guessed_from_a_report_without_unreachable_peers() -> None:

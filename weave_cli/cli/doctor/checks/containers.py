@@ -84,8 +84,10 @@ def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding
     count, findings = 0, list[Finding]()
     for container in containers:
         with suppress(ProcessLookupError):
-            ours = {link.name: link.addresses for link in read_interfaces(container.pid) if link.is_guest}
-            count += any(ours.values())
+            weave_links = {
+                link.name: link.addresses for link in read_interfaces(container.pid) if link.is_guest
+            }
+            count += any(weave_links.values())
             findings += (
                 warning(
                     "containers.twice",
@@ -95,8 +97,8 @@ def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding
                     fix=f"weave detach {container.name}; use the proxy or the plugin for a container,"
                     " not both",
                 )
-                for attached in ours.pop(GUEST_LINK, ())
-                for plugged in chain(*ours.values())
+                for attached in weave_links.pop(GUEST_LINK, ())
+                for plugged in chain(*weave_links.values())
                 if attached.network.overlaps(plugged.network)
             )
     return findings or [ok("containers.twice", f"{format_count(count, 'container')}, none attached twice")]
@@ -136,11 +138,13 @@ def check_addresses(
 def _check_networks(client: Docker) -> Iterator[Finding]:
     """Check all containers on plugin networks for overlapping subnets, which the plugin cannot prevent."""
     networks = {net.id: net for net in list_driver_networks(client) if "." in net.subnet}
-    ours = [net for net in networks.values() if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)]
-    members = {net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in ours}
+    plugin_networks = [net for net in networks.values() if net.driver in (MESH_DRIVER, GLOBAL_DRIVER)]
+    members = {
+        net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in plugin_networks
+    }
     for row in list_container_rows(client, all=True):
         entries = ((row.get("NetworkSettings") or {}).get("Networks") or {}).values()
-        if not any(net.id == entry.get("NetworkID") for net in ours for entry in entries):
+        if not any(net.id == entry.get("NetworkID") for net in plugin_networks for entry in entries):
             continue
         # The list omits networks that the container failed to connect to.
         details = inspect_container(client, row["Id"])

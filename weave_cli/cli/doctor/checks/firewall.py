@@ -92,8 +92,8 @@ def check_firewall(state: FirewallState) -> Iterator[Finding]:
     if state.port_probe is not None or state.probe_error or state.ipv6 is None:
         yield from _check_ports(state)
     if state.ipv6 is not None:
-        ours = _check_weave_rules(state.ipv6) if state.router_runs else ()
-        for finding in (*ours, *_check_ports(state.ipv6)):
+        rule_findings = _check_weave_rules(state.ipv6) if state.router_runs else ()
+        for finding in (*rule_findings, *_check_ports(state.ipv6)):
             # Unused ports need not be open.
             verdict = (
                 finding.verdict

@@ -31,16 +31,16 @@ def check_plugin(context: Circumstances) -> Iterator[Finding]:
             why="Docker cannot call it: docker run on its networks fails after 15 s",
             fix="docker restart weaveplugin",
         )
-    ours = networks.list_our_networks(client)
-    names = ", ".join(entry.name for entry in ours)
-    if ours and not is_running:
+    plugin_networks = networks.list_our_networks(client)
+    names = ", ".join(entry.name for entry in plugin_networks)
+    if plugin_networks and not is_running:
         yield failure(
             "plugin.networks",
             f"Docker has plugin networks ({names}), but the plugin is not running",
             why="each Docker call that needs them takes 15 s or more, and so does Docker's start",
             fix="weave launch-plugin; or, if you do not need it: weave stop",
         )
-    elif ours:
+    elif plugin_networks:
         yield ok("plugin.networks", f"plugin networks: {names}")
     default = find_mesh_network_name(plugin.command) if plugin and is_running and context.ipam else ""
     if default and not networks.inspect_network(client, default):
@@ -52,7 +52,7 @@ def check_plugin(context: Circumstances) -> Iterator[Finding]:
         )
     lost = (
         (net.name, entry.name)
-        for net in ours
+        for net in plugin_networks
         for entry in list_disconnected(client, net.name)
         if entry.is_lost
     )
@@ -63,7 +63,12 @@ def check_plugin(context: Circumstances) -> Iterator[Finding]:
             why="Docker cannot start it any more",
             fix=f"recreate it with --network={quote_word(network)}",
         )
-    stale = ((net.name, entry.name) for net in ours for entry in net.attached if entry.id.startswith("ep-"))
+    stale = (
+        (net.name, entry.name)
+        for net in plugin_networks
+        for entry in net.attached
+        if entry.id.startswith("ep-")
+    )
     for network, endpoint in stale:
         yield warning(
             "plugin.endpoint",

@@ -108,5 +108,5 @@ def _find_network(client: Docker) -> tuple[str | None, str]:
     """Return a plugin network, or None and why none can be used."""
     if not is_plugin_listening():
         return None, "the plugin does not respond to Docker"
-    ours = networks.list_our_networks(client)
-    return (ours[0].name, "") if ours else (None, "Docker has no plugin network")
+    plugin_networks = networks.list_our_networks(client)
+    return (plugin_networks[0].name, "") if plugin_networks else (None, "Docker has no plugin network")

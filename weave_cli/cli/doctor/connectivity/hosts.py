@@ -37,8 +37,8 @@ def choose_hosts(report: Report, requested: Sequence[str]) -> Hosts:
     }
     if not requested:
         return Hosts(names=frozenset(others), down=down)
-    ours = [connection["Address"] for connection in router["Connections"] if is_self(connection)]
-    own = {router["Name"], router["NickName"], *ours, *map(host_of, ours)}
+    own_addresses = [connection["Address"] for connection in router["Connections"] if is_self(connection)]
+    own = {router["Name"], router["NickName"], *own_addresses, *map(host_of, own_addresses)}
     names, addresses, unknown = set[str](), set[str](), []
     for host in requested:
         named = {name for name, nickname in others.items() if host.lower() == name or host == nickname}

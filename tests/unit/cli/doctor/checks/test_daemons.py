@@ -8,9 +8,11 @@ from pytest_mock import MockerFixture
 
 from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context
 from weave_cli.cli.doctor.checks import daemons
-from weave_cli.cli.doctor.checks.daemons import check_allocator, check_managed
+from weave_cli.cli.doctor.checks.daemons import check_allocator, check_managed, check_storage
+from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.engine.managed_spec import VERSION_VARIABLE, ManagedPlugin
-from weave_cli.router_api.report.reports import Paxos
+from weave_cli.router_api.report.report_states import describe_storage
+from weave_cli.router_api.report.reports import Paxos, Storage
 
 
 @pytest.mark.parametrize(
@@ -97,3 +99,17 @@ def test_allocator(
         *(["daemons.addresses warning"] if paxos else []),
         *(["daemons.unreachable-owner warning"] if ("host2", False) in owners else []),
     ]
+
+
+FULL: Storage = {"File": "/weavedb/weave.db", "Disk": "/dev/vda1", "FreeBytes": 4096, "Error": ""}
+
+
+def test_doctor_names_disk_and_file() -> None:
+    assert check_storage(None).verdict is Verdict.OK
+    nearly_full = check_storage(FULL)
+    assert nearly_full.verdict is Verdict.WARNING
+    assert nearly_full.message == "disk /dev/vda1 is full, /weavedb/weave.db is on it"
+    now = check_storage({**FULL, "FreeBytes": 3 << 20, "Error": "cannot write /weavedb/weave.db: it is full"})
+    assert now.verdict is Verdict.FAILURE and "/dev/vda1" in now.fix
+    assert now.message == "disk /dev/vda1 has 3 MB left: cannot write /weavedb/weave.db: it is full"
+    assert describe_storage(FULL) == nearly_full.message
