@@ -137,7 +137,7 @@ class ApiRouter:
         self.registry = NameRegistry(name=US, domain="weave.local.", directory=self.node)
         self.node.open_channel("IPallocation", self.allocator)
         self.node.open_channel("nameserver", self.registry)
-        self.addresses = AllocatorService(self.allocator, self.clock, self.pump)
+        self.addresses = AllocatorService(self.allocator, self.clock, self.pump, tuple, lambda peer: "")
         self.names = NameRecordService(
             self.registry,
             cast(Any, _DnsServer()),
@@ -151,9 +151,11 @@ class ApiRouter:
         self.exposed: tuple[Exposure, ...] = ()
         """The addresses that the bridge should have."""
         self.ipv6_subnets = Ipv6Subnets()
-        self.exposures = ExposureManager(self.store, self.want_exposures, self.pump)
+        self.exposures = ExposureManager(self.store, self.want_exposures, self.pump, self.ipv6_subnets)
         self.exposures._is_recalled.set()  # there is no earlier run to restore
-        self.isolated_networks = IsolatedNetworkManager(US, 6784, lambda: 1450, _ignore_networks)
+        self.isolated_networks = IsolatedNetworkManager(
+            US, 6784, lambda: 1450, _ignore_networks, tunnel=None, has_vxlan6=lambda: False, source=None
+        )
         channel = NetworkChannel(US, self.node)
         self.node.open_channel("networks", channel)
         self.networks = NetworkDirectory(
