@@ -1,8 +1,8 @@
-"""Program of the helper container: runs one weave command on the Docker host for a user elsewhere.
+"""Entry point of the helper container: runs one weave command on the Docker host for a remote user.
 
     python -m weave_cli.cli.helper_main < request
 
-Stdin carries the request, then the numbers of signals to deliver: see containers/helper_request.py.
+Stdin carries the request, then the numbers of signals to deliver: see deploy/helper_request.py.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from weave_cli.deploy.helper_request import read_request
 
 _STDIN: Final = 0
 
-#: The helper shares the host's process IDs, so its init process leads to the host's files.
+#: The helper shares the host's process IDs, so the host's files are below the root of PID 1.
 _HOST_ROOT: Final = "/proc/1/root"
 
 
 def main() -> int:
     """Run the requested command and return its exit status."""
     try:
-        request = read_request(lambda most: os.read(_STDIN, most))
+        request = read_request(lambda size: os.read(_STDIN, size))
     except UsageError as error:
         tell_problem(error)
         return error.exit_status
@@ -44,17 +44,17 @@ def main() -> int:
         return ExitStatus.INTERRUPTED
 
 
-def attach_terminals(names: frozenset[str], typed: bytes) -> None:
-    """Treat these streams as terminals, with `typed` as the whole input."""
-    sys.stdin = io.TextIOWrapper(io.BytesIO(typed))
+def attach_terminals(names: frozenset[str], stdin: bytes) -> None:
+    """Treat the named streams as terminals, and replace the standard input with `stdin`."""
+    sys.stdin = io.TextIOWrapper(io.BytesIO(stdin))
     for name in ("stdout", "stderr"):
         stream = getattr(sys, name)
         stream.flush()
-        kind = _Terminal if name in names else io.TextIOWrapper
+        wrapper_class = _Terminal if name in names else io.TextIOWrapper
         setattr(
             sys,
             name,
-            kind(
+            wrapper_class(
                 stream.detach(),
                 encoding="utf-8",
                 errors="surrogateescape" if name == "stdout" else "backslashreplace",
@@ -65,14 +65,14 @@ def attach_terminals(names: frozenset[str], typed: bytes) -> None:
 
 
 class _Terminal(io.TextIOWrapper):
-    """A pipe that ends at a terminal."""
+    """A pipe whose other end is the user's terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 def _deliver_signals() -> None:
-    """The end of stdin means that the user's side is gone, like a closed terminal."""
+    """Raise the forwarded signals. End of input means that the user disconnected, and raises SIGHUP."""
     while number := os.read(_STDIN, 1):
         os.kill(os.getpid(), number[0])
     os.kill(os.getpid(), signal.SIGHUP)

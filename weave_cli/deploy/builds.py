@@ -1,6 +1,6 @@
-"""Finds daemons that run another build than this command, as they do after an upgrade.
+"""Finds daemons that run a different build than this command, as they do after an upgrade.
 
-Two builds can have the same version number, so this compares contents.
+Two builds can have the same version number, so this compares content IDs.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.image.installation import has_changed_since
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.deploy.services import find_service
-from weave_cli.engine import fast_lookup
+from weave_cli.engine import lookup
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.system import systemd
@@ -30,18 +30,18 @@ SWARM_PLUGIN: Final = "swarm-plugin"
 
 
 def is_outdated(daemon: OurContainer | ManagedPlugin) -> bool:
-    """Whether a running daemon is of another build than this command."""
+    """Return whether a daemon runs a different build than this command."""
     if isinstance(daemon, OurContainer) and daemon.is_service:
         # A service has no image. It runs the installation's files as they were when it started.
         is_other_python = Path(*daemon.command[:1]).parent != Path(sys.executable).parent
         return is_other_python or has_changed_since(systemd.read_start_time(daemon.id))
-    content = _find_own_content()
+    content = _find_own_content_id()
     return daemon.version != __version__ or (content is not None and daemon.content != content)
 
 
 @cache
-def _find_own_content() -> str | None:
-    """None on a machine that cannot build the image."""
+def _find_own_content_id() -> str | None:
+    """Return None on a machine that cannot build the image."""
     try:
         return content_id()
     except HostError:
@@ -49,11 +49,11 @@ def _find_own_content() -> str | None:
 
 
 def find_daemons(settings: Settings) -> dict[str, OurContainer]:
-    """The running router, plugin and proxy, by component."""
+    """Return the running router, plugin and proxy, by component."""
     names = {"router": settings.router_container, "plugin": PLUGIN_CONTAINER, "proxy": PROXY_CONTAINER}
     daemons = {}
     for component, name in names.items():
-        daemon = find_service(name) or fast_lookup.find_our_container(settings, name)
+        daemon = find_service(name) or lookup.find_our_container(settings, name)
         if daemon is not None and daemon.is_ours and daemon.is_running:
             daemons[component] = daemon
     return daemons
@@ -61,19 +61,19 @@ def find_daemons(settings: Settings) -> dict[str, OurContainer]:
 
 def _find_outdated(settings: Settings) -> Iterator[tuple[str, OurContainer | ManagedPlugin]]:
     yield from (item for item in find_daemons(settings).items() if is_outdated(item[1]))
-    managed = fast_lookup.find_managed(settings)
+    managed = lookup.find_managed(settings)
     if managed is not None and managed.version is not None and is_outdated(managed):
         yield SWARM_PLUGIN, managed
 
 
 def warn_of_outdated(settings: Settings, reporter: Reporter) -> list[str]:
-    """Report daemons of another build, and return their components. Raises nothing."""
+    """Warn about daemons that run a different build, and return their components. Ignores errors."""
     outdated: dict[str, OurContainer | ManagedPlugin] = {}
     with suppress(WeaveError):
         outdated.update(_find_outdated(settings))
     if outdated:
         reporter.notice(
-            f"Running another build of weave than this command: {', '.join(outdated)}.\n"
+            f"Running a different build of weave than this command: {', '.join(outdated)}.\n"
             f"To update: {describe_update(outdated)}",
             NoticeCode.OUTDATED,
         )
@@ -81,7 +81,7 @@ def warn_of_outdated(settings: Settings, reporter: Reporter) -> list[str]:
 
 
 def describe_update(outdated: Mapping[str, OurContainer | ManagedPlugin]) -> str:
-    """The commands that replace these daemons, given by component."""
+    """Return the commands that update the daemons, which are keyed by component."""
     daemons = {name: daemon for name, daemon in outdated.items() if isinstance(daemon, OurContainer)}
     containers = [name for name, daemon in daemons.items() if not daemon.is_service]
     steps = ["weave setup"] if containers else []

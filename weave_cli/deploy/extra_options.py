@@ -1,6 +1,6 @@
 """Parses the `docker run` options that WEAVE_DOCKER_ARGS and similar variables add to weave's containers.
 
-Unsupported options are errors. Those that cannot change anything are left out with a warning.
+Unsupported options are errors. Options without effect are ignored with a warning.
 """
 
 from __future__ import annotations
@@ -27,46 +27,50 @@ _VARIABLES: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExtraOptions:
-    """`host_config` as in Docker's API; its lists are appended to ours."""
+    """The parsed options. `host_config` has the format of Docker's API; its lists are appended to ours."""
 
     host_config: Mapping[str, Any] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     labels: Mapping[str, str] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
-    """A line for each option that has no effect."""
+    """One line for each option that has no effect."""
 
 
-def _size(text: str) -> int:
+def _parse_size(text: str) -> int:
     match = re.fullmatch(r"(\d+(?:\.\d+)?)([bkmg]?)(?:i?b)?", text.lower(), re.ASCII)
     if match is None:
         raise ValueError("expected a number with an optional unit b, k, m or g")
     return int(float(match[1]) * _UNITS[match[2]])
 
 
-def _restart_policy(text: str) -> dict[str, Any]:
+def _parse_restart_policy(text: str) -> dict[str, Any]:
     name, _, count = text.partition(":")
     if name not in ("no", "always", "unless-stopped", "on-failure") or (count and name != "on-failure"):
         raise ValueError("expected no, always, unless-stopped or on-failure[:N]")
     return {"Name": name, "MaximumRetryCount": int(count or 0)}
 
 
-def _limit(text: str) -> list[dict[str, Any]]:
+def _parse_ulimit(text: str) -> list[dict[str, Any]]:
     name, _, values = text.partition("=")
     soft, _, hard = values.partition(":")
     return [{"Name": name, "Soft": int(soft), "Hard": int(hard or soft)}]
 
 
-def _device(text: str) -> list[dict[str, str]]:
+def _parse_device(text: str) -> list[dict[str, str]]:
     outside, _, rest = text.partition(":")
-    inside, _, rights = rest.partition(":")
-    if not rights and re.fullmatch("[rwm]+", inside):
-        inside, rights = "", inside
+    inside, _, permissions = rest.partition(":")
+    if not permissions and re.fullmatch("[rwm]+", inside):
+        inside, permissions = "", inside
     return [
-        {"PathOnHost": outside, "PathInContainer": inside or outside, "CgroupPermissions": rights or "rwm"}
+        {
+            "PathOnHost": outside,
+            "PathInContainer": inside or outside,
+            "CgroupPermissions": permissions or "rwm",
+        }
     ]
 
 
-def _variable(text: str) -> list[str]:
+def _parse_variable(text: str) -> list[str]:
     """As in docker, NAME alone passes on the caller's value, if there is one."""
     name, equals, _ = text.partition("=")
     if not name:
@@ -77,33 +81,33 @@ def _variable(text: str) -> list[str]:
     return [] if value is None else [f"{name}={value}"]
 
 
-def _one(text: str) -> list[str]:
+def _as_list(text: str) -> list[str]:
     return [text]
 
 
 #: Option -> (key of HostConfig, parser); lists are appended, other values replaced.
 _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
-    "--add-host": ("ExtraHosts", _one),
-    "--cap-add": ("CapAdd", _one),
+    "--add-host": ("ExtraHosts", _as_list),
+    "--cap-add": ("CapAdd", _as_list),
     "--cgroup-parent": ("CgroupParent", str),
     "--cpu-shares": ("CpuShares", int),
     "--cpus": ("NanoCpus", lambda text: int(float(text) * 1_000_000_000)),
     "--cpuset-cpus": ("CpusetCpus", str),
-    "--device": ("Devices", _device),
-    "--dns": ("Dns", _one),
+    "--device": ("Devices", _parse_device),
+    "--dns": ("Dns", _as_list),
     "--log-driver": ("log driver", str),
-    "--log-opt": ("log options", _one),
-    "--memory": ("Memory", _size),
-    "--memory-reservation": ("MemoryReservation", _size),
-    "--memory-swap": ("MemorySwap", lambda text: -1 if text == "-1" else _size(text)),
+    "--log-opt": ("log options", _as_list),
+    "--memory": ("Memory", _parse_size),
+    "--memory-reservation": ("MemoryReservation", _parse_size),
+    "--memory-swap": ("MemorySwap", lambda text: -1 if text == "-1" else _parse_size(text)),
     "--oom-score-adj": ("OomScoreAdj", int),
     "--pids-limit": ("PidsLimit", int),
-    "--restart": ("RestartPolicy", _restart_policy),
-    "--security-opt": ("SecurityOpt", _one),
-    "--ulimit": ("Ulimits", _limit),
-    "--volume": ("Binds", _one),
-    "--env": ("environment", _variable),
-    "--label": ("labels", _one),
+    "--restart": ("RestartPolicy", _parse_restart_policy),
+    "--security-opt": ("SecurityOpt", _as_list),
+    "--ulimit": ("Ulimits", _parse_ulimit),
+    "--volume": ("Binds", _as_list),
+    "--env": ("environment", _parse_variable),
+    "--label": ("labels", _as_list),
 }
 _SHORT: Final = {
     "-c": "--cpu-shares", "-e": "--env", "-l": "--label", "-m": "--memory", "-v": "--volume",
@@ -111,7 +115,7 @@ _SHORT: Final = {
 }  # fmt: skip
 
 _HOST_NETWORK: Final = "the container uses the host's network"
-#: Option -> why it changes nothing. Their values, if any, do not matter.
+#: Option -> why it has no effect, whatever its value.
 _INEFFECTIVE: Final[Mapping[str, str]] = {
     "--publish": _HOST_NETWORK,
     "--publish-all": _HOST_NETWORK,
@@ -120,43 +124,50 @@ _INEFFECTIVE: Final[Mapping[str, str]] = {
     "--network=host": _HOST_NETWORK,
     "--privileged": "the container has the capabilities that it needs",
 }
-#: Those of them that have a value.
-_VALUED: Final = ("--publish", "--expose", "--net", "--network")
+_INEFFECTIVE_WITH_VALUE: Final = ("--publish", "--expose", "--net", "--network")
 
 
 def parse_extra_options(variable: str, text: str) -> ExtraOptions:
-    """Raises UsageError naming the invalid option."""
+    """Parse the value of `variable`. Raises UsageError for an invalid option."""
     try:
-        words = iter(shlex.split(text))
-    except ValueError as problem:
-        raise _bad(variable, text, str(problem)) from problem
-    found: dict[str, Any] = {}
+        arguments = iter(shlex.split(text))
+    except ValueError as error:
+        raise _invalid_value(variable, text, str(error)) from error
+    host_config: dict[str, Any] = {}
     warnings = []
-    for word in words:
-        option, equals, value = word.partition("=")
+    for argument in arguments:
+        option, equals, value = argument.partition("=")
         if option[:2] in _SHORT and not option.startswith("--"):
-            option, value, equals = _SHORT[option[:2]], word[2:].removeprefix("="), word[2:]
-        if not equals and (option in _OPTIONS or option in _VALUED):
-            if (following := next(words, None)) is None:
-                raise _bad(variable, word, "missing value")
+            option, value, equals = _SHORT[option[:2]], argument[2:].removeprefix("="), argument[2:]
+        if not equals and (option in _OPTIONS or option in _INEFFECTIVE_WITH_VALUE):
+            if (following := next(arguments, None)) is None:
+                raise _invalid_value(variable, argument, "missing value")
             value = following
         reason = _INEFFECTIVE.get(option) or _INEFFECTIVE.get(f"{option}={value}")
         if reason is not None:
             warnings.append(f"WARNING: {option} in {variable} has no effect: {reason}.")
             continue
         if option not in _OPTIONS:
-            raise _bad(variable, word, "unsupported option")
-        key, read = _OPTIONS[option]
+            raise _invalid_value(variable, argument, "unsupported option")
+        key, parse = _OPTIONS[option]
         try:
-            given = read(value)
+            parsed = parse(value)
         except (ValueError, OverflowError) as error:
-            raise _bad(variable, f"{option}={value}", str(error)) from error
-        found[key] = [*found.get(key, ()), *given] if isinstance(given, list) else given
-    environment, labels = _pairs(found.pop("environment", ())), _pairs(found.pop("labels", ()))
-    driver, log_options = found.pop("log driver", None), _pairs(found.pop("log options", ()))
+            raise _invalid_value(variable, f"{option}={value}", str(error)) from error
+        host_config[key] = [*host_config.get(key, ()), *parsed] if isinstance(parsed, list) else parsed
+    environment, labels = (
+        _parse_pairs(host_config.pop("environment", ())),
+        _parse_pairs(host_config.pop("labels", ())),
+    )
+    driver, log_options = (
+        host_config.pop("log driver", None),
+        _parse_pairs(host_config.pop("log options", ())),
+    )
     if driver is not None or log_options:
-        found["LogConfig"] = {"Type": driver or "json-file", "Config": log_options}
-    return ExtraOptions(host_config=found, environment=environment, labels=labels, warnings=tuple(warnings))
+        host_config["LogConfig"] = {"Type": driver or "json-file", "Config": log_options}
+    return ExtraOptions(
+        host_config=host_config, environment=environment, labels=labels, warnings=tuple(warnings)
+    )
 
 
 def resolve_variables(environment: Mapping[str, str]) -> dict[str, str]:
@@ -170,7 +181,7 @@ def resolve_variables(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def add_to_host_config(host_config: dict[str, Any], extra: ExtraOptions) -> None:
-    """The user's values override ours."""
+    """Merge the user's options into `host_config`: lists are extended, other values are replaced."""
     for key, value in extra.host_config.items():
         if isinstance(value, list):
             host_config[key] = [*(host_config.get(key) or ()), *value]
@@ -178,14 +189,14 @@ def add_to_host_config(host_config: dict[str, Any], extra: ExtraOptions) -> None
             host_config[key] = value
 
 
-def _pairs(texts: list[str] | tuple[str, ...]) -> dict[str, str]:
+def _parse_pairs(texts: list[str] | tuple[str, ...]) -> dict[str, str]:
     split = [text.partition("=") for text in texts]
     return {name: value for name, _, value in split}
 
 
-def _bad(variable: str, word: str, reason: str) -> UsageError:
+def _invalid_value(variable: str, argument: str, reason: str) -> UsageError:
     return UsageError(
-        f"invalid value in {variable}: {word!r}: {reason}",
+        f"invalid value in {variable}: {argument!r}: {reason}",
         hint=f"Supported options: {' '.join(_OPTIONS)}",
         code=Code.BAD_SETTING,
     )

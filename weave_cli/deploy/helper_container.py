@@ -1,9 +1,7 @@
-"""Runs a weave command on the host where Docker runs: in a new helper container, or in the plugin's
-container.
+"""Runs a weave command on the Docker host: in a new helper container, or in the plugin's container.
 
-The helper container has the access that commands need, and leaves nothing behind: no log, no writable files.
-Docker removes it when it ends, even if the caller is gone. It reads the request from stdin, and its output is
-passed on immediately.
+The helper container has the privileges that commands need, but no log and no writable files. Docker removes
+it when it exits, even if the caller is gone. It reads the request from stdin, and its output is streamed.
 """
 
 from __future__ import annotations
@@ -34,12 +32,13 @@ from weave_cli.engine.engine_http import call, open_connection, open_stream, sen
 #: Called with 1 (stdout) or 2 (stderr), and the output.
 OnOutput = Callable[[int, bytes], None]
 
+#: Runs only in an image of this build or version, so the module's path may change between releases.
 _PROGRAM: Final = ("python", "-m", "weave_cli.cli.helper_main")
 
 _CAPABILITIES: Final = (
     "NET_ADMIN",  # bridge, veth pairs, firewall
     "NET_RAW",  # gratuitous ARP
-    "NET_BIND_SERVICE",  # doctor tries port 53 on a copy of the firewall
+    "NET_BIND_SERVICE",  # doctor probes port 53 with a copy of the firewall
     "SYS_ADMIN",  # enter the network namespaces of containers
     "SYS_PTRACE",  # find them, and the host's files, in /proc
     "KILL",  # attach --or-kill
@@ -54,7 +53,7 @@ STDOUT: Final = 1
 STDERR: Final = 2
 _STREAMS: Final = "stream=1&stdin=1&stdout=1&stderr=1"
 _FORWARDED_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-_MAX_INTERRUPTS: Final = 3  # interrupts until we stop waiting
+_MAX_INTERRUPTS: Final = 3  # after this many, stop waiting for the helper
 _OK, _CREATED, _NO_CONTENT = 200, 201, 204
 
 
@@ -67,12 +66,12 @@ def run_in_helper(settings: Settings, image: str, request: HelperRequest, on_out
 
     Interrupts are forwarded to the helper, which cleans up. Raises DockerError if it cannot be started.
     """
-    with forwarded_signals() as caught:
-        return _run_in_new(settings, _create(settings, image), request, on_output, caught)
+    with forwarded_signals() as signal_fd:
+        return _start_and_wait(settings, _create(settings, image), request, on_output, signal_fd)
 
 
-def _run_in_new(
-    settings: Settings, container_id: str, request: HelperRequest, on_output: OnOutput, caught: int
+def _start_and_wait(
+    settings: Settings, container_id: str, request: HelperRequest, on_output: OnOutput, signal_fd: int
 ) -> int:
     is_started = False
     try:
@@ -81,12 +80,12 @@ def _run_in_new(
             closing(open_connection(settings)) as waiting,
         ):
             # Docker sends the headers once it is waiting, and the exit status at the end.
-            answer = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
-            _expect(_OK, answer.status, "wait for the helper container", None)
+            response = send(waiting, settings, "POST", f"/containers/{container_id}/wait?condition=removed")
+            _expect(_OK, response.status, "wait for the helper container", None)
             _start(settings, container_id)
             is_started = True
-            forward_streams(stream, request, on_output, caught)
-            return _read_status(answer)
+            forward_streams(stream, request, on_output, signal_fd)
+            return _read_status(response)
     finally:
         if not is_started:
             with suppress(DockerError):
@@ -96,27 +95,27 @@ def _run_in_new(
 def run_in_container(
     settings: Settings, container: str, request: HelperRequest, on_output: OnOutput
 ) -> int | None:
-    """Run a command in an existing container; None if that is not possible."""
+    """Run a command in an existing container and return its exit status; None if Docker refuses the exec."""
     config = {"AttachStdin": True, "AttachStdout": True, "AttachStderr": True, "Cmd": _PROGRAM}
-    status, made = call(settings, "POST", f"/containers/{quote(container, safe='')}/exec", config)
+    status, created = call(settings, "POST", f"/containers/{quote(container, safe='')}/exec", config)
     if status != _CREATED:
         return None
-    where = f"/exec/{made['Id']}"
+    exec_path = f"/exec/{created['Id']}"
     with (
-        forwarded_signals() as caught,
-        closing(open_stream(settings, f"{where}/start", {"Detach": False, "Tty": False})) as stream,
+        forwarded_signals() as signal_fd,
+        closing(open_stream(settings, f"{exec_path}/start", {"Detach": False, "Tty": False})) as stream,
     ):
-        forward_streams(stream, request, on_output, caught)
-    status, facts = call(settings, "GET", f"{where}/json")
-    if status != _OK or facts.get("ExitCode") is None:
+        forward_streams(stream, request, on_output, signal_fd)
+    status, exec_state = call(settings, "GET", f"{exec_path}/json")
+    if status != _OK or exec_state.get("ExitCode") is None:
         raise HelperConnectionLost(
             f"container {container} stopped while a command was running in it", hint="Try again."
         )
-    return int(facts["ExitCode"])
+    return int(exec_state["ExitCode"])
 
 
 def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
-    """Body of Docker's request to create the container."""
+    """Return the body of the Docker request that creates the container."""
     extra = parse_extra_options("WEAVEEXEC_DOCKER_ARGS", settings.helper_arguments)
     request: dict[str, Any] = {
         "Image": image,
@@ -130,7 +129,7 @@ def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
         "AttachStdout": True,
         "AttachStderr": True,
         "OpenStdin": True,
-        "StdinOnce": True,  # ends its stdin when we are gone
+        "StdinOnce": True,  # closes its stdin when we disconnect
         "StopTimeout": STOP_GRACE_S,  # time for cleaning up
         "HostConfig": {
             "AutoRemove": True,
@@ -146,12 +145,12 @@ def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
             "DeviceCgroupRules": ["c 10:200 rwm"],
             "ReadonlyRootfs": True,
             "LogConfig": {"Type": "none"},
-            # Docker creates a missing source directory for a bind, but not for a mount: right for the
-            # plugins' sockets, wrong for Docker's own.
+            # Docker creates a missing source directory for Binds, but not for Mounts. That is wanted for
+            # the plugin sockets, but not for Docker's own socket.
             "Binds": [
                 f"{PLUGIN_SOCKET_DIRECTORY}:{PLUGIN_SOCKET_DIRECTORY}",
                 f"/proc/sys/net:{SYSCTL_NET_MOUNT}",
-                f"{ROUTER_DIRECTORY}:{ROUTER_DIRECTORY}",  # the lock of iptables
+                f"{ROUTER_DIRECTORY}:{ROUTER_DIRECTORY}",  # the iptables lock
             ],
             "Mounts": [
                 {"Type": "bind", "Source": settings.docker_socket, "Target": settings.docker_socket},
@@ -165,52 +164,53 @@ def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
 def _create(settings: Settings, image: str) -> str:
     name = f"weavehelper-{uuid.uuid4().hex[:12]}"
     request = make_container_config(settings, image)
-    status, answer = call(settings, "POST", f"/containers/create?name={name}", request)
-    _expect(_CREATED, status, "create the helper container", answer)
-    return str(answer["Id"])
+    status, response = call(settings, "POST", f"/containers/create?name={name}", request)
+    _expect(_CREATED, status, "create the helper container", response)
+    return str(response["Id"])
 
 
 def _start(settings: Settings, container_id: str) -> None:
-    status, answer = call(settings, "POST", f"/containers/{container_id}/start")
-    _expect(_NO_CONTENT, status, "start the helper container", answer)
+    status, response = call(settings, "POST", f"/containers/{container_id}/start")
+    _expect(_NO_CONTENT, status, "start the helper container", response)
 
 
-def _expect(wanted: int, status: int, action: str, answer: Any) -> None:
-    if status != wanted:
-        reason = answer.get("message") if isinstance(answer, dict) else None
+def _expect(expected: int, status: int, action: str, response: Any) -> None:
+    if status != expected:
+        reason = response.get("message") if isinstance(response, dict) else None
         raise DockerError(
-            f"cannot {action}: {reason or f'Docker answered with status {status}'}",
+            f"cannot {action}: {reason or f'Docker returned status {status}'}",
             hint="See the log of that Docker engine.",
         )
 
 
-def forward_streams(opened: socket.socket, request: HelperRequest, on_output: OnOutput, caught: int) -> None:
-    """Send the request, then forward output to the caller and signals to the helper until the connection
-    ends.
+def forward_streams(
+    connection: socket.socket, request: HelperRequest, on_output: OnOutput, signal_fd: int
+) -> None:
+    """Send the request, then forward output and signals until the connection closes.
 
-    caught: file descriptor from which the caught signals' numbers are read.
+    signal_fd: the file descriptor from `forwarded_signals`.
     """
-    opened.sendall(pack_request(request))
+    connection.sendall(pack_request(request))
     frames = FrameReader(on_output)
     interrupts = 0
-    pending = getattr(opened, "pending", lambda: 0)  # select does not see data in TLS buffers
+    pending = getattr(connection, "pending", lambda: 0)  # select does not see data in TLS buffers
     while True:
-        ready: list[object] = [opened] if pending() else _wait_for(opened, caught)
-        if caught in ready:
-            numbers = os.read(caught, 64)
+        ready: list[object] = [connection] if pending() else _wait_readable(connection, signal_fd)
+        if signal_fd in ready:
+            numbers = os.read(signal_fd, 64)
             interrupts += numbers.count(signal.SIGINT)
             if interrupts >= _MAX_INTERRUPTS:
                 raise KeyboardInterrupt
-            opened.sendall(bytes(number for number in numbers if number in _FORWARDED_SIGNALS))
-        if opened in ready:
-            raw = opened.recv(65536)
+            connection.sendall(bytes(number for number in numbers if number in _FORWARDED_SIGNALS))
+        if connection in ready:
+            raw = connection.recv(65536)
             if not raw:
                 return
             frames.receive(raw)
 
 
-def _wait_for(opened: socket.socket, caught: int) -> list[object]:
-    waiting: list[Any] = [opened, caught]
+def _wait_readable(connection: socket.socket, signal_fd: int) -> list[object]:
+    waiting: list[Any] = [connection, signal_fd]
     return list(select.select(waiting, [], [])[0])
 
 
@@ -237,32 +237,31 @@ class FrameReader:
 def forwarded_signals() -> Iterator[int]:
     """Catch signals and yield a file descriptor from which their numbers can be read."""
     reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-    before = {
+    previous_handlers = {
         number: handler
         for number in _FORWARDED_SIGNALS
         if (handler := signal.getsignal(number)) not in (signal.SIG_IGN, None)  # nohup ignores one
     }
-    former = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
+    previous_fd = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
     try:
-        for number in before:
-            signal.signal(number, _do_nothing)
+        for number in previous_handlers:
+            signal.signal(number, _ignore_signal)
         yield reader
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
-        signal.set_wakeup_fd(former)
+        signal.set_wakeup_fd(previous_fd)
         os.close(reader)
         os.close(writer)
 
 
-def _do_nothing(*_: object) -> None:
+def _ignore_signal(*_: object) -> None:
     """The wakeup file descriptor already has the signal's number."""
 
 
-def _read_status(answer: http.client.HTTPResponse) -> int:
+def _read_status(response: http.client.HTTPResponse) -> int:
     try:
-        found = json.loads(answer.read())
-        return int(found["StatusCode"])
+        return int(json.loads(response.read())["StatusCode"])
     except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
         raise HelperConnectionLost(
             "Docker closed the connection while a command was running in its helper container",

@@ -1,8 +1,8 @@
 """The request to a helper container, sent through its stdin.
 
-It may contain passwords, which `docker inspect` would show in a command line or environment. After it, each
-byte is the number of a signal that the user's command received. The end of the stream means that this command
-is gone: the helper then cleans up.
+It may contain passwords, which `docker inspect` would show in a command line or environment. Each byte after
+the request is the number of a signal that the user's command received. At the end of the stream, that command
+has exited, and the helper cleans up.
 
     length of the JSON, 4 bytes, big-endian
     {"words": ["launch", "host2"], "environment": {}, "input": "cHc=", "terminals": ["stderr"]}
@@ -19,8 +19,8 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 
-LENGTH: Final = struct.Struct(">I")
-_LARGEST: Final = 1 << 24
+_LENGTH: Final = struct.Struct(">I")
+_MAX_BYTES: Final = 1 << 24
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,13 +45,13 @@ def pack_request(request: HelperRequest) -> bytes:
             "terminals": sorted(request.terminals),
         }
     ).encode()
-    return LENGTH.pack(len(body)) + body
+    return _LENGTH.pack(len(body)) + body
 
 
 def read_request(read: Callable[[int], bytes]) -> HelperRequest:
-    """Read exactly one request with `read(most)`. Raises UsageError."""
-    size = LENGTH.unpack(_read_exactly(read, LENGTH.size))[0]
-    if size > _LARGEST:
+    """Read exactly one request with `read(max_bytes)`. Raises UsageError."""
+    size = _LENGTH.unpack(_read_exactly(read, _LENGTH.size))[0]
+    if size > _MAX_BYTES:
         raise UsageError("invalid request to the helper container")
     body = json.loads(_read_exactly(read, size))
     return HelperRequest(
@@ -63,10 +63,10 @@ def read_request(read: Callable[[int], bytes]) -> HelperRequest:
 
 
 def _read_exactly(read: Callable[[int], bytes], count: int) -> bytes:
-    found = b""
-    while len(found) < count:
-        more = read(count - len(found))
-        if not more:
+    data = b""
+    while len(data) < count:
+        chunk = read(count - len(data))
+        if not chunk:
             raise UsageError("the command that started this helper container is gone")
-        found += more
-    return found
+        data += chunk
+    return data

@@ -1,8 +1,7 @@
-"""Creates, enables, disables and removes the managed plugin. All operations are idempotent, and nothing is
-pulled.
+"""Creates, enables, disables and removes the managed plugin. All operations are idempotent.
 
 Docker creates a plugin from a tar archive with `config.json` and `rootfs/`. The root file system is exported
-from weave's image.
+from weave's image, so nothing is pulled.
 """
 
 from __future__ import annotations
@@ -20,13 +19,14 @@ from docker.errors import APIError, NotFound
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
+from weave_cli.engine.lookup import find_managed as find_managed
+from weave_cli.engine.managed_spec import ManagedPlugin
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
-#: Docker's limit for a call to the plugin, in seconds; our own is ten (plugin/server.py).
-_CALL_LIMIT_S: Final = 30
+#: Docker's timeout for a call to the plugin; the plugin's own is 10 s (plugin/server.py).
+_CALL_TIMEOUT_S: Final = 30
 #: Labels of the exported container; if we are killed, it is removed like a stale helper.
 _LABELS: Final = {LABEL: __version__, COMPONENT_LABEL: "helper"}
 _CHUNK_SIZE: Final = 1 << 20
@@ -34,53 +34,44 @@ _CHUNK_SIZE: Final = 1 << 20
 _EXCLUDED: Final = frozenset({".dockerenv", "dev/console", "dev/pts", "dev/shm"})
 
 
-def find_managed(client: Docker) -> ManagedPlugin | None:
-    with docker_errors(f"inspect plugin {SWARM_DRIVER}"):
-        try:
-            facts = cast("Any", client.api).inspect_plugin(SWARM_DRIVER)
-        except NotFound:
-            return None
-    return read_managed(facts)
-
-
 def find_ours(client: Docker) -> ManagedPlugin | None:
-    """None also if somebody else's has its name."""
-    found = find_managed(client)
-    return None if found is None or found.version is None else found
+    """Return the managed plugin; None if there is none, or if weave did not create it."""
+    plugin = find_managed(client)
+    return None if plugin is None or plugin.version is None else plugin
 
 
 def create_managed(client: Docker, config: Mapping[str, Any], *, image: str) -> None:
     """Create the plugin from the image, disabled. Takes a few seconds."""
-    with docker_errors(f"make plugin {SWARM_DRIVER}"):
+    with docker_errors(f"create plugin {SWARM_DRIVER}"):
         container: str = client.api.create_container(image, command=["true"], labels=_LABELS)["Id"]
         try:
             exported = cast("Iterator[bytes]", client.api.export(container, chunk_size=_CHUNK_SIZE))
             # The SDK only supports directories here.
             api = cast("Any", client.api)
-            answer = api._post(
+            response = api._post(
                 api._url("/plugins/create"),
                 params={"name": SWARM_DRIVER},
                 data=pack_plugin(config, exported),
                 headers={"Content-Type": "application/x-tar"},
             )
-            api._raise_for_status(answer)
+            api._raise_for_status(response)
         finally:
             with suppress(NotFound):
                 client.api.remove_container(container, force=True)
 
 
 def enable_managed(client: Docker) -> None:
-    """Returns once the plugin listens. Raises DockerError with Docker's message."""
+    """Enable the plugin and wait until it listens. Raises DockerError with Docker's message."""
     with docker_errors(f"enable plugin {SWARM_DRIVER}"):
         try:
-            client.api.enable_plugin(SWARM_DRIVER, timeout=_CALL_LIMIT_S)
+            client.api.enable_plugin(SWARM_DRIVER, timeout=_CALL_TIMEOUT_S)
         except APIError as error:
             if "already enabled" not in str(error.explanation):
                 raise
 
 
 def disable_managed(client: Docker) -> None:
-    """Also while networks use it."""
+    """Disable the plugin, even if networks use it."""
     with docker_errors(f"disable plugin {SWARM_DRIVER}"):
         try:
             client.api.disable_plugin(SWARM_DRIVER, force=True)
@@ -92,47 +83,47 @@ def disable_managed(client: Docker) -> None:
 
 
 def remove_managed(client: Docker) -> None:
-    """Also while it is enabled."""
+    """Remove the plugin, even if it is enabled."""
     with docker_errors(f"remove plugin {SWARM_DRIVER}"), suppress(NotFound):
         client.api.remove_plugin(SWARM_DRIVER, force=True)
 
 
 def pack_plugin(config: Mapping[str, Any], exported: Iterator[bytes]) -> Iterator[bytes]:
     """Build the archive for Docker; exported: the root file system as tar. Both are streamed."""
-    written = io.BytesIO()
-    with tarfile.open(fileobj=written, mode="w|", format=tarfile.PAX_FORMAT) as packed:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w|", format=tarfile.PAX_FORMAT) as archive:
         text = json.dumps(config).encode()
         entry = tarfile.TarInfo("config.json")
         entry.size, entry.mode = len(text), 0o644
-        packed.addfile(entry, io.BytesIO(text))
+        archive.addfile(entry, io.BytesIO(text))
         root = tarfile.TarInfo("rootfs")
         root.type, root.mode = tarfile.DIRTYPE, 0o755
-        packed.addfile(root)
+        archive.addfile(root)
         with tarfile.open(fileobj=io.BufferedReader(_ChunkReader(exported)), mode="r|") as files:
             for member in files:
                 name = member.name.strip("/")
                 if not name or name in _EXCLUDED:
                     continue
                 content = files.extractfile(member) if member.isreg() else None
-                packed.addfile(_moved(member, name), content)
-                if written.tell() >= _CHUNK_SIZE:
-                    yield _drain(written)
-    yield _drain(written)
+                archive.addfile(_move_to_rootfs(member, name), content)
+                if buffer.tell() >= _CHUNK_SIZE:
+                    yield _drain(buffer)
+    yield _drain(buffer)
 
 
-def _moved(member: tarfile.TarInfo, name: str) -> tarfile.TarInfo:
-    moved = copy.copy(member)  # TarInfo.replace came with Python 3.11.4, Debian 12 has 3.11.2
+def _move_to_rootfs(member: tarfile.TarInfo, name: str) -> tarfile.TarInfo:
+    moved = copy.copy(member)  # TarInfo.replace needs Python 3.11.4, but Debian 12 has 3.11.2
     moved.name = f"rootfs/{name}"
     if member.islnk():
         moved.linkname = f"rootfs/{member.linkname.strip('/')}"
     return moved
 
 
-def _drain(written: io.BytesIO) -> bytes:
-    taken = written.getvalue()
-    written.seek(0)
-    written.truncate()
-    return taken
+def _drain(buffer: io.BytesIO) -> bytes:
+    data = buffer.getvalue()
+    buffer.seek(0)
+    buffer.truncate()
+    return data
 
 
 class _ChunkReader(io.RawIOBase):
@@ -147,8 +138,8 @@ class _ChunkReader(io.RawIOBase):
 
     def readinto(self, buffer: WriteableBuffer) -> int:
         self._rest = self._rest or next(self._chunks, b"")
-        wanted = memoryview(buffer)
-        taken = self._rest[: len(wanted)]
-        wanted[: len(taken)] = taken
-        self._rest = self._rest[len(taken) :]
-        return len(taken)
+        view = memoryview(buffer)
+        data = self._rest[: len(view)]
+        view[: len(data)] = data
+        self._rest = self._rest[len(data) :]
+        return len(data)

@@ -36,7 +36,7 @@ _CONFLICT: Final = 409
 #: API version of engine 19.03, the first with non-recursive binds.
 _NONRECURSIVE_SINCE: Final = "1.40"
 #: No engine takes longer between creating and starting a container.
-_START_LIMIT_S: Final = 60
+_MAX_START_DELAY_S: Final = 60
 
 
 class NameTaken(DockerError):
@@ -47,10 +47,14 @@ class NameTaken(DockerError):
 
 
 class AlreadyRunning(DockerError):
+    """The daemon to launch is already running."""
+
     code = Code.ALREADY_RUNNING
 
 
 class Restarting(DockerError):
+    """The daemon to launch is in a restart loop."""
+
     exit_status = ExitStatus.RESTARTING
     code = Code.RESTARTING
 
@@ -79,7 +83,7 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             log_config=LogConfig(type=LogConfig.types.JSON, config=LOG_LIMITS),
         )
         add_to_host_config(host_config, spec.extra)
-        answer: dict[str, Any] = client.api.create_container(
+        response: dict[str, Any] = client.api.create_container(
             spec.image,
             command=list(spec.command),
             name=spec.name,
@@ -88,7 +92,7 @@ def create_container(client: Docker, spec: ContainerSpec) -> str:
             stop_timeout=PLUGIN_STOP_GRACE_S if spec.component == "plugin" else STOP_GRACE_S,
             host_config=host_config,
         )
-        container_id = str(answer["Id"])
+        container_id = str(response["Id"])
         if spec.password is not None:
             # The reader strips one newline, so the password itself may end with one.
             write_file(client, container_id, PASSWORD_FILE, spec.password + b"\n")
@@ -136,8 +140,8 @@ def end_container(client: Docker, container_id: str) -> None:
 def ensure_volume(client: Docker, name: str) -> str:
     """Create the volume if necessary, and return its path on the host."""
     with docker_errors(f"create volume {name}"):
-        made: dict[str, Any] = client.api.create_volume(name, labels={LABEL: __version__})
-    return str(made["Mountpoint"])
+        volume: dict[str, Any] = client.api.create_volume(name, labels={LABEL: __version__})
+    return str(volume["Mountpoint"])
 
 
 def remove_volume(client: Docker, name: str = STATE_VOLUME) -> None:
@@ -154,7 +158,7 @@ def remove_unused_volume(client: Docker, name: str) -> None:
 
 @contextmanager
 def _conflict_ignored() -> Iterator[None]:
-    """Docker answers so when something is in use, or not running."""
+    """Ignore status 409, which Docker returns for a volume in use or a container that is not running."""
     try:
         yield
     except APIError as error:
@@ -163,7 +167,7 @@ def _conflict_ignored() -> Iterator[None]:
 
 
 def has_volume(client: Docker, name: str = STATE_VOLUME) -> bool:
-    """Is there state from an earlier launch?"""
+    """Return whether the volume exists."""
     with docker_errors(f"inspect volume {name}"):
         try:
             client.api.inspect_volume(name)
@@ -173,26 +177,26 @@ def has_volume(client: Docker, name: str = STATE_VOLUME) -> bool:
 
 
 def _nonrecursive_mount(client: Docker, mount: Mount) -> DockerMount:
-    """A bind without the mounts below it. Old engines lack that; there, follow the host's unmounts."""
-    made = DockerMount(mount.target, mount.source, type="bind", read_only=mount.is_read_only)
+    """Return a bind mount without submounts. On engines before 19.03, propagate the host's unmounts."""
+    bind = DockerMount(mount.target, mount.source, type="bind", read_only=mount.is_read_only)
     is_old = version_lt(client.api.api_version, _NONRECURSIVE_SINCE)
-    made["BindOptions"] = {"Propagation": "rslave"} if is_old else {"NonRecursive": True}
-    return made
+    bind["BindOptions"] = {"Propagation": "rslave"} if is_old else {"NonRecursive": True}
+    return bind
 
 
 def write_file(client: Docker, container_id: str, path: str, data: bytes) -> None:
     """Write a file that only root can read. Its directory must exist."""
     directory, _, name = path.rpartition("/")
-    packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w") as archive:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
         entry = tarfile.TarInfo(name)
         entry.size, entry.mode = len(data), 0o600
         archive.addfile(entry, io.BytesIO(data))
-    client.api.put_archive(container_id, directory, packed.getvalue())
+    client.api.put_archive(container_id, directory, buffer.getvalue())
 
 
 def list_stale_helpers(client: Docker, now: float) -> list[str]:
-    """Names of helper containers whose creator was killed before their start; Docker removes all others.
+    """Return the names of helper containers that were never started; Docker removes all others itself.
 
     now: Unix time by the engine's clock.
     """
@@ -200,7 +204,7 @@ def list_stale_helpers(client: Docker, now: float) -> list[str]:
     return [
         row["Names"][0].removeprefix("/")
         for row in rows
-        if row["State"] == "created" and now - row["Created"] > _START_LIMIT_S and row["Names"]
+        if row["State"] == "created" and now - row["Created"] > _MAX_START_DELAY_S and row["Names"]
     ]
 
 

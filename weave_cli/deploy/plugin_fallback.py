@@ -1,7 +1,7 @@
-"""What Docker finds while no plugin runs: a failing spec, or a server that agrees to everything.
+"""Substitutes for a stopped plugin: a spec file that fails fast, and a server that accepts every call.
 
 Docker looks for the socket `<driver>.sock` and for a spec file of the driver, and retries for 15 s if it
-finds neither. After a crash, it does so for each endpoint before it answers any request. A spec that names a
+finds neither. After a crash, it does so for each endpoint before it serves any request. A spec that names a
 missing certificate fails at once, and the error message shows that name (docs/design/docker.md).
 """
 
@@ -17,26 +17,26 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import ABSENCE_FILE, GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
 
-SPECIFICATIONS: Final = Path("/etc/docker/plugins")
+_SPEC_DIRECTORY: Final = Path("/etc/docker/plugins")
 
 
 def install_failfast_spec(reporter: Reporter, *, directory: Path | None = None) -> None:
     """Write the spec files that make Docker fail fast, unless the host has its own.
 
-    If /etc is read-only, report it and go on.
+    If /etc is read-only, warn and continue.
     """
-    place = on_host(SPECIFICATIONS) if directory is None else directory
+    directory = on_host(_SPEC_DIRECTORY) if directory is None else directory
     try:
-        place.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         for driver in (MESH_DRIVER, GLOBAL_DRIVER):
-            path = place / f"{driver}.json"
+            path = directory / f"{driver}.json"
             if not path.exists():
-                new = path.with_suffix(".new")
-                new.write_text(_specification(driver))
-                new.replace(path)
+                temporary = path.with_suffix(".new")
+                temporary.write_text(_format_spec(driver))
+                temporary.replace(path)
     except OSError as error:
         reporter.notice(
-            f"WARNING: cannot write to {place}: {error.strerror}. Do not leave the plugin"
+            f"WARNING: cannot write to {directory}: {error.strerror}. Do not leave the plugin"
             " stopped: Docker would wait 15 s for it at each call."
         )
 
@@ -47,22 +47,22 @@ def remove_failfast_spec(*, directory: Path | None = None) -> None:
 
 
 def list_failfast_specs(*, directory: Path | None = None) -> list[Path]:
-    """The spec files that we wrote."""
-    place = on_host(SPECIFICATIONS) if directory is None else directory
-    paths = [(driver, place / f"{driver}.json") for driver in (MESH_DRIVER, GLOBAL_DRIVER)]
-    return [path for driver, path in paths if path.is_file() and path.read_text() == _specification(driver)]
+    """Return the spec files that weave wrote."""
+    directory = on_host(_SPEC_DIRECTORY) if directory is None else directory
+    paths = [(driver, directory / f"{driver}.json") for driver in (MESH_DRIVER, GLOBAL_DRIVER)]
+    return [path for driver, path in paths if path.is_file() and path.read_text() == _format_spec(driver)]
 
 
-def _specification(driver: str) -> str:
-    found = {
+def _format_spec(driver: str) -> str:
+    spec = {
         "Name": driver,
         "Addr": f"unix://{PLUGIN_SOCKET_DIRECTORY}/{driver}.sock",
         "TLSConfig": {"CAFile": ABSENCE_FILE},
     }
-    return json.dumps(found) + "\n"
+    return json.dumps(spec) + "\n"
 
 
-_REPLIES: Final = {
+_RESPONSES: Final = {
     "/Plugin.Activate": b'{"Implements":["NetworkDriver","IpamDriver"]}',
     "/NetworkDriver.GetCapabilities": b'{"Scope":"local"}',
     "/IpamDriver.GetDefaultAddressSpaces": (
@@ -72,24 +72,24 @@ _REPLIES: Final = {
 
 
 class FallbackServer(ThreadingUnixStreamServer):
-    """Answers Docker in place of the plugin, so that it can delete networks and endpoints."""
+    """Responds in place of the plugin, so that Docker can delete networks and endpoints."""
 
     daemon_threads = True  # Docker keeps its connections open
     block_on_close = False
 
     def __init__(self, path: Path) -> None:
-        super().__init__(str(path), _Agreeing)
+        super().__init__(str(path), _AcceptAllHandler)
 
     def handle_error(self, *_: object) -> None:
         """Ignore clients that disconnect."""
 
 
-class _Agreeing(BaseHTTPRequestHandler):
+class _AcceptAllHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
-        body = _REPLIES.get(self.path, b"{}")
+        body = _RESPONSES.get(self.path, b"{}")
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -1,7 +1,7 @@
 """The unix sockets on which Docker calls the plugin.
 
 If a socket file has no listener, or a driver no socket, Docker takes 15 s or more for each call that needs
-the driver. So whoever stops the plugin has to remove its sockets and networks.
+the driver. So stopping the plugin includes removing its sockets and networks.
 """
 
 from __future__ import annotations
@@ -31,43 +31,43 @@ _CONNECT_TIMEOUT_S: Final = 2.0
 
 
 def is_plugin_listening(*, directory: Path = DIRECTORY) -> bool:
-    return _answers(directory / f"{MESH_DRIVER}.sock")
+    return _responds(directory / f"{MESH_DRIVER}.sock")
 
 
 def find_socket_state(path: Path) -> Literal["answers", "silent", "dead"] | None:
-    """silent: accepts connections but does not answer; dead: nobody accepts; None: not a socket."""
+    """Probe a socket. silent: accepts but does not respond; dead: no listener; None: not a socket."""
     if not Path(follow(path, HOST_PROCESSES)).is_socket():
         return None
-    if _answers(path):
+    if _responds(path):
         return "answers"
     return "silent" if _accepts(path) else "dead"
 
 
 def read_leaks(*, directory: Path = DIRECTORY) -> Leaks | None:
-    """What the plugin reports as left behind; None if no plugin answers, or one that does not count."""
-    text = _ask(directory / f"{MESH_DRIVER}.sock", LEAKS_CALL)
+    """Return the plugin's leak counters; None if it does not respond or does not report any."""
+    text = _call(directory / f"{MESH_DRIVER}.sock", LEAKS_CALL)
     if text is None:
         return None
     import json  # imported late: not needed without a plugin
 
-    told = json.loads(text)
-    if "suspected" not in told:
+    counts = json.loads(text)
+    if "suspected" not in counts:
         return None
-    return Leaks(suspected=told["suspected"], removed=told["removed"])
+    return Leaks(suspected=counts["suspected"], removed=counts["removed"])
 
 
-def _answers(path: Path) -> bool:
-    return _ask(path, "Plugin.Activate") is not None
+def _responds(path: Path) -> bool:
+    return _call(path, "Plugin.Activate") is not None
 
 
-def _ask(path: Path, call: str) -> bytes | None:
-    """The body of a successful response, else None."""
+def _call(path: Path, call: str) -> bytes | None:
+    """Return the body of a successful response, or None."""
     connection = http.client.HTTPConnection("plugin", timeout=_CONNECT_TIMEOUT_S)
-    with socket.socket(socket.AF_UNIX) as opened:
-        opened.settimeout(_CONNECT_TIMEOUT_S)
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(_CONNECT_TIMEOUT_S)
         try:
-            opened.connect(follow(path, HOST_PROCESSES))
-            connection.sock = opened
+            client.connect(follow(path, HOST_PROCESSES))
+            connection.sock = client
             connection.request("POST", f"/{call}")
             response = connection.getresponse()
             body = response.read()
@@ -77,7 +77,7 @@ def _ask(path: Path, call: str) -> bytes | None:
 
 
 def list_sockets(*, directory: Path = DIRECTORY) -> list[Path]:
-    """Sockets of our drivers, with or without listener, and dangling links."""
+    """Return the sockets of our drivers, with or without a listener, and dangling links."""
     paths = (directory / f"{driver}.sock" for driver in (MESH_DRIVER, GLOBAL_DRIVER))
     return [path for path in paths if path.is_socket() or path.is_symlink()]
 
@@ -90,19 +90,19 @@ def remove_dead_sockets(*, directory: Path = DIRECTORY) -> None:
 
 
 @contextmanager
-def answer_for_plugin(*, directory: Path = DIRECTORY) -> Iterator[None]:
-    """Answer Docker in place of a plugin that does not run, so that networks and endpoints can be deleted."""
+def serve_fallback(*, directory: Path = DIRECTORY) -> Iterator[None]:
+    """Respond in place of a stopped plugin, so that Docker can delete networks and endpoints."""
     directory.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
         for driver in (MESH_DRIVER, GLOBAL_DRIVER):
             path = directory / f"{driver}.sock"
             if not _accepts(path):
-                stack.enter_context(answer_on_socket(path))
+                stack.enter_context(serve_fallback_at(path))
         yield
 
 
 @contextmanager
-def answer_on_socket(path: Path) -> Iterator[None]:
+def serve_fallback_at(path: Path) -> Iterator[None]:
     # Imported late: http.server is slow to import, and `weave status` needs this module.
     from weave_cli.deploy.plugin_fallback import FallbackServer
 
@@ -119,13 +119,13 @@ def answer_on_socket(path: Path) -> Iterator[None]:
 
 
 def is_swarm_plugin_listening() -> bool:
-    """Whether the managed plugin answers; Docker names the directory of its socket after the plugin's ID."""
-    return any(_answers(path) for path in DIRECTORY.glob(f"*/{SWARM_SOCKET}"))
+    """Return whether the managed plugin responds. Its socket is in a directory named after its ID."""
+    return any(_responds(path) for path in DIRECTORY.glob(f"*/{SWARM_SOCKET}"))
 
 
 def _accepts(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as opened, suppress(OSError):
-        opened.settimeout(_CONNECT_TIMEOUT_S)
-        opened.connect(follow(path, HOST_PROCESSES))
+    with socket.socket(socket.AF_UNIX) as client, suppress(OSError):
+        client.settimeout(_CONNECT_TIMEOUT_S)
+        client.connect(follow(path, HOST_PROCESSES))
         return True
     return False

@@ -1,4 +1,4 @@
-"""Checks before anything is changed: root, Linux, peers, ports and address ranges. Does not use Docker."""
+"""Checks that run before any change: root, Linux, peers, ports and address ranges. Does not use Docker."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import Final, Literal, NamedTuple
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import host_of, join_host_port, parse_host_port
 from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import LOWEST_KERNEL, Settings, is_older
@@ -22,14 +23,7 @@ from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address, res
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import UNSEEN_OWNER, find_listener
 from weave_cli.host.system.own_addresses import is_own_address
-from weave_cli.net.addresses import (
-    Cidr,
-    is_ipv6,
-    is_loopback,
-    join_host_port,
-    parse_cidr,
-    parse_trusted_subnets,
-)
+from weave_cli.net.addresses import Cidr, is_ipv6, is_loopback, parse_cidr, parse_trusted_subnets
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
 from weave_cli.net.kernel_ports import choose_ports, list_kernel_ports
 from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
@@ -44,7 +38,7 @@ _OTHER_PORT: Final = "choose another port with WEAVE_PORT, the same on all hosts
 class NeededPort(NamedTuple):
     """A port that the router listens on; address: None for all addresses.
 
-    instead: what the user can do if the port is in use. is_optional: the router can do without it.
+    instead: what the user can do if the port is in use. is_optional: the router works without it.
     """
 
     protocol: Protocol
@@ -56,7 +50,7 @@ class NeededPort(NamedTuple):
 
 
 def check_machine(reporter: Reporter) -> None:
-    """Raise HostError without root or on another system than Linux; warn about an old kernel."""
+    """Raise HostError unless running as root on Linux; warn about an old kernel."""
     if platform.system() != "Linux":
         raise HostError(
             f"weave cannot run on {platform.system()}",
@@ -68,7 +62,7 @@ def check_machine(reporter: Reporter) -> None:
     release = platform.release()
     if is_older(release, LOWEST_KERNEL):
         reporter.notice(
-            f"WARNING: kernel {release} is older than {LOWEST_KERNEL}; things may not work.",
+            f"WARNING: kernel {release} is older than {LOWEST_KERNEL}; weave may not work.",
             NoticeCode.KERNEL_OLD,
         )
 
@@ -77,8 +71,8 @@ def check_tun() -> None:
     """Raise HostError without /dev/net/tun; Docker's own error would be hard to understand."""
     if not is_tun_present(str(on_host(TUN_CONTROL))):
         raise HostError(
-            f"this host has no {TUN_CONTROL}, which the router needs for overlay sleeve",
-            hint="Load the kernel's module with `modprobe tun`, then launch again.",
+            f"this host has no {TUN_CONTROL}, which the router needs for the sleeve overlay",
+            hint="Load the kernel module with `modprobe tun`, then launch again.",
             code=Code.KERNEL_FEATURE,
         )
 
@@ -100,7 +94,7 @@ def check_ipv6(settings: Settings, *, has_password: bool) -> None:
         return
     underlay = read_underlay_mtu()
     overhead = VXLAN_OVERHEAD + WIREGUARD_OVERHEAD * (has_password and settings.wants_fastdp)
-    subject = f"this host's MTU of {underlay} less {overhead} bytes of headers"
+    subject = f"this host's MTU of {underlay} minus {overhead} bytes of headers"
     check_ipv6_mtu(underlay - overhead, subject, hint)
 
 
@@ -109,13 +103,13 @@ def check_host(address: str | None) -> None:
     if address is not None and not is_own_address(address):
         raise UsageError(
             f"--host {address} is not an address of this host",
-            hint="Peers are named without an option: 'weave launch PEER'.",
+            hint="Give peers as arguments: 'weave launch PEER'.",
             code=Code.BAD_ADDRESS,
         )
 
 
 def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
-    """Report what weaveDNS answers to other machines; raise UsageError for clients that it cannot have."""
+    """Report what weaveDNS exposes to other machines. Raises UsageError for IPv6 clients."""
     address, allowed = options.get("--dns-listen-address"), options.get("--dns-allow-recursion")
     if allowed and is_ipv6(allowed):
         raise UsageError(
@@ -123,10 +117,10 @@ def check_dns_clients(options: LaunchOptions, reporter: Reporter) -> None:
             hint="Give IPv4 subnets, such as 192.168.1.0/24.",
             code=Code.BAD_ADDRESS,
         )
-    if options.has("--no-dns") or address is None or is_loopback(address.rpartition(":")[0]):
+    if options.has("--no-dns") or address is None or is_loopback(host_of(address)):
         if allowed:
             reporter.notice(
-                "WARNING: --dns-allow-recursion has no effect without an outside --dns-listen-address.",
+                "WARNING: --dns-allow-recursion has no effect without an external --dns-listen-address.",
                 NoticeCode.IGNORED,
             )
     elif any(subnet.prefix_len == 0 for subnet in parse_trusted_subnets(allowed or "")):
@@ -151,63 +145,64 @@ def list_needed_ports(
     *,
     mesh_address: str | None = None,
 ) -> Iterator[NeededPort]:
-    """All ports of the router. mesh_address: that for peers; None for all.
+    """Yield all ports of the router. mesh_address: the address for peer connections; None for all.
 
     dns_address: where weaveDNS listens, with `:PORT` if that is not 53; None if it is disabled.
-    clear_sources: networks of hosts that send frames in clear; None for everybody.
+    clear_sources: networks of hosts that send unencrypted frames; None for all hosts.
     """
     wireguard = choose_ports(port, clear_sources).wireguard
-    http_host, _, http_port = http_address.rpartition(":")
+    http_host, http_port = parse_host_port(http_address)
     yield NeededPort("tcp", port, mesh_address, "the mesh", _OTHER_PORT)
-    yield NeededPort("udp", port, mesh_address, "overlay sleeve", _OTHER_PORT)
-    for each in list_kernel_ports(port, clear_sources):
-        purpose = "WireGuard" if each == wireguard else "VXLAN"
-        yield NeededPort("udp", each, None, purpose, _OTHER_PORT, is_optional=each == wireguard)
+    yield NeededPort("udp", port, mesh_address, "the sleeve overlay", _OTHER_PORT)
+    for kernel_port in list_kernel_ports(port, clear_sources):
+        purpose = "WireGuard" if kernel_port == wireguard else "VXLAN"
+        yield NeededPort("udp", kernel_port, None, purpose, _OTHER_PORT, is_optional=kernel_port == wireguard)
     instead = "choose another address with WEAVE_HTTP_ADDR"
-    yield NeededPort("tcp", int(http_port), http_host, "the HTTP API", instead)
+    yield NeededPort("tcp", http_port, http_host, "the HTTP API", instead)
     if dns_address is not None:
-        dns_host, _, dns_port = dns_address.partition(":")
+        dns_host, dns_port = parse_host_port(dns_address, default_port=53)
         for protocol in _PROTOCOLS:
-            yield NeededPort(protocol, int(dns_port or 53), dns_host, "weaveDNS", "launch with --no-dns")
+            yield NeededPort(protocol, dns_port, dns_host, "weaveDNS", "launch with --no-dns")
 
 
 def check_port(needed: NeededPort) -> None:
+    """Raise HostError if another program uses the port."""
     protocol, port, address = needed.protocol, needed.port, needed.address
     owner = find_listener(protocol, port, address)
-    # A UDP socket without process belongs to the VXLAN device that a stopped router leaves behind.
+    # A UDP socket without a process belongs to the VXLAN device that a stopped router leaves behind.
     if owner is not None and not (protocol == "udp" and owner == UNSEEN_OWNER):
-        place = (
+        endpoint = (
             f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
         )
         raise HostError(
-            f"cannot use {place} for {needed.purpose}: in use by {owner}",
+            f"cannot use {endpoint} for {needed.purpose}: in use by {owner}",
             hint=f"Stop that program, or {needed.instead}.",
             code=Code.PORT_IN_USE,
         )
 
 
-def check_range(given: str | None, reporter: Reporter) -> None:
+def check_range(address_range: str | None, reporter: Reporter) -> None:
     """Compare the allocation range with the host's routes.
 
     An overlap is an error for the default range, and a warning for one that the user chose.
     """
-    if given == "":
+    if address_range == "":
         return
-    wanted = parse_cidr(DEFAULT_RANGE if given is None else given)
-    clash = find_overlap(wanted)
-    if clash is None:
+    cidr = parse_cidr(DEFAULT_RANGE if address_range is None else address_range)
+    overlap = find_overlap(cidr)
+    if overlap is None:
         return
-    route, device = clash
-    if given is None:
+    route, device = overlap
+    if address_range is None:
         network = find_network_id(device)
         removal = f" Or remove that Docker network: docker network rm {network}" if network else ""
         raise HostError(
-            f"the default address range {wanted} overlaps with the route {route} of this host ({device})",
+            f"the default address range {cidr} overlaps with the route {route} of this host ({device})",
             hint=f"Choose another range with --ipalloc-range, the same one on all hosts.{removal}",
             code=Code.RANGE_OVERLAP,
         )
     reporter.notice(
-        f"WARNING: the address range {wanted} overlaps with the route {route} of this host ({device}).\n"
+        f"WARNING: the address range {cidr} overlaps with the route {route} of this host ({device}).\n"
         "Containers may be unable to reach the machines behind that route.",
         NoticeCode.RANGE_OVERLAP,
     )
@@ -215,47 +210,47 @@ def check_range(given: str | None, reporter: Reporter) -> None:
 
 def warn_of_overlap(cidr: Cidr, reporter: Reporter) -> None:
     """Warn if this host routes the address or network elsewhere."""
-    wanted = cidr if cidr.is_network else Cidr(cidr.address, 32)
-    clash = find_overlap(wanted)
-    if clash is not None:
-        route, device = clash
+    cidr = cidr if cidr.is_network else Cidr(cidr.address, 32)
+    overlap = find_overlap(cidr)
+    if overlap is not None:
+        route, device = overlap
         reporter.notice(
             f"WARNING: {cidr} overlaps with the route {route} of this host ({device}).",
             NoticeCode.RANGE_OVERLAP,
         )
 
 
-def check_subnet(given: str | None, subnet: str | None) -> None:
+def check_subnet(address_range: str | None, subnet: str | None) -> None:
     """Raise UsageError if the default subnet is outside the allocation range."""
     if subnet is None:
         return
-    if given == "":
+    if address_range == "":
         raise UsageError(
             f"--ipalloc-default-subnet {subnet} needs an allocation range",
             hint="Leave it out, or give --ipalloc-range.",
         )
-    whole = parse_cidr(DEFAULT_RANGE if given is None else given)
-    if not whole.network.overlaps(parse_cidr(subnet).network):
+    allocation_range = parse_cidr(DEFAULT_RANGE if address_range is None else address_range)
+    if not allocation_range.network.overlaps(parse_cidr(subnet).network):
         raise UsageError(
-            f"the default subnet {subnet} does not overlap with the allocation range {whole}",
+            f"the default subnet {subnet} does not overlap with the allocation range {allocation_range}",
             hint="Give both --ipalloc-range and --ipalloc-default-subnet, the second inside the first.",
             code=Code.BAD_ADDRESS,
         )
 
 
-def check_first_ring(given: str | None, init: str | None) -> None:
+def check_ipalloc_init(address_range: str | None, init: str | None) -> None:
     """Raise UsageError for --ipalloc-init without an allocation range."""
-    if given == "" and init is not None:
+    if address_range == "" and init is not None:
         raise UsageError(
             f"--ipalloc-init {init} needs an allocation range",
             hint="Leave it out, or give --ipalloc-range.",
         )
 
 
-def find_overlap(wanted: Cidr) -> tuple[Cidr, str] | None:
-    """The first route that overlaps, with its device; neither the default route nor one of our bridge."""
+def find_overlap(cidr: Cidr) -> tuple[Cidr, str] | None:
+    """Return the first overlapping route and its device, ignoring the default route and weave's bridge."""
     for route, device in list_routes():
-        if route.network.overlaps(wanted.network):
+        if route.network.overlaps(cidr.network):
             return route, device
     return None
 
@@ -279,14 +274,14 @@ def _check_address(host: str) -> None:
     try:
         socket.inet_aton(host)
     except OSError:
-        raise _bad_peer(f"invalid peer address: {host}") from None
+        raise _invalid_peer(f"invalid peer address: {host}") from None
 
 
 def _check_ipv6(host: str) -> None:
     try:
         make_socket_address(host, 0)
     except OSError:
-        raise _bad_peer(f"invalid peer address: {host}: this host has no such interface") from None
+        raise _invalid_peer(f"invalid peer address: {host}: this host has no such interface") from None
 
 
 def _check_names(names: Sequence[str]) -> None:
@@ -294,14 +289,14 @@ def _check_names(names: Sequence[str]) -> None:
         try:
             resolve_host(name)
         except UnicodeError:
-            raise _bad_peer(f"invalid peer name: {name}") from None
+            raise _invalid_peer(f"invalid peer name: {name}") from None
         except OSError as error:
             if error.errno == socket.EAI_NONAME:
-                raise _bad_peer(f"lookup {name}: no such host") from None
-            return  # at boot, the name server may be up by the time the router asks
+                raise _invalid_peer(f"lookup {name}: no such host") from None
+            return  # at boot, the name server may be up by the time the router resolves the name
 
 
-def _bad_peer(message: str) -> UsageError:
+def _invalid_peer(message: str) -> UsageError:
     # Scripts see the same code whether we or the router refuse the peer.
     return UsageError(
         message,

@@ -1,6 +1,6 @@
-"""Finds out where the proxy on this host listens, from its unix socket.
+"""Reads the addresses of this host's proxy from its beacon, a unix socket that sends them to each client.
 
-The answer is evaluated by the user's shell, so the socket must be root's, and only valid addresses count.
+The user's shell evaluates the result, so the socket must belong to root, and invalid addresses are dropped.
 """
 
 from __future__ import annotations
@@ -18,59 +18,63 @@ from weave_cli.host.system.unix_sockets import is_served_by_root
 from weave_cli.net.proxy_listeners import advertise, parse_place
 
 _TIMEOUT_S: Final = 2.0
-_SIZE_LIMIT: Final = 65536
+_MAX_BYTES: Final = 65536
 _LISTEN_OPTION: Final = "-H="
 
 
 def find_proxy() -> tuple[str, ...] | None:
-    """Addresses of the proxy, TCP first; None if it does not run."""
+    """Return the proxy's addresses, TCP first; None if it is not running."""
     # Commands from other hosts may run in the plugin's container, which has the host's /run elsewhere.
-    places = (str(on_host(PROXY_BEACON)), f"{DOCKER_DIRECTORY}{PROXY_BEACON.removeprefix('/run')}")
-    return next((found for found in map(_ask_proxy, places) if found is not None), None)
+    paths = (str(on_host(PROXY_BEACON)), f"{DOCKER_DIRECTORY}{PROXY_BEACON.removeprefix('/run')}")
+    return next(filter(None, map(_query_beacon, paths)), None)
 
 
-def _ask_proxy(place: str) -> tuple[str, ...] | None:
-    with socket.socket(socket.AF_UNIX) as opened:
-        opened.settimeout(_TIMEOUT_S)
+def _query_beacon(path: str) -> tuple[str, ...] | None:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(_TIMEOUT_S)
         try:
-            opened.connect(place)
-            if not is_served_by_root(opened):
+            connection.connect(path)
+            if not is_served_by_root(connection):
                 return None
             text = b""
-            while len(text) < _SIZE_LIMIT and (more := opened.recv(_SIZE_LIMIT)):
-                text += more
+            while len(text) < _MAX_BYTES and (chunk := connection.recv(_MAX_BYTES)):
+                text += chunk
         except OSError:
             return None
-    return _read_addresses(text.decode("utf-8", "replace").split("\n")[:-1])
+    return _parse_addresses(text.decode("utf-8", "replace").split("\n")[:-1])
 
 
 def points_to_proxy(settings: Settings) -> bool:
-    """Whether the user's DOCKER_HOST is an address of the running proxy."""
+    """Return whether the user's DOCKER_HOST is an address of the running proxy."""
     addresses = find_proxy() or ()
     return settings.client_host in [advertise(address, settings.proxy_name) for address in addresses]
 
 
 def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:
-    """The same for a proxy of an earlier release without this socket, from its container's command."""
-    from weave_cli.engine import fast_lookup
+    """Return the addresses of a proxy of version 0.1.0, which has no beacon, from its container's command."""
+    from weave_cli.engine import lookup
 
     try:
-        found = fast_lookup.find_our_container(settings, PROXY_CONTAINER)
+        proxy = lookup.find_our_container(settings, PROXY_CONTAINER)
     except DockerError:
         return None
-    if found is None or not (found.is_ours and found.is_running):
+    if proxy is None or not (proxy.is_ours and proxy.is_running):
         return None
-    options = (word.removeprefix(_LISTEN_OPTION) for word in found.command if word.startswith(_LISTEN_OPTION))
-    return _read_addresses(sorted(options, key=lambda option: option.startswith("unix:")))
+    options = (
+        argument.removeprefix(_LISTEN_OPTION)
+        for argument in proxy.command
+        if argument.startswith(_LISTEN_OPTION)
+    )
+    return _parse_addresses(sorted(options, key=lambda option: option.startswith("unix:")))
 
 
-def _read_addresses(texts: Iterable[str]) -> tuple[str, ...] | None:
-    found = []
+def _parse_addresses(texts: Iterable[str]) -> tuple[str, ...] | None:
+    addresses = []
     for text in texts:
         try:
             address = str(parse_place(text))
         except UsageError:
             continue
         if is_plain_word(address.replace("[", "").replace("]", "")):
-            found.append(address)
-    return tuple(found) or None
+            addresses.append(address)
+    return tuple(addresses) or None

@@ -1,10 +1,10 @@
-"""`docker start weave` after `weave stop`, with which scripts for Weave Net resume.
+"""Supports `docker start weave` after `weave stop`, which scripts written for Weave Net use.
 
 `weave stop` removes router, plugin and proxy, and leaves a container with the router's name that has never
-run: the resumer. When it is started, it creates the three again as they were, and removes itself. For all
-other commands it does not exist. It uses no volume, and Docker does not start it after a reboot.
+run: the resumer. When it is started, it recreates the three as they were, and removes itself. All other
+commands ignore it. It uses no volume, and Docker does not start it after a reboot.
 
-It has copies of the containers that ran, passwords included, in a file that only root can read.
+It holds copies of the containers that ran, passwords included, in a file that only root can read.
 """
 
 from __future__ import annotations
@@ -31,44 +31,43 @@ from weave_cli.engine.client import Docker, docker_errors, list_container_rows
 from weave_cli.engine.facts import RESUMER
 
 _RECORD: Final = Path("/weave/resume")
+#: Runs only in an image of this build, so the module's path may change between releases.
 _PROGRAM: Final = ("python", "-m", "weave_cli.cli.launch.resume_main")
-#: The password, and the file by which a router knows that it has run before (router/assembly.py).
+#: The password, and the file that tells a router that it is restarting.
 _KEPT_FILES: Final = (PASSWORD_FILE, "/restart.sentinel")
 #: Docker sets these itself for containers on the host's network.
 _SET_BY_DOCKER: Final = ("Hostname", "Domainname")
 _CONFLICT: Final = 409
 
-Copy = dict[str, Any]
-"""A container to create again: `name`, `config` as in Docker's API, `image_id`, and `files` as directory and
-archive.
-"""
+ContainerCopy = dict[str, Any]
+"""A container to recreate: `name`, `config` as in Docker's API, `image_id`, `files` (directory, archive)."""
 
 
-def copy_container(client: Docker, name: str) -> Copy | None:
-    """None for a container that does not run."""
-    found = lookup.find_our_container(client, name)
-    if found is None or not found.is_ours or not found.is_running:
+def copy_container(client: Docker, name: str) -> ContainerCopy | None:
+    """Return what is needed to recreate a container; None if it is not running."""
+    container = lookup.find_our_container(client, name)
+    if container is None or not container.is_ours or not container.is_running:
         return None
-    facts = lookup.inspect_container(client, found.id)
-    assert facts is not None
-    config = {key: value for key, value in facts["Config"].items() if key not in _SET_BY_DOCKER}
+    details = lookup.inspect_container(client, container.id)
+    assert details is not None
+    config = {key: value for key, value in details["Config"].items() if key not in _SET_BY_DOCKER}
     return {
         "name": name,
-        "config": {**config, "HostConfig": facts["HostConfig"]},
-        "image_id": found.image_id,
-        "files": list(_read_files(client, found.id)),
+        "config": {**config, "HostConfig": details["HostConfig"]},
+        "image_id": container.image_id,
+        "files": list(_read_files(client, container.id)),
     }
 
 
 def _read_files(client: Docker, container_id: str) -> Iterator[tuple[str, str]]:
     for path in _KEPT_FILES:
         with docker_errors(f"read {path} of container {container_id}"), suppress(NotFound):
-            pieces, _ = client.api.get_archive(container_id, path)
-            yield path.rpartition("/")[0] or "/", base64.b64encode(b"".join(pieces)).decode()
+            chunks, _ = client.api.get_archive(container_id, path)
+            yield path.rpartition("/")[0] or "/", base64.b64encode(b"".join(chunks)).decode()
 
 
-def find_copied_image(client: Docker, copy: Copy) -> str:
-    """The image that the container ran: its name, or its ID if a later build has taken the name.
+def find_copied_image(client: Docker, copy: ContainerCopy) -> str:
+    """Return the container's image: its name, or its ID if a later build has taken the name.
 
     Raises DockerError if it was removed.
     """
@@ -82,8 +81,8 @@ def find_copied_image(client: Docker, copy: Copy) -> str:
     )
 
 
-def create_resumer(client: Docker, settings: Settings, copies: Sequence[Copy], image: str) -> None:
-    """Create it, without starting it. image: of this installation, since others may lack the program."""
+def create_resumer(client: Docker, settings: Settings, copies: Sequence[ContainerCopy], image: str) -> None:
+    """Create the resumer without starting it. image: this build's; others may lack the program."""
     config = make_container_config(settings, image)
     config |= {
         "Cmd": _PROGRAM,
@@ -96,7 +95,7 @@ def create_resumer(client: Docker, settings: Settings, copies: Sequence[Copy], i
         "Labels": {LABEL: __version__, COMPONENT_LABEL: RESUMER},
         **dict.fromkeys(("AttachStdin", "OpenStdin", "StdinOnce"), False),
     }
-    # Writable for the record. If it fails, its log says why.
+    # Writable, so that the record can be copied into it, and with a log in case it fails.
     config["HostConfig"] |= {
         "AutoRemove": False,
         "ReadonlyRootfs": False,
@@ -104,46 +103,46 @@ def create_resumer(client: Docker, settings: Settings, copies: Sequence[Copy], i
     }
     remove_resumers(client)
     with docker_errors("create the container for 'docker start weave'"):
-        made = _create(client, config, settings.router_container)
-        write_file(client, made, str(_RECORD), json.dumps(copies).encode())
+        container_id = _create(client, config, settings.router_container)
+        write_file(client, container_id, str(_RECORD), json.dumps(copies).encode())
 
 
 def list_resumers(client: Docker) -> list[str]:
-    """Names; more than one if one was killed at work."""
+    """Return the names of the resumers. There are several if one was killed while it ran."""
     rows = list_container_rows(client, all=True, filters={"label": f"{COMPONENT_LABEL}={RESUMER}"})
     return [row["Names"][0].removeprefix("/") for row in rows if row["Names"]]
 
 
 def remove_resumers(client: Docker) -> None:
-    """Before a launch, and at a reset."""
+    """Remove all resumers, before a launch and during a reset."""
     for name in list_resumers(client):
         remove_container(client, name)
 
 
 def stop_resumers(client: Docker) -> None:
-    """One that was started a moment ago, and waits for the lock that the caller holds."""
+    """Kill a resumer that has just started and is waiting for the caller's host lock."""
     for name in list_resumers(client):
         kill_container(client, name)
 
 
-def read_record() -> list[Copy]:
-    """In the resumer."""
-    copies: list[Copy] = json.loads(_RECORD.read_text())
+def read_record() -> list[ContainerCopy]:
+    """Return the stored copies. Runs inside the resumer."""
+    copies: list[ContainerCopy] = json.loads(_RECORD.read_text())
     return copies
 
 
-def start_copy(client: Docker, copy: Copy, image: str) -> None:
-    """Create and start the container again, unless its name is in use: it was launched meanwhile."""
+def start_copy(client: Docker, copy: ContainerCopy, image: str) -> None:
+    """Recreate and start the container, unless it was launched in the meantime."""
     with docker_errors(f"start {copy['name']} again"):
         try:
-            made = _create(client, {**copy["config"], "Image": image}, copy["name"])
+            container_id = _create(client, {**copy["config"], "Image": image}, copy["name"])
         except APIError as error:
             if error.status_code != _CONFLICT:
                 raise
             return
         for directory, archive in copy["files"]:
-            client.api.put_archive(made, directory, base64.b64decode(archive))
-        client.api.start(made)
+            client.api.put_archive(container_id, directory, base64.b64decode(archive))
+        client.api.start(container_id)
 
 
 def _create(client: Docker, config: Mapping[str, Any], name: str) -> str:

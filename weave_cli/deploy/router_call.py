@@ -1,4 +1,4 @@
-"""Calls the router's API, and explains why it does not answer.
+"""Calls the router's API, and explains why it is unreachable.
 
 Commands import this module even for their help, so it imports the HTTP client and the rest late.
 """
@@ -17,27 +17,27 @@ from weave_cli.base.settings import Settings
 if TYPE_CHECKING:
     from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 #: How long a router may take to start listening on a busy host.
-_START_S: Final = 5.0
+_START_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1
 
 
 class RouterStopped(RouterError):
-    """The router's container exists, but does not run."""
+    """The router's container exists, but is not running."""
 
     code = Code.ROUTER_STOPPED
 
 
-def call_router(call: Callable[[RouterClient], Answer], settings: Settings) -> Answer:
+def call_router(call: Callable[[RouterClient], T], settings: Settings) -> T:
     """Return the result of `call`; raises RouterError with the state of the router's container.
 
     Waits for a router that is just starting.
     """
     from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 
-    deadline = time.monotonic() + _START_S
+    deadline = time.monotonic() + _START_TIMEOUT_S
     while True:
         try:
             return call(RouterClient(settings.http_address))
@@ -47,9 +47,9 @@ def call_router(call: Callable[[RouterClient], Answer], settings: Settings) -> A
         time.sleep(_POLL_S)
 
 
-def _is_starting(problem: RouterUnreachable, settings: Settings) -> bool:
-    """Whether the router runs, but does not listen yet."""
-    if not isinstance(problem.__cause__, ConnectionRefusedError):
+def _is_starting(error: RouterUnreachable, settings: Settings) -> bool:
+    """Return whether the router is running but not yet listening."""
+    if not isinstance(error.__cause__, ConnectionRefusedError):
         return False
     try:
         return not is_router_down(settings)
@@ -58,25 +58,25 @@ def _is_starting(problem: RouterUnreachable, settings: Settings) -> bool:
 
 
 def is_router_down(settings: Settings) -> bool:
-    """Whether no router runs; False if one runs but does not answer. Call it when its API is unreachable."""
+    """Return whether the router is stopped, as opposed to unresponsive. Call it if its API is unreachable."""
     from weave_cli.deploy.services import find_service
-    from weave_cli.engine import fast_lookup
+    from weave_cli.engine import lookup
 
-    found = find_service(settings.router_container)
-    if found is None:
+    router = find_service(settings.router_container)
+    if router is None:
         try:
-            found = fast_lookup.find_our_container(settings, settings.router_container)
+            router = lookup.find_our_container(settings, settings.router_container)
         except DockerError as error:
             # Scripts expose the host before they start Docker.
             if isinstance(error.__cause__, (ConnectionRefusedError, FileNotFoundError)):
                 return True
             raise
-    return found is None or not found.is_running
+    return router is None or not router.is_running
 
 
 @contextmanager
 def explained(settings: Settings) -> Iterator[None]:
-    """Say why the router does not answer."""
+    """Replace RouterUnreachable with an error that gives the cause."""
     from weave_cli.router_api.sync import RouterUnreachable
 
     try:
@@ -85,11 +85,11 @@ def explained(settings: Settings) -> Iterator[None]:
         raise explain_unreachable(error, settings) from error
 
 
-def explain_unreachable(problem: RouterUnreachable, settings: Settings) -> WeaveError:
-    """Find out whether the router is absent, stopped or restarting."""
+def explain_unreachable(error: RouterUnreachable, settings: Settings) -> WeaveError:
+    """Return an error that says whether the router is absent, stopped or restarting."""
     from weave_cli.deploy.service_units import ROUTER_UNIT
     from weave_cli.deploy.services import are_installed
-    from weave_cli.engine import fast_lookup
+    from weave_cli.engine import lookup
 
     if are_installed():
         return RouterStopped(
@@ -97,22 +97,22 @@ def explain_unreachable(problem: RouterUnreachable, settings: Settings) -> Weave
             hint=f"See 'systemctl status {ROUTER_UNIT}'; if it was stopped, start it with 'weave launch'.",
         )
     try:
-        found = fast_lookup.find_our_container(settings, settings.router_container)
+        router = lookup.find_our_container(settings, settings.router_container)
     except DockerError:
-        return problem
+        return error
     name = f"{settings.router_container} container"
-    if found is None:
+    if router is None:
         return RouterError(
             f"{name} is not present. Have you launched it?",
             hint="Start it with 'weave launch'.",
             code=Code.ROUTER_ABSENT,
         )
-    if found.status == "restarting":
+    if router.status == "restarting":
         return RouterError(
             f"{name} is restarting.",
             hint=f"See 'docker logs {settings.router_container}'.",
             code=Code.ROUTER_RESTARTING,
         )
-    if not found.is_running:
+    if not router.is_running:
         return RouterStopped(f"{name} is not running.", hint="Start it with 'weave launch'.")
-    return problem
+    return error

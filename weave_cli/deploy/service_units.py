@@ -1,7 +1,7 @@
-"""Text of the systemd units, and the commands in them. No I/O.
+"""Generates the systemd units, and reads the commands in them. No I/O.
 
 At boot, the plugin's sockets must listen before Docker starts, because Docker waits 15 s for a driver that
-does not answer. Router and plugin start before Docker too, but Docker does not wait for them, and it starts
+does not respond. Router and plugin start before Docker too, but Docker does not wait for them, and it starts
 even if they fail.
 """
 
@@ -33,16 +33,16 @@ UNITS: Final = {"router": ROUTER_UNIT, "plugin": PLUGIN_UNIT}
 #: A drop-in for Docker's own unit.
 DROP_IN: Final = "docker.service.d/weave.conf"
 
-#: Takes the place of the volume. Weave Net for Kubernetes uses /var/lib/weave.
+#: Replaces the state volume. Weave Net for Kubernetes uses /var/lib/weave.
 SERVICE_STATE: Final = "/var/lib/weave-service"
 SERVICE_PASSWORD: Final = f"{SERVICE_STATE}/password"
 
 _HEAD: Final = "# Written by `weave install-service`.\n[Unit]"
 
-#: Below /run: where /etc/resolv.conf may be a link to.
+#: Directories below /run into which /etc/resolv.conf may link.
 _RESOLVERS: Final = ("systemd/resolve", "NetworkManager", "resolvconf", "netconfig", "connman")
-#: The router parses what other hosts send. It runs as root, who owns the sockets of Docker and systemd
-#: and the host's files: so it gets a /run of its own, and can write little else. See systemd.exec(5).
+#: The router parses untrusted input, and runs as root, which owns the host's files and the sockets of Docker
+#: and systemd. So it gets a private /run and a mostly read-only file system. See systemd.exec(5).
 _ROUTER_SANDBOX: Final = f"""\
 TemporaryFileSystem=/run
 RuntimeDirectory={ROUTER_DIRECTORY.removeprefix("/run/")}
@@ -61,7 +61,7 @@ RestrictNamespaces=yes
 SystemCallFilter=~@mount @debug open_by_handle_at process_vm_writev
 SystemCallErrorNumber=EPERM"""
 
-#: StartLimit: give up a broken service and its sockets after half a minute, so Docker's calls fail at once.
+#: StartLimit: stop a failing service and its sockets after half a minute, so Docker's calls fail at once.
 #: Type=exec: Docker starts at the same time; its calls wait in the sockets. The order matters for shutdown:
 #: the services run until Docker has stopped.
 #: CAP_DAC_READ_SEARCH: to read an installation below a home directory.
@@ -83,13 +83,13 @@ NoNewPrivileges=yes
 LimitNOFILE=65536
 Restart={{restart}}
 TimeoutStopSec=10
-{{more}}
+{{extra}}
 
 [Install]
 WantedBy=multi-user.target
 """
 
-#: RemoveOnStop: a socket file without listener costs Docker 15 s per call.
+#: RemoveOnStop: a socket file without a listener costs Docker 15 s per call.
 _SOCKETS: Final = f"""{_HEAD}
 Description=Sockets on which Docker calls the network plugin of weave
 Documentation=man:systemd.service(5)
@@ -107,7 +107,7 @@ WantedBy=sockets.target
 """
 
 #: No Wants: services that `weave stop` disabled must stay disabled.
-#: Docker waits for drivers that do not answer yet; a timeout would kill it again and again.
+#: Docker waits for drivers that do not respond yet; a timeout would kill it repeatedly.
 _DOCKER: Final = f"""{_HEAD}
 After={{units}}
 
@@ -119,67 +119,67 @@ TimeoutStartSec=0
 def make_units(
     daemons: Iterable[Daemon], docker_socket: str, installed: Iterable[str] = ()
 ) -> dict[str, str]:
-    """File names below the systemd directory -> contents. installed: names of units that stay."""
+    """Return unit files by their path in the systemd directory. installed: existing units that are kept."""
     units = {}
     for daemon in daemons:
         if daemon.component == "router":
-            units[ROUTER_UNIT] = _router(daemon)
+            units[ROUTER_UNIT] = _format_router_unit(daemon)
         else:
-            units |= {PLUGIN_UNIT: _plugin(daemon, docker_socket), SOCKET_UNIT: _SOCKETS}
+            units |= {PLUGIN_UNIT: _format_plugin_unit(daemon, docker_socket), SOCKET_UNIT: _SOCKETS}
     return units | {DROP_IN: _DOCKER.format(units=" ".join(sorted({*units, *installed} - {DROP_IN})))}
 
 
-def _router(router: Daemon) -> str:
+def _format_router_unit(router: Daemon) -> str:
     restarted = f"Environment={RESTARTED}=yes\n" if router.restarts else ""
-    return _service(
+    return _format_service(
         router,
         *([] if router.password is None else [f"--password-file={SERVICE_PASSWORD}"]),
         f"--state-dir={SERVICE_STATE}",
         "--resolv-conf=/etc/resolv.conf",
         f"--control-socket={control_socket(router.http_address, ROUTER_DIRECTORY)}",
         description="Router of the weave network",
-        # Containers, too, start after the network is up.
+        # A container would also start only after the network is up.
         dependencies="Wants=network-online.target\nAfter=network-online.target firewalld.service",
         capabilities="CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_KILL",
         # Not the plugin's working directory: Python imports from there, and the router can write there.
-        more=f"{restarted}WorkingDirectory={SERVICE_STATE}\n{_ROUTER_SANDBOX}",
+        extra=f"{restarted}WorkingDirectory={SERVICE_STATE}\n{_ROUTER_SANDBOX}",
     )
 
 
-def _plugin(plugin: Daemon, docker_socket: str) -> str:
-    return _service(
+def _format_plugin_unit(plugin: Daemon, docker_socket: str) -> str:
+    return _format_service(
         plugin,
         f"--journal={SERVICE_STATE}/{PLUGIN_STATE}/plugin.db",
         description="Docker network plugin of weave",
         dependencies=f"Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}",
         capabilities="CAP_NET_ADMIN CAP_NET_RAW",
-        more=f"Environment={_quoted(f'DOCKER_HOST=unix://{docker_socket}')}",
+        extra=f"Environment={_quote(f'DOCKER_HOST=unix://{docker_socket}')}",
     )
 
 
-def _service(daemon: Daemon, *arguments: str, **fields: str) -> str:
+def _format_service(daemon: Daemon, *arguments: str, **fields: str) -> str:
     program = (sys.executable, "-m", f"weave_cli.{daemon.component}")
     command = (*program, *daemon.arguments, f"--http-addr={daemon.http_address}", *arguments, *daemon.peers)
     return _SERVICE.format(
-        command=" ".join(map(_quoted, command)).replace("$", "$$"),  # only commands have variables
+        command=" ".join(map(_quote, command)).replace("$", "$$"),  # only ExecStart expands variables
         restart="always\nRestartSec=1" if daemon.restarts else "no",
         **fields,
     )
 
 
-def _quoted(word: str) -> str:
-    """Quote for systemd, with its specifiers."""
-    return '"' + word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%") + '"'
+def _quote(argument: str) -> str:
+    """Quote an argument for systemd, and escape its % specifiers."""
+    return '"' + argument.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%") + '"'
 
 
 def read_command(unit: str) -> tuple[str, ...]:
-    """The command in a unit that we wrote, or an empty tuple."""
+    """Return the command in a unit that weave wrote, or an empty tuple."""
     prefix = "ExecStart="
-    line = next((one for one in unit.splitlines() if one.startswith(prefix)), prefix)
+    line = next((line for line in unit.splitlines() if line.startswith(prefix)), prefix)
     return tuple(
-        word.replace("%%", "%").replace("$$", "$") for word in shlex.split(line.removeprefix(prefix))
+        argument.replace("%%", "%").replace("$$", "$") for argument in shlex.split(line.removeprefix(prefix))
     )
 
 
-def restarts(unit: str) -> bool:
+def has_restart_policy(unit: str) -> bool:
     return "Restart=no" not in unit.splitlines()

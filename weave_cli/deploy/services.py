@@ -1,6 +1,6 @@
 """Finds, stops and removes the systemd services of router and plugin.
 
-A service is described as an `OurContainer` whose ID is the name of the unit, so callers need no second case.
+A service is described as an `OurContainer` whose ID is the name of the unit, so callers can treat both alike.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ _STATES: Final = {"active": "running", "reloading": "running", "activating": "re
 
 
 def are_installed() -> bool:
-    """Whether `weave install-service` was run on this host."""
+    """Return whether `weave install-service` was run on this host."""
     return systemd.read_unit(ROUTER_UNIT) is not None
 
 
 def find_service(name: str) -> OurContainer | None:
-    """The service that replaces the container of that name; None if there is none or it is disabled.
+    """Return the service that replaces the named container; None if there is none or it is disabled.
 
-    Raises HostError in a helper container, which cannot ask systemd.
+    Raises HostError in a helper container, which cannot reach systemd.
     """
     if name == PROXY_CONTAINER:
         return None  # the proxy always runs in a container, because it needs Docker
@@ -50,12 +50,12 @@ def find_service(name: str) -> OurContainer | None:
     text = systemd.read_unit(unit)
     if text is None:
         return None
-    check_place()
+    check_not_in_container()
     from weave_cli.engine.facts import OurContainer
 
-    facts = systemd.read_properties(unit, "ActiveState", "UnitFileState", "NRestarts")
-    state = _STATES.get(facts.get("ActiveState", ""), "exited")
-    if state == "exited" and facts.get("UnitFileState") != "enabled":
+    properties = systemd.read_properties(unit, "ActiveState", "UnitFileState", "NRestarts")
+    state = _STATES.get(properties.get("ActiveState", ""), "exited")
+    if state == "exited" and properties.get("UnitFileState") != "enabled":
         return None
     return OurContainer(
         id=unit,
@@ -64,12 +64,12 @@ def find_service(name: str) -> OurContainer | None:
         image="",
         version=__version__,
         command=read_command(text),
-        restart_count=int(facts.get("NRestarts") or 0),
+        restart_count=int(properties.get("NRestarts") or 0),
     )
 
 
 def stop(unit: str) -> None:
-    """Stop and disable a unit, the plugin with its sockets."""
+    """Stop and disable a unit. The plugin's socket unit is stopped with it."""
     units = (SOCKET_UNIT, PLUGIN_UNIT) if unit == PLUGIN_UNIT else (unit,)
     systemd.control("disable", "--now", *units)
     with suppress(HostError):  # units that did not fail have nothing to reset
@@ -87,7 +87,7 @@ def uninstall() -> None:
     import shutil
 
     if are_installed():
-        check_place()
+        check_not_in_container()
         stop_all()
         systemd.remove_units(*_ALL_UNITS)
         systemd.control("daemon-reload")
@@ -98,7 +98,7 @@ def uninstall() -> None:
     except OSError as error:
         raise HostError(
             f"cannot remove {error.filename or SERVICE_STATE}: {error.strerror}",
-            hint=f"Remove {SERVICE_STATE} by hand: the password of the network may be in it.",
+            hint=f"Remove {SERVICE_STATE} manually: it may contain the network's password.",
         ) from error
 
 
@@ -107,13 +107,13 @@ def list_units() -> list[str]:
 
 
 def list_files() -> list[str]:
-    """Paths of the installed units and of their state."""
+    """Return the paths of the installed units and of their state."""
     state = [SERVICE_STATE] if Path(SERVICE_STATE).is_dir() else []
     return [*(str(systemd.UNITS / name) for name in list_units()), *state]
 
 
-def check_place() -> None:
-    """Raise HostError in a helper container, which cannot ask systemd."""
+def check_not_in_container() -> None:
+    """Raise HostError in a helper container, which cannot reach systemd."""
     if host_root() is not None:
         raise HostError(
             "router and plugin are systemd services, which a container cannot control",

@@ -43,7 +43,7 @@ _ROUTER_CAPABILITIES: Final = (
     "NET_ADMIN",  # bridge, VXLAN and TAP devices, forwarding entries, firewall
     "NET_RAW",  # gratuitous ARP
     "NET_BIND_SERVICE",  # port 53 on Docker's bridge
-    # The process that carries frames gives up root; to end it takes a right, then.
+    # The forwarder process drops root, so killing it needs CAP_KILL.
     "SETUID",
     "SETGID",
     "KILL",
@@ -57,20 +57,20 @@ _PROXY_CAPABILITIES: Final = (
     "NET_RAW",  # gratuitous ARP
     "SYS_ADMIN",  # enter the network namespaces of containers
     "SYS_PTRACE",  # find them, and the host's files, in /proc
-    "KILL",  # end a container that cannot be attached
+    "KILL",  # kill a container that cannot be attached
     "DAC_OVERRIDE",  # /etc/hosts of containers; another user owns it with userns-remap
     "FOWNER",  # and its permissions
     "CHOWN",  # its socket gets the owner of Docker's
-    "NET_BIND_SERVICE",  # any port it is told to listen on
+    "NET_BIND_SERVICE",  # -H with a port below 1024
 )
 
-#: With userns-remap, volumes and files in containers belong to another user than root.
+#: With userns-remap, volumes and files in containers do not belong to root.
 MAPPED_CAPABILITIES: Final = ("DAC_OVERRIDE",)
 
 #: Seconds until a stopping container is killed. Set explicitly, as the engine's default-stop-timeout may be
 #: shorter.
 STOP_GRACE_S: Final = 10
-#: The plugin's, when Docker shuts down: that waits as long, and hundreds of containers need it to disconnect.
+#: Docker waits this long at shutdown, when hundreds of containers may need the plugin to disconnect.
 PLUGIN_STOP_GRACE_S: Final = 80
 
 #: By default Docker's logs grow without limit.
@@ -78,7 +78,7 @@ LOG_LIMITS: Final = {"max-size": "10m", "max-file": "3"}
 
 
 class Mount(NamedTuple):
-    """A bind mount; or a named volume if the source has no slash."""
+    """A bind mount, or a named volume if the source has no slash."""
 
     source: str
     target: str
@@ -86,7 +86,7 @@ class Mount(NamedTuple):
     is_nonrecursive: bool = False
     """Omit mounts below the directory, which could not be unmounted while we hold them."""
     is_shared: bool = False
-    """Other containers use it, too: Docker gives it the SELinux label that lets them."""
+    """Other containers also use it, so Docker gives it the shared SELinux label."""
 
     def __str__(self) -> str:
         mode = "ro" if self.is_read_only else "rw"
@@ -103,19 +103,17 @@ class ContainerSpec:
     capabilities: tuple[str, ...]
     mounts: tuple[Mount, ...]
     hidden: tuple[str, ...] = ()
-    """Directories within mounts that are empty and read-only for it."""
+    """Directories within mounts that appear empty and read-only in the container."""
     devices: tuple[str, ...] = ()
     """Device files of the host, available at the same paths."""
 
     restarts: bool = True
-    """Does Docker restart it after a crash or reboot?"""
+    """Whether Docker restarts the container after a crash or reboot."""
     sees_host: bool = False
-    """Shares the host's processes and user ids, and so has access to its files, regardless of security
-    profiles.
-    """
+    """Shares the host's PID namespace and user IDs, which gives it unconfined access to the host's files."""
 
     password: bytes | None = field(default=None, repr=False)
-    """Goes into a file, because `docker inspect` shows command line and environment."""
+    """Written to a file, because `docker inspect` shows command line and environment."""
     extra: ExtraOptions = field(default_factory=ExtraOptions)
     """Options that the user adds through variables."""
 
@@ -131,8 +129,8 @@ class ContainerSpec:
         other containers. Hosts without SELinux ignore its option.
         """
         ours = ("label=disable", *(["apparmor=unconfined"] if self.sees_host else []))
-        given = {re.split("[=:]", word)[0] for word in self.extra.host_config.get("SecurityOpt", ())}
-        return tuple(word for word in ours if word.partition("=")[0] not in given)
+        given = {re.split("[=:]", argument)[0] for argument in self.extra.host_config.get("SecurityOpt", ())}
+        return tuple(argument for argument in ours if argument.partition("=")[0] not in given)
 
     @property
     def labels(self) -> dict[str, str]:
@@ -140,9 +138,9 @@ class ContainerSpec:
 
 
 def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequence[str]) -> ContainerSpec:
-    """identity_files: those that identify this machine; the router's name is derived from them.
+    """Describe the router's container. identity_files: the files from which the peer name is derived.
 
-    Docker copies /etc/resolv.conf and /etc/hosts at the start; the plugin copies what they become.
+    Docker copies /etc/resolv.conf and /etc/hosts at startup; the plugin copies later changes.
     """
     extra = parse_extra_options("WEAVE_DOCKER_ARGS", settings.router_arguments)
     # --dns or --add-host override the host's resolver settings.
@@ -155,7 +153,7 @@ def make_router_spec(router: Daemon, settings: Settings, identity_files: Sequenc
             *("python", "-m", "weave_cli.router"),
             *router.arguments,
             f"--http-addr={router.http_address}",
-            # For the plugin, which has the state, too; and for everybody who sees the host.
+            # One for the plugin, which also mounts the state volume, and one for clients on the host.
             f"--control-socket={control_socket(router.http_address, STATE_DIRECTORY)}",
             f"--control-socket={control_socket(router.http_address, ROUTER_DIRECTORY)}",
             *([] if router.password is None else [f"--password-file={PASSWORD_FILE}"]),
@@ -200,7 +198,7 @@ def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> 
             # /etc/resolv.conf may be a link to these. The plugin copies it for the router, which must not see
             # Docker's socket.
             Mount(source="/etc", target=f"{HOST_FILES}/etc", is_read_only=True),
-            # Writable, to share the lock of iptables with the router.
+            # Writable, to share the iptables lock with the router.
             Mount(source="/run", target=f"{HOST_FILES}/run", is_nonrecursive=True),
             docker,
         ),
@@ -210,7 +208,7 @@ def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> 
 
 
 def make_proxy_spec(proxy: Daemon, settings: Settings, docker_socket: str) -> ContainerSpec:
-    """The proxy attaches containers, so it gets the same access as commands."""
+    """Describe the proxy's container. It attaches containers, so it gets the same privileges as commands."""
     docker, docker_host = docker_access(docker_socket)
     certificates = {
         option: Mount(source=path, target=f"/weave/tls/{option.removeprefix('tls')}.pem", is_read_only=True)
@@ -249,7 +247,7 @@ def make_proxy_spec(proxy: Daemon, settings: Settings, docker_socket: str) -> Co
 
 
 def docker_access(socket: str) -> tuple[Mount, str]:
-    """The mount that a container needs to reach Docker, and its DOCKER_HOST. socket: not a symbolic link.
+    """Return the mount and DOCKER_HOST with which a container reaches Docker. socket: not a symbolic link.
 
     Mounts the directory, because a restarted engine creates a new socket, and with live-restore containers
     keep running meanwhile. Docker mounts network namespaces below it.
@@ -260,10 +258,12 @@ def docker_access(socket: str) -> tuple[Mount, str]:
 
 
 def find_mesh_network_name(command: Sequence[str]) -> str:
-    """The network that a plugin with this command line creates; empty for none."""
+    """Return the network that a plugin with this command line creates; empty for none."""
     return find_option(command, "--mesh-network-name", MESH_NETWORK)
 
 
 def find_option(command: Sequence[str], option: str, default: str = "") -> str:
-    """The value of an option in a daemon's command line."""
-    return next((word.partition("=")[2] for word in command if word.startswith(f"{option}=")), default)
+    """Return the value of an option in a daemon's command line."""
+    return next(
+        (argument.partition("=")[2] for argument in command if argument.startswith(f"{option}=")), default
+    )

@@ -1,4 +1,4 @@
-"""What runs on this host, and the report of its router. Imports late, as quick commands need only a part."""
+"""Reads the status of this host's daemons. Imports are late, because quick commands need only a part."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 
 class Services(NamedTuple):
-    """What runs beside the router."""
+    """The status of the daemons other than the router."""
 
     has_plugin: bool
     has_swarm_plugin: bool
     leaks: Leaks | None
     """None if no plugin reports any."""
     proxy: tuple[str, ...]
-    """Where the proxy listens; empty if it does not run."""
+    """The proxy's addresses; empty if it is not running."""
 
 
 def read_services(settings: Settings) -> Services:
@@ -43,33 +43,33 @@ def read_services(settings: Settings) -> Services:
 
 
 def read_report(settings: Settings) -> Report:
-    """The router's full report; raises RouterError if it does not answer."""
+    """Return the router's full report. Raises RouterError if it is unreachable."""
     import json  # imported late: plain text does not need it
 
-    found: Report = json.loads(call_router(lambda api: api.get_report(), settings))
-    return found
+    report: Report = json.loads(call_router(lambda api: api.get_report(), settings))
+    return report
 
 
 def list_versions(settings: Settings, reporter: Reporter) -> Iterator[tuple[str, str]]:
-    """Component and version of each running daemon, or of the image that a launch would use."""
+    """Yield component and version of each running daemon, or of the image that a launch would use."""
     from weave_cli.deploy.builds import SWARM_PLUGIN, find_daemons, is_outdated
-    from weave_cli.engine import fast_lookup
+    from weave_cli.engine import lookup
 
     daemons = find_daemons(settings)
     for component in ("router", "plugin", "proxy"):
-        found = daemons.get(component)
-        if found is not None and found.version is not None:
-            # A unit does not say which version runs. Its router does, and both services start together.
-            asks_router = found.is_service and is_outdated(found)
-            yield component, _read_router_version(settings) if asks_router else found.version
-        elif fast_lookup.has_image(settings, image_name()):
+        daemon = daemons.get(component)
+        if daemon is not None and daemon.version is not None:
+            # A unit has no version. The router reports its own, and both services start together.
+            needs_report = daemon.is_service and is_outdated(daemon)
+            yield component, _read_router_version(settings) if needs_report else daemon.version
+        elif lookup.has_image(settings, image_name()):
             yield component, __version__
         else:
             reporter.notice(
                 f"There is no image for the {component} yet; 'weave setup' builds it.",
                 NoticeCode.IMAGE_ABSENT,
             )
-    managed = fast_lookup.find_managed(settings)
+    managed = lookup.find_managed(settings)
     if managed is not None and managed.version is not None:
         yield SWARM_PLUGIN, managed.version
 

@@ -25,7 +25,7 @@ from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.proxy.options import find_tls_options, read_options
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.wrapper import install_wrapper
-from weave_cli.router_api.presence import tell_router
+from weave_cli.router_api.aio import tell_router
 
 log = logging.getLogger(__name__)
 

@@ -1,4 +1,4 @@
-"""The program in a helper container, given its errand as Docker would."""
+"""The entry point of the helper container, with a request on stdin."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from weave_cli.deploy.helper_request import HelperRequest, pack_request
 _PROGRAM = [sys.executable, "-m", "weave_cli.cli.helper_main"]
 
 
-def run(words: str, typed: bytes = b"", **environment: str) -> subprocess.CompletedProcess[bytes]:
-    """The errand, and a conversation that lasts as long as the command."""
-    errand = pack_request(HelperRequest(words=tuple(words.split()), environment=environment, input=typed))
+def run(command: str, stdin: bytes = b"", **environment: str) -> subprocess.CompletedProcess[bytes]:
+    """Send the request, and keep stdin open until the command exits."""
+    request = pack_request(HelperRequest(words=tuple(command.split()), environment=environment, input=stdin))
     reader, writer = os.pipe()
     try:
-        os.write(writer, errand)
+        os.write(writer, request)
         return subprocess.run(_PROGRAM, stdin=reader, capture_output=True, timeout=60, check=False)
     finally:
         os.close(reader)
@@ -44,26 +44,26 @@ def test_variables_of_the_container_are_ignored(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_helper_fails_without_a_request() -> None:
-    done = subprocess.run(_PROGRAM, stdin=subprocess.DEVNULL, capture_output=True, timeout=60, check=False)
-    assert (done.returncode, done.stdout) == (1, b"")
-    assert b"is gone" in done.stderr
+    result = subprocess.run(_PROGRAM, stdin=subprocess.DEVNULL, capture_output=True, timeout=60, check=False)
+    assert (result.returncode, result.stdout) == (1, b"")
+    assert b"is gone" in result.stderr
 
 
 def test_closed_stdin_ends_the_command() -> None:
-    with subprocess.Popen(_PROGRAM, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as running:
-        assert running.stdin is not None
-        running.stdin.write(
+    with subprocess.Popen(_PROGRAM, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        assert process.stdin is not None
+        process.stdin.write(
             pack_request(HelperRequest(words=("prime",), environment={"WEAVE_HTTP_ADDR": "127.0.0.1:1"}))
         )
-        running.stdin.close()
-        assert running.wait(60) in (1, -1)  # it may have failed before
+        process.stdin.close()
+        assert process.wait(60) in (1, -1)  # it may fail before the signal arrives
 
 
-def test_helper_has_terminals_if_the_user_has() -> None:
+def test_helper_emulates_the_users_terminals() -> None:
     script = (
         "import sys; from weave_cli.cli.helper_main import attach_terminals;"
         "attach_terminals(frozenset({'stderr'}), b'typed');"
         "sys.stderr.write(f'{sys.stdout.isatty()} {sys.stderr.isatty()} {sys.stdin.read()}\\u2192')"
     )
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, check=True)
-    assert done.stderr.decode() == "False True typed\u2192"
+    result = subprocess.run([sys.executable, "-c", script], capture_output=True, check=True)
+    assert result.stderr.decode() == "False True typed\u2192"

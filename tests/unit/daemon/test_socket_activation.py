@@ -1,4 +1,4 @@
-"""What systemd hands to a service: in a process of its own, since descriptors and process id count."""
+"""Socket activation, tested in a subprocess because it depends on file descriptors and the PID."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ import pytest
 _PROGRAM = """
 import sys
 from weave_cli.daemon.socket_keeper import take_systemd_sockets
-taken = take_systemd_sockets()
-for path, handed in taken.items():
+sockets = take_systemd_sockets()
+for path, listener in sockets.items():
     print(path)
-    connection, _ = handed.accept()
+    connection, _ = listener.accept()
     connection.sendall(b"served")
 """
 
@@ -33,21 +33,21 @@ def run(script: str, environment: dict[str, str], descriptors: tuple[int, ...] =
     ).stdout
 
 
-def test_a_socket_is_taken_with_who_waits_there(tmp_path: Path) -> None:
+def test_socket_is_inherited_with_its_pending_connections(tmp_path: Path) -> None:
     path = str(tmp_path / "d.sock")
     with socket.socket(socket.AF_UNIX) as listening, socket.socket(socket.AF_UNIX) as client:
         listening.bind(path)
         listening.listen()
         client.settimeout(60)
-        client.connect(path)  # before anybody serves
+        client.connect(path)  # before the service starts
         script = f'exec 3<&{listening.fileno()}; export LISTEN_PID=$$ LISTEN_FDS=1; exec "$0" -c "$1"'
-        said = run(script, {"PATH": os.defpath}, (listening.fileno(),))
-        assert said == f"{path}\n"
+        output = run(script, {"PATH": os.defpath}, (listening.fileno(),))
+        assert output == f"{path}\n"
         assert client.recv(100) == b"served"
 
 
 @pytest.mark.parametrize(
-    "words", [{}, {"LISTEN_FDS": "1"}, {"LISTEN_FDS": "1", "LISTEN_PID": "1"}, {"LISTEN_FDS": "x"}]
+    "variables", [{}, {"LISTEN_FDS": "1"}, {"LISTEN_FDS": "1", "LISTEN_PID": "1"}, {"LISTEN_FDS": "x"}]
 )
-def test_nothing_is_taken_that_is_not_for_this_process(words: dict[str, str]) -> None:
-    assert run('exec "$0" -c "$1"', {**words, "PATH": os.defpath}) == ""
+def test_sockets_for_other_processes_are_ignored(variables: dict[str, str]) -> None:
+    assert run('exec "$0" -c "$1"', {**variables, "PATH": os.defpath}) == ""

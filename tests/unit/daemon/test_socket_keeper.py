@@ -1,4 +1,4 @@
-"""Sockets whose files somebody removes are there again."""
+"""Daemons recreate socket files that another process removes."""
 
 from __future__ import annotations
 
@@ -33,23 +33,23 @@ def fast(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def accepts(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as caller:
+    with socket.socket(socket.AF_UNIX) as client:
         try:
-            caller.connect(str(path))
+            client.connect(str(path))
         except OSError:
             return False
         return True
 
 
-async def comes_back(path: Path) -> None:
-    """Remove the file as `rm -rf /run/weave/*` does."""
+async def remove_and_wait(path: Path) -> None:
+    """Remove the socket file, and wait until the daemon listens again."""
     assert accepts(path)
     os.unlink(path)
     await until(lambda: accepts(path))
 
 
 async def request(path: Path, method: str, target: str) -> bytes:
-    """The first line of the answer."""
+    """Return the status line of the response."""
     reader, writer = await asyncio.open_unix_connection(str(path))
     writer.write(f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n".encode())
     try:
@@ -65,7 +65,7 @@ async def test_plugin_listens_again(tmp_path: Path) -> None:
     path = tmp_path / "weave.sock"
     server = DriverServer(str(path), {"Plugin.Activate": reply})
     await server.start()
-    await comes_back(path)
+    await remove_and_wait(path)
     assert b"200 OK" in await request(path, "POST", "/Plugin.Activate")
     await server.stop()
     await asyncio.sleep(0.05)
@@ -78,7 +78,7 @@ async def test_router_listens_again(tmp_path: Path) -> None:
     await router.start()
     server = ApiServer(router, str(path))
     await server.start()
-    await comes_back(path)
+    await remove_and_wait(path)
     assert b"200 OK" in await request(path, "POST", "/ip/c1")
     await server.stop()
     await router.stop()
@@ -87,14 +87,14 @@ async def test_router_listens_again(tmp_path: Path) -> None:
 
 async def test_proxy_listens_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with passage(tmp_path, None):
-        await comes_back(tmp_path / "weave.sock")
+        await remove_and_wait(tmp_path / "weave.sock")
         assert b"HTTP/1.1 5" in await request(tmp_path / "weave.sock", "GET", "/_ping")  # without Docker
     assert not (tmp_path / "weave.sock").exists()
     path = tmp_path / "beacon.sock"
     monkeypatch.setattr(listening, "PROXY_BEACON", str(path))
     beacon = open_beacon()
     serving = asyncio.create_task(beacon.serve(partial(announce, ["unix:///x"])))
-    await comes_back(path)
+    await remove_and_wait(path)
     reader, writer = await asyncio.open_unix_connection(str(path))
     assert await reader.read() == b"unix:///x\n"
     writer.close()
@@ -106,8 +106,8 @@ async def test_proxy_listens_again(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 async def test_container_restarts_for_a_directory_that_was_removed(
     restarts: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    ended: list[int] = []
-    monkeypatch.setattr(os, "kill", lambda _, number: ended.append(number))
+    signals: list[int] = []
+    monkeypatch.setattr(os, "kill", lambda _, number: signals.append(number))
     monkeypatch.setattr(socket_keeper, "_is_removed", lambda _: True)
     if restarts:
         monkeypatch.setenv(RESTARTED, "yes")
@@ -115,9 +115,9 @@ async def test_container_restarts_for_a_directory_that_was_removed(
     async def listen() -> None:
         raise FileNotFoundError(2, "No such file or directory")
 
-    keeping = asyncio.create_task(keep_socket("/run/nowhere/x.sock", listen))
+    task = asyncio.create_task(keep_socket("/run/nowhere/x.sock", listen))
     await until(lambda: caplog.messages)
     await asyncio.sleep(0.05)
-    await cancel(keeping)
-    assert ended == ([signal.SIGTERM] if restarts else [])
+    await cancel(task)
+    assert signals == ([signal.SIGTERM] if restarts else [])
     assert len(caplog.messages) == 1 and "/run/nowhere was removed" in caplog.text

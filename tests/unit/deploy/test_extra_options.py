@@ -78,7 +78,7 @@ def test_unsupported_options_are_refused(text: str, reason: str) -> None:
         ("--privileged", "--privileged"),
     ],
 )
-def test_options_without_effect_are_left_out_with_a_warning(text: str, option: str) -> None:
+def test_options_without_effect_are_ignored_with_a_warning(text: str, option: str) -> None:
     extra = parse_extra_options("WEAVE_DOCKER_ARGS", f"{text} --cpus=1")
     assert extra.host_config == {"NanoCpus": 1_000_000_000}
     assert [line.partition(":")[0] for line in extra.warnings] == ["WARNING"]
@@ -103,7 +103,7 @@ def test_variable_without_value_is_taken_from_the_environment(monkeypatch: pytes
     assert (extra.environment, extra.labels) == ({"SET": "a b", "EMPTY": ""}, {"SET": ""})
 
 
-def test_passed_variables_reach_a_command_that_runs_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_passed_variables_reach_a_remote_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SET", "it's here")
     sent = resolve_variables({"WEAVE_DOCKER_ARGS": "-e SET", "WEAVEPROXY_DOCKER_ARGS": "--rm"})
     monkeypatch.delenv("SET")

@@ -35,7 +35,7 @@ def frame(stream: int, data: bytes) -> bytes:
 
 def test_request_round_trip_leaves_following_bytes() -> None:
     pipe = io.BytesIO(pack_request(REQUEST) + b"\x02")
-    assert read_request(lambda most: pipe.read(min(most, 3))) == REQUEST
+    assert read_request(lambda size: pipe.read(min(size, 3))) == REQUEST
     assert pipe.read() == b"\x02"
 
 
@@ -50,16 +50,16 @@ def test_request_repr_hides_secrets() -> None:
 
 
 def test_helper_has_only_listed_capabilities_and_leaves_nothing() -> None:
-    made = make_container_config(read_settings({"WEAVE_PASSWORD": "secret"}), "sha256:1")
-    host = made["HostConfig"]
+    config = make_container_config(read_settings({"WEAVE_PASSWORD": "secret"}), "sha256:1")
+    host = config["HostConfig"]
     assert (
         host["AutoRemove"]
         and host["RestartPolicy"] == {"Name": "no"}
         and host["LogConfig"] == {"Type": "none"}
     )
     assert host["CapDrop"] == ["ALL"] and "SYS_MODULE" not in host["CapAdd"] and "Privileged" not in host
-    assert "secret" not in json.dumps(made)
-    assert (made["OpenStdin"], made["StdinOnce"], made.get("Tty", False)) == (True, True, False)
+    assert "secret" not in json.dumps(config)
+    assert (config["OpenStdin"], config["StdinOnce"], config.get("Tty", False)) == (True, True, False)
 
 
 def test_helper_mounts_dockers_socket() -> None:
@@ -70,60 +70,62 @@ def test_helper_mounts_dockers_socket() -> None:
 
 
 def test_helper_gets_the_users_extra_options() -> None:
-    made = make_container_config(read_settings({"WEAVEEXEC_DOCKER_ARGS": "-v /a:/a -e A=b --memory 1g"}), "x")
-    assert made["HostConfig"]["Binds"][-1] == "/a:/a" and len(made["HostConfig"]["Binds"]) == 4
-    assert made["HostConfig"]["Memory"] == 1 << 30 and made["Env"] == ["WEAVE_CIDR=none", "A=b"]
+    config = make_container_config(
+        read_settings({"WEAVEEXEC_DOCKER_ARGS": "-v /a:/a -e A=b --memory 1g"}), "x"
+    )
+    assert config["HostConfig"]["Binds"][-1] == "/a:/a" and len(config["HostConfig"]["Binds"]) == 4
+    assert config["HostConfig"]["Memory"] == 1 << 30 and config["Env"] == ["WEAVE_CIDR=none", "A=b"]
 
 
 @pytest.mark.parametrize("size", [1, 7, 1000])
 def test_frames_are_split_at_any_chunk_size(size: int) -> None:
-    whole = frame(1, b"one") + frame(2, b"two") + frame(1, b"") + frame(1, b"three")
-    seen: list[tuple[int, bytes]] = []
-    reader = FrameReader(lambda stream, data: seen.append((stream, data)))
-    for start in range(0, len(whole), size):
-        reader.receive(whole[start : start + size])
-    assert seen == [(1, b"one"), (2, b"two"), (1, b""), (1, b"three")]
+    frames = frame(1, b"one") + frame(2, b"two") + frame(1, b"") + frame(1, b"three")
+    output: list[tuple[int, bytes]] = []
+    reader = FrameReader(lambda stream, data: output.append((stream, data)))
+    for start in range(0, len(frames), size):
+        reader.receive(frames[start : start + size])
+    assert output == [(1, b"one"), (2, b"two"), (1, b""), (1, b"three")]
 
 
 @pytest.fixture
-def ends() -> Iterator[tuple[socket.socket, socket.socket]]:
-    here, there = socket.socketpair()
-    with here, there:
-        yield here, there
+def socket_pair() -> Iterator[tuple[socket.socket, socket.socket]]:
+    client, server = socket.socketpair()
+    with client, server:
+        yield client, server
 
 
 def test_signals_and_output_are_forwarded(
-    ends: tuple[socket.socket, socket.socket],
+    socket_pair: tuple[socket.socket, socket.socket],
 ) -> None:
-    here, there = ends
-    got: list[int] = []
+    client, server = socket_pair
+    signals: list[int] = []
 
-    def play() -> None:
-        assert read_request(there.recv) == REQUEST
-        there.sendall(frame(2, b"waiting\n"))
+    def run_helper() -> None:
+        assert read_request(server.recv) == REQUEST
+        server.sendall(frame(2, b"waiting\n"))
         os.kill(os.getpid(), signal.SIGTERM)
-        got.append(there.recv(1)[0])
-        there.sendall(frame(1, b"undone\n"))
-        there.shutdown(socket.SHUT_RDWR)
+        signals.append(server.recv(1)[0])
+        server.sendall(frame(1, b"undone\n"))
+        server.shutdown(socket.SHUT_RDWR)
 
-    helper = threading.Thread(target=play)
+    helper = threading.Thread(target=run_helper)
     helper.start()
-    seen: list[bytes] = []
-    with forwarded_signals() as caught:
-        forward_streams(here, REQUEST, lambda _, data: seen.append(data), caught)
+    output: list[bytes] = []
+    with forwarded_signals() as signal_fd:
+        forward_streams(client, REQUEST, lambda _, data: output.append(data), signal_fd)
     helper.join()
-    assert got == [signal.SIGTERM]
-    assert seen == [b"waiting\n", b"undone\n"]
+    assert signals == [signal.SIGTERM]
+    assert output == [b"waiting\n", b"undone\n"]
 
 
 def test_third_interrupt_abandons_an_unresponsive_helper(
-    ends: tuple[socket.socket, socket.socket],
+    socket_pair: tuple[socket.socket, socket.socket],
 ) -> None:
-    here, _ = ends
+    client, _ = socket_pair
     reader, writer = os.pipe()
     os.write(writer, bytes([signal.SIGINT] * 3))
     with pytest.raises(KeyboardInterrupt):
-        forward_streams(here, REQUEST, lambda *_: None, reader)
+        forward_streams(client, REQUEST, lambda *_: None, reader)
     os.close(reader)
     os.close(writer)
 

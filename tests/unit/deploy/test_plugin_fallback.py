@@ -1,4 +1,4 @@
-"""What Docker finds of our drivers while no plugin listens."""
+"""The spec files that make Docker fail fast while the plugin is stopped."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from weave_cli.deploy.plugin_fallback import install_failfast_spec, list_failfas
 
 
 def test_failfast_spec_names_a_missing_certificate(tmp_path: Path) -> None:
-    place = tmp_path / "docker/plugins"
-    install_failfast_spec(FakeReporter(), directory=place)
-    install_failfast_spec(FakeReporter(), directory=place)
-    assert sorted(path.name for path in place.iterdir()) == ["weave.json", "weavemesh.json"]
-    found = json.loads((place / "weavemesh.json").read_text())
-    assert found["Name"] == "weavemesh"
-    assert found["TLSConfig"]["CAFile"] == ABSENCE_FILE
+    directory = tmp_path / "docker/plugins"
+    install_failfast_spec(FakeReporter(), directory=directory)
+    install_failfast_spec(FakeReporter(), directory=directory)
+    assert sorted(path.name for path in directory.iterdir()) == ["weave.json", "weavemesh.json"]
+    spec = json.loads((directory / "weavemesh.json").read_text())
+    assert spec["Name"] == "weavemesh"
+    assert spec["TLSConfig"]["CAFile"] == ABSENCE_FILE
     assert not Path(ABSENCE_FILE).exists()
 
 

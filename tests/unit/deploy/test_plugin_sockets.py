@@ -1,4 +1,4 @@
-"""Sockets of the plugin: dead ones, and the stand-in that lets Docker delete."""
+"""The plugin's sockets: removing dead ones, and the fallback server."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import pytest
 
 from weave_cli.deploy import plugin_sockets
 from weave_cli.deploy.plugin_sockets import (
-    answer_for_plugin,
     find_socket_state,
     is_plugin_listening,
     read_leaks,
     remove_dead_sockets,
+    serve_fallback,
 )
 
 
@@ -25,13 +25,13 @@ def _leave_dead_socket(path: Path) -> None:
 
 def _call(path: Path, method: str, body: str) -> tuple[int, str]:
     connection = http.client.HTTPConnection("plugin")
-    with socket.socket(socket.AF_UNIX) as opened:
-        opened.connect(str(path))
-        connection.sock = opened
+    with socket.socket(socket.AF_UNIX) as client:
+        client.connect(str(path))
+        connection.sock = client
         # Docker sends an empty Host.
         connection.request("POST", method, body=body, headers={"Host": ""})
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
+        response = connection.getresponse()
+        return response.status, response.read().decode()
 
 
 def test_only_dead_sockets_are_removed(tmp_path: Path) -> None:
@@ -41,7 +41,7 @@ def test_only_dead_sockets_are_removed(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["other.sock"]
 
 
-def test_dead_and_missing_sockets_do_not_answer(tmp_path: Path) -> None:
+def test_dead_and_missing_sockets_do_not_respond(tmp_path: Path) -> None:
     assert not is_plugin_listening(directory=tmp_path)
     _leave_dead_socket(tmp_path / "weavemesh.sock")
     assert not is_plugin_listening(directory=tmp_path)
@@ -50,7 +50,7 @@ def test_dead_and_missing_sockets_do_not_answer(tmp_path: Path) -> None:
 @pytest.mark.parametrize("driver", ["weave", "weavemesh"])
 def test_fallback_server_accepts_every_deletion(tmp_path: Path, driver: str) -> None:
     path = tmp_path / f"{driver}.sock"
-    with answer_for_plugin(directory=tmp_path):
+    with serve_fallback(directory=tmp_path):
         assert _call(path, "/NetworkDriver.DeleteEndpoint", '{"EndpointID":"x"}') == (200, "{}")
         assert _call(path, "/IpamDriver.ReleaseAddress", '{"PoolID":"p"}') == (200, "{}")
         status, text = _call(path, "/Plugin.Activate", "")
@@ -59,17 +59,17 @@ def test_fallback_server_accepts_every_deletion(tmp_path: Path, driver: str) -> 
 
 def test_fallback_server_replaces_dead_sockets_and_removes_its_own(tmp_path: Path) -> None:
     _leave_dead_socket(tmp_path / "weavemesh.sock")
-    with answer_for_plugin(directory=tmp_path):
+    with serve_fallback(directory=tmp_path):
         assert is_plugin_listening(directory=tmp_path)
-        assert read_leaks(directory=tmp_path) is None  # it does not count
+        assert read_leaks(directory=tmp_path) is None  # it has no leak counters
         remove_dead_sockets(directory=tmp_path)  # they are not dead
         assert is_plugin_listening(directory=tmp_path)
     assert list(tmp_path.iterdir()) == []
 
 
 def test_fallback_server_leaves_a_running_plugin_alone(tmp_path: Path) -> None:
-    with answer_for_plugin(directory=tmp_path):
-        with answer_for_plugin(directory=tmp_path):
+    with serve_fallback(directory=tmp_path):
+        with serve_fallback(directory=tmp_path):
             pass
         assert is_plugin_listening(directory=tmp_path)
 
@@ -81,13 +81,15 @@ def test_link_to_a_dead_process_is_removed(tmp_path: Path) -> None:
 
 
 def test_link_to_a_running_process_is_followed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    docker, alone, shown = (tmp_path / name for name in ("docker", "alone", "shown"))
+    docker, container_root, processes = (
+        tmp_path / name for name in ("docker", "container_root", "processes")
+    )
     docker.mkdir()
     (docker / "weavemesh.sock").symlink_to("/proc/0/root/weavemesh.sock")
-    (shown / "0").mkdir(parents=True)
-    (shown / "0" / "root").symlink_to(alone)
-    with answer_for_plugin(directory=alone):
+    (processes / "0").mkdir(parents=True)
+    (processes / "0" / "root").symlink_to(container_root)
+    with serve_fallback(directory=container_root):
         assert not is_plugin_listening(directory=docker)
-        monkeypatch.setattr(plugin_sockets, "HOST_PROCESSES", str(shown))
+        monkeypatch.setattr(plugin_sockets, "HOST_PROCESSES", str(processes))
         assert is_plugin_listening(directory=docker)
         assert find_socket_state(docker / "weavemesh.sock") == "answers"

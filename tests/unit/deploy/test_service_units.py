@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.fakes.docker_client import FakeEngine
+from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.launch.supervisors import Services
@@ -15,9 +16,9 @@ from weave_cli.deploy.service_units import (
     PLUGIN_UNIT,
     ROUTER_UNIT,
     SOCKET_UNIT,
+    has_restart_policy,
     make_units,
     read_command,
-    restarts,
 )
 from weave_cli.deploy.specs import make_router_spec
 
@@ -57,34 +58,37 @@ def test_daemons_are_read_back_from_units_and_containers() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "follows"),
+    ("arguments", "follows"),
     [
         ("--dns-listen-address=127.0.0.1:53 --dns-follows-bridge", True),
-        ("--dns-listen-address=172.17.0.1:53 --dns-address-may-come", True),  # unit of an earlier release
-        ("--dns-listen-address=127.0.0.1:53", True),  # container of an earlier release
+        ("--dns-listen-address=172.17.0.1:53 --dns-address-may-come", True),  # unit of 0.1.0
+        ("--dns-listen-address=127.0.0.1:53", True),  # container of 0.1.0
         ("--dns-listen-address=10.0.0.1:5353", False),
         ("--no-dns", False),
     ],
 )
 def test_weavedns_of_a_service_follows_the_bridge_unless_it_listens_elsewhere(
-    words: str, follows: bool
+    arguments: str, follows: bool
 ) -> None:
     router = parse_daemon(
-        "router", [*_ROUTER[:3], "--docker-bridge=lo", *words.split()], _ADDRESS, restarts=True
+        "router", [*_ROUTER[:3], "--docker-bridge=lo", *arguments.split()], _ADDRESS, restarts=True
     )
-    unit = Services(FakeEngine().client, read_settings({}), FakeReporter()).make_units([router])[ROUTER_UNIT]
+    engine = FakeEngine()
+    unit = Services(engine.client, make_fake_host(engine), read_settings({}), FakeReporter()).make_units(
+        [router]
+    )[ROUTER_UNIT]
     assert unit.count("--dns-follows-bridge") == follows and "--dns-address-may-come" not in unit
 
 
-def test_docker_also_starts_after_units_that_stay() -> None:
+def test_docker_also_starts_after_units_that_are_kept() -> None:
     units = make_units([ROUTER, PLUGIN], "/d.sock")
     assert make_units([PLUGIN], "/d.sock", units)[DROP_IN] == units[DROP_IN]
 
 
 def test_restart_setting_is_read_from_the_unit() -> None:
     units = make_units([replace(ROUTER, restarts=False), PLUGIN], "/d.sock")
-    assert not restarts(units[ROUTER_UNIT]) and "Restart=always" not in units[ROUTER_UNIT]
-    assert restarts(units[PLUGIN_UNIT]) and "Restart=always" in units[PLUGIN_UNIT]
+    assert not has_restart_policy(units[ROUTER_UNIT]) and "Restart=always" not in units[ROUTER_UNIT]
+    assert has_restart_policy(units[PLUGIN_UNIT]) and "Restart=always" in units[PLUGIN_UNIT]
 
 
 def test_environment_escapes_specifiers_but_not_variables() -> None:
@@ -99,5 +103,5 @@ def test_unwanted_plugin_has_no_units() -> None:
 def test_units_start_before_docker_and_do_not_block_it() -> None:
     units = make_units([ROUTER, PLUGIN], "/d.sock")
     assert all("Before=docker.service" in units[name] for name in (ROUTER_UNIT, PLUGIN_UNIT, SOCKET_UNIT))
-    assert not any(word in units[DROP_IN] for word in ("Requires=", "BindsTo=", "Wants="))
+    assert not any(directive in units[DROP_IN] for directive in ("Requires=", "BindsTo=", "Wants="))
     assert "TimeoutStartSec=0" in units[DROP_IN]

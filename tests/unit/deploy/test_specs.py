@@ -72,7 +72,7 @@ def test_router_options_are_passed_on_with_peers_last() -> None:
     assert "--no-dns" not in command
 
 
-def test_weavedns_listens_where_it_is_told_to() -> None:
+def test_weavedns_listens_on_the_given_address() -> None:
     command = _router(make_launch_options(dns_listen_address="10.0.0.1:5353", host="10.0.0.1")).command
     assert {"--host=10.0.0.1", "--dns-listen-address=10.0.0.1:5353"} < set(command)
     assert "--dns-follows-bridge" not in command
@@ -84,9 +84,9 @@ def test_resuming_router_gets_no_peers() -> None:
     assert command[-1] == "--follow-host-names"
 
 
-@pytest.mark.parametrize("given", ["--dns=10.0.0.1", "--add-host host2:10.0.0.2"])
-def test_users_dns_settings_for_the_router_are_kept(given: str) -> None:
-    assert "--follow-host-names" not in _router(make_launch_options(), WEAVE_DOCKER_ARGS=given).command
+@pytest.mark.parametrize("arguments", ["--dns=10.0.0.1", "--add-host host2:10.0.0.2"])
+def test_users_dns_settings_for_the_router_are_kept(arguments: str) -> None:
+    assert "--follow-host-names" not in _router(make_launch_options(), WEAVE_DOCKER_ARGS=arguments).command
 
 
 def test_restart_policy_follows_the_options() -> None:
@@ -105,18 +105,18 @@ def test_empty_range_is_passed_on_to_disable_the_allocator() -> None:
 def test_router_without_dns_has_no_dns_address() -> None:
     command = _router(make_launch_options(no_dns=True)).command
     assert "--no-dns" in command
-    assert not any(word.startswith("--dns-listen-address") for word in command)
+    assert not any(argument.startswith("--dns-listen-address") for argument in command)
 
 
 def test_containers_have_only_listed_capabilities() -> None:
     plugin = _plugin(make_launch_options())
-    wanted = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "KILL")
-    assert _router(make_launch_options()).capabilities == wanted
+    expected = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "KILL")
+    assert _router(make_launch_options()).capabilities == expected
     assert plugin.capabilities == ("NET_ADMIN", "NET_RAW")
     assert (_router(make_launch_options()).devices, plugin.devices) == (("/dev/net/tun",), ())
 
 
-def test_router_sees_nothing_of_the_host_but_its_identity() -> None:
+def test_router_mounts_only_its_state_and_identity_files() -> None:
     mounts = _router(make_launch_options()).mounts
     assert {mount.source: mount.is_read_only for mount in mounts} == {
         "weavedb": False,
@@ -127,9 +127,9 @@ def test_router_sees_nothing_of_the_host_but_its_identity() -> None:
 
 
 def test_plugin_options_are_passed_on() -> None:
-    given = ("--log-level=warning", "--mesh-network-name=", "--no-multicast-route")
+    arguments = ("--log-level=warning", "--mesh-network-name=", "--no-multicast-route")
     options = make_launch_options(log_level="warning", mesh_network_name="", no_multicast_route=True)
-    assert _plugin(options).command[3:] == given
+    assert _plugin(options).command[3:] == arguments
 
 
 def test_plugin_and_proxy_mount_the_directory_of_dockers_socket() -> None:
@@ -162,7 +162,9 @@ def test_router_name_and_port_follow_variables() -> None:
     )
     assert (spec.name, spec.volumes) == ("w2", ("w2db",))
     assert {"--status-addr=0.0.0.0:6782", "--no-fastdp"} < set(spec.command)
-    assert not any("status" in word or "fastdp" in word for word in _router(make_launch_options()).command)
+    assert not any(
+        "status" in argument or "fastdp" in argument for argument in _router(make_launch_options()).command
+    )
 
 
 def test_users_options_are_added_to_ours() -> None:

@@ -1,4 +1,4 @@
-"""The plugin's command line, and the ways in which its process ends."""
+"""The plugin's command line, and how its process exits."""
 
 from __future__ import annotations
 
@@ -34,12 +34,14 @@ def test_empty_values_disable_parts() -> None:
     assert (options.global_socket, options.mesh_socket, options.mesh_network_name) == ("", "", "")
 
 
-@pytest.mark.parametrize("words", [["--log-level=loud"], ["--unknown"], ["peer"], ["--log"], ["--socket"]])
-def test_invalid_options_exit_with_status_2(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize(
+    "arguments", [["--log-level=loud"], ["--unknown"], ["peer"], ["--log"], ["--socket"]]
+)
+def test_invalid_options_exit_with_status_2(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as caught:
-        read_options(words, SETTINGS)
+        read_options(arguments, SETTINGS)
     assert caught.value.code == 2
-    assert words[0].partition("=")[0] in capsys.readouterr().err
+    assert arguments[0].partition("=")[0] in capsys.readouterr().err
 
 
 def test_prints_its_version(capsys: pytest.CaptureFixture[str]) -> None:
@@ -63,8 +65,8 @@ class Process:
         self._environment = {**os.environ, "DOCKER_HOST": f"unix://{directory}/docker.sock"}
         self.process: subprocess.Popen[bytes] | None = None
 
-    def start(self, *more: str) -> subprocess.Popen[bytes]:
-        command = [sys.executable, "-m", "weave_cli.plugin", *self.arguments, *more]
+    def start(self, *extra: str) -> subprocess.Popen[bytes]:
+        command = [sys.executable, "-m", "weave_cli.plugin", *self.arguments, *extra]
         self.process = subprocess.Popen(command, stderr=subprocess.PIPE, env=self._environment)
         return self.process
 
@@ -80,11 +82,11 @@ class Process:
 
 @pytest.fixture
 def plugin(tmp_path: Path) -> Iterator[Process]:
-    made = Process(tmp_path)
-    yield made
-    if made.process is not None:
-        made.process.kill()
-        made.process.communicate()
+    plugin = Process(tmp_path)
+    yield plugin
+    if plugin.process is not None:
+        plugin.process.kill()
+        plugin.process.communicate()
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -113,17 +115,17 @@ def test_sockets_of_a_killed_plugin_are_replaced(plugin: Process) -> None:
 
 def test_failed_startup_leaves_no_socket(plugin: Process) -> None:
     process = plugin.start(f"--socket={plugin.sockets}/weavemesh.sock")
-    _, words = process.communicate(timeout=20)
+    _, stderr = process.communicate(timeout=20)
     assert process.returncode == 1
-    assert b"another process is already listening on" in words
+    assert b"another process is already listening on" in stderr
     assert plugin.files() == []
 
 
 def test_unusable_journal_is_reported(plugin: Process) -> None:
     process = plugin.start("--journal=/proc/nowhere/plugin.db")
-    _, words = process.communicate(timeout=20)
+    _, stderr = process.communicate(timeout=20)
     assert process.returncode == 1
-    assert b"cannot open /proc/nowhere/plugin.db" in words
+    assert b"cannot open /proc/nowhere/plugin.db" in stderr
     assert plugin.files() == []
 
 
@@ -131,9 +133,9 @@ def test_docker_sdk_is_imported_after_the_first_socket_opens(plugin: Process) ->
     process = plugin.start("--log-level=debug")
     plugin.wait_for_sockets()
     process.terminate()
-    _, words = process.communicate(timeout=20)
-    assert b"Traceback" not in words
-    assert b"cannot reach Docker at unix://" in words
+    _, stderr = process.communicate(timeout=20)
+    assert b"Traceback" not in stderr
+    assert b"cannot reach Docker at unix://" in stderr
 
 
 def test_modules_needed_for_the_first_socket_do_not_import_the_sdk() -> None:

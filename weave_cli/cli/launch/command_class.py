@@ -1,4 +1,4 @@
-"""What all commands that launch a daemon have in common: old options, and local password files."""
+"""The click command class of the launch commands: handles Weave Net's options and local password files."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from weave_cli.cli.framework.output_options import get_output
 _CIDR: Final = re.compile(r"\d{1,3}(\.\d{1,3}){3}/\d{1,2}", re.ASCII)
 
 
-#: Options of Weave Net 1.4 to 2.8 with another name here, or no effect, are accepted with a warning.
+#: Options of Weave Net 1.4 to 2.8 that have another name here. They are accepted with a warning.
 _RENAMED: Final[Mapping[str, str]] = {
     "-name": "--name",
     "-nickname": "--nickname",
@@ -50,13 +50,14 @@ class _Ineffective(NamedTuple):
     has_value: bool = False
 
 
-_NO_CLOUD: Final = _Ineffective("Weave Cloud is gone. Name the peers instead.", has_value=True)
+_NO_CLOUD: Final = _Ineffective("Weave Cloud was shut down. Give peers as arguments.", has_value=True)
 _NO_BUFFER: Final = _Ineffective("the router has no capture buffer.", has_value=True)
 _NO_PACKET_LOG: Final = _Ineffective("'tcpdump -i weave' shows packets.")
 _DNS_IS_ON: Final = _Ineffective("weaveDNS is on by default.")
 _SWARM: Final = _Ineffective("'weave launch-plugin --managed' installs the managed plugin.")
 _KUBERNETES: Final = _Ineffective("it is for Kubernetes.")
 
+#: Options of Weave Net that are ignored with a warning.
 _INEFFECTIVE: Final[Mapping[str, _Ineffective]] = {
     "--token": _NO_CLOUD,
     "--peer-discovery-url": _NO_CLOUD,
@@ -68,7 +69,7 @@ _INEFFECTIVE: Final[Mapping[str, _Ineffective]] = {
     "--pkt-debug": _NO_PACKET_LOG,
     "-profile": _Ineffective("the router writes no profiles.", has_value=True),
     "--profile": _Ineffective("the router writes no profiles.", has_value=True),
-    "--dns-fallback-timeout": _Ineffective("the time for other name servers is fixed.", has_value=True),
+    "--dns-fallback-timeout": _Ineffective("the upstream DNS timeout is fixed.", has_value=True),
     "--awsvpc": _Ineffective("there is no AWS mode; packets between hosts are encapsulated."),
     "--no-bridged-fastdp": _Ineffective("there is always a bridge."),
     "--plugin-v2": _SWARM,
@@ -80,7 +81,7 @@ _INEFFECTIVE: Final[Mapping[str, _Ineffective]] = {
 }
 
 
-#: The script gave them to the router. Other commands need to know these settings, too.
+#: Weave Net passed these to the router. Here they are variables, because other commands also need them.
 _VARIABLES: Final[Mapping[str, str]] = {
     "-httpaddr": "WEAVE_HTTP_ADDR",
     "--httpaddr": "WEAVE_HTTP_ADDR",
@@ -96,37 +97,40 @@ class LaunchCommand(WeaveCommand):
     """A command that reads a local password file, and accepts options of Weave Net."""
 
     def make_remote_command(self, ctx: click.Context) -> RemoteCommand:
-        from weave_cli.cli.launch.passwords import read_passwords_elsewhere
+        from weave_cli.cli.launch.passwords import read_passwords_for_remote
 
         arguments: Sequence[str] = ctx.meta[ARGUMENTS]
         paths = ctx.params.get("password_file")
-        if not paths or ctx.params.get("password") is not None:  # the other side refuses both together
+        if not paths or ctx.params.get("password") is not None:  # the Docker host rejects the combination
             return RemoteCommand(arguments=arguments)
         return RemoteCommand(
-            arguments=replace_file(arguments, "--password-file"), stdin=read_passwords_elsewhere(paths)
+            arguments=replace_file(arguments, "--password-file"), stdin=read_passwords_for_remote(paths)
         )
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        tell = get_output(ctx).tell
-        before = len(args)
+        warn = get_output(ctx).tell
+        original_count = len(args)
         if args and _CIDR.fullmatch(args[0]):
-            tell(f"WARNING: {args[0]} is ignored: the router takes no address.", NoticeCode.IGNORED)
+            warn(f"WARNING: {args[0]} is ignored: the router takes no address.", NoticeCode.IGNORED)
             args = args[1:]
-        current = _replace_old_options(self, args, tell)
+        current = _replace_old_options(self, args, warn)
         if ARGUMENTS in ctx.meta:  # so that the Docker host does not repeat the warnings
-            ctx.meta[ARGUMENTS] = (*ctx.meta[ARGUMENTS][: len(ctx.meta[ARGUMENTS]) - before], *current)
+            ctx.meta[ARGUMENTS] = (
+                *ctx.meta[ARGUMENTS][: len(ctx.meta[ARGUMENTS]) - original_count],
+                *current,
+            )
         return super().parse_args(ctx, current)
 
 
 def _replace_old_options(
-    command: click.Command, arguments: Sequence[str], tell: Callable[[str, NoticeCode], None]
+    command: click.Command, arguments: Sequence[str], warn: Callable[[str, NoticeCode], None]
 ) -> list[str]:
-    """The same command line with today's options only; tells of each that was replaced or left out.
+    """Return the arguments with Weave Net's options replaced or removed, and warn about each.
 
     Raises UsageError for an option that a variable replaces.
     """
     # An optional value never looks like an option, so the next argument needs no protection there.
-    valued = {
+    options_with_value = {
         name
         for name, option in list_options(command).items()
         if not option.is_flag and not isinstance(option, OptionalValue)
@@ -134,22 +138,22 @@ def _replace_old_options(
     result: list[str] = []
     rest = list(arguments)
     while rest:
-        word = rest.pop(0)
-        if word == "--":
-            return [*result, word, *rest]
-        name, equals, value = word.partition("=")
+        argument = rest.pop(0)
+        if argument == "--":
+            return [*result, argument, *rest]
+        name, equals, value = argument.partition("=")
         if (ineffective := _INEFFECTIVE.get(name)) is not None:
-            tell(f"WARNING: {name} has no effect: {ineffective.reason}", NoticeCode.IGNORED)
+            warn(f"WARNING: {name} has no effect: {ineffective.reason}", NoticeCode.IGNORED)
             if ineffective.has_value and not equals:
                 del rest[:1]
             continue
         if (variable := _VARIABLES.get(name)) is not None:
             raise UsageError(f"{name} is not an option here", hint=f"Set the variable {variable} instead.")
         if (current := _RENAMED.get(name)) is not None:
-            tell(f"WARNING: {name} is deprecated; use {current} instead.", NoticeCode.DEPRECATED)
-            name, word = current, f"{current}{equals}{value}"
-        result.append(word)
-        if name in valued and not equals:  # a password may look like an option
+            warn(f"WARNING: {name} is deprecated; use {current} instead.", NoticeCode.DEPRECATED)
+            name, argument = current, f"{current}{equals}{value}"
+        result.append(argument)
+        if name in options_with_value and not equals:  # a password may look like an option
             result += rest[:1]
             del rest[:1]
     return result

@@ -1,4 +1,4 @@
-"""The commands launch, launch-router and launch-plugin."""
+"""The commands launch, launch-router, launch-plugin and install-service."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import click
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.command import command
-from weave_cli.cli.framework.output_options import answer_launched, get_output
-from weave_cli.cli.framework.session import exclusive_session
+from weave_cli.cli.framework.output_options import answer_launched, get_output, print_dry_run
+from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.command_class import LaunchCommand
 from weave_cli.cli.launch.options import (
     daemon_options,
@@ -88,25 +88,28 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
             )
     with exclusive_session() as (docker, settings, progress):
         from weave_cli.cli.launch.launch import launch_managed_plugin
+        from weave_cli.cli.launch.local_host import LOCAL_HOST
 
-        plugin_id = launch_managed_plugin(docker, settings, options, progress)
+        plugin_id = launch_managed_plugin(docker, LOCAL_HOST, settings, options, progress)
     answer_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
 def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
+    """Launch all enabled daemons, or `only` one. values: click's parameters."""
     options = _read_options(values)
     with exclusive_session() as (docker, settings, progress):
         from weave_cli.cli.launch.launch import launch
+        from weave_cli.cli.launch.local_host import LOCAL_HOST
         from weave_cli.deploy.builds import warn_of_outdated
 
-        ids = launch(docker, settings, options, progress, only)
+        ids = launch(docker, LOCAL_HOST, settings, options, progress, only)
         warn_of_outdated(settings, progress)
     text = f"{ids[only]}\n" if only else ""
     answer_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
     if sys.stdout.isatty() and not (only or options.peers or options.has("--resume")):
         _show_join_command(settings, options.get("--host"))
-    if options.wait is not None:  # without the lock of this host
-        from weave_cli.cli.launch.join_wait import wait_until_joined
+    if options.wait is not None:  # after releasing the host lock
+        from weave_cli.cli.launch.join import wait_until_joined
         from weave_cli.router_api.sync import RouterClient
 
         api, port = RouterClient(settings.http_address), options.apply_to(settings).port
@@ -122,14 +125,44 @@ def _read_options(values: dict[str, Any]) -> LaunchOptions:
         message = f"--resume cannot be used with peers: {' '.join(options.peers)}"
         raise click.UsageError(message, click.get_current_context())
     for peer in options.peers:
-        split_target(peer)  # refuses words that name no peer, before anything is started
+        split_target(peer)  # rejects an invalid peer before anything is started
     return options
 
 
 def _show_join_command(settings: Settings, host: str | None) -> None:
-    from weave_cli.cli.launch.join_command import make_join_command
+    from weave_cli.cli.launch.join import make_join_command
     from weave_cli.deploy.status import read_report
 
     with suppress(WeaveError):  # the launch has succeeded, with or without this hint
         if line := make_join_command(read_report(settings), host):
             get_output().show(f"On other hosts: {line}")
+
+
+@command("install-service")
+@click.option("--uninstall", is_flag=True, help="Remove the units and run containers again")
+@click.option("--dry-run", is_flag=True, help="Print the files instead of writing them")
+def install_service(*, uninstall: bool, dry_run: bool) -> None:
+    """Run the router and plugin as systemd services.
+
+    The network is then up before Docker starts its containers. Writes units to /etc/systemd/system, starts
+    them, and removes the containers of router and plugin; options, addresses and peer name are kept, and
+    attached containers stay connected. 'launch', 'stop' and 'reset' then act on the services. Run it again
+    after an upgrade to update the units and restart the services.
+    """
+    with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
+        from weave_cli.base.plan import PlannedAction
+        from weave_cli.cli.launch import install_service as operation
+        from weave_cli.deploy.builds import warn_of_outdated
+
+        if uninstall and dry_run:
+            print_dry_run(operation.plan_uninstall(settings))
+        elif uninstall:
+            operation.uninstall(docker, settings, progress)
+        elif dry_run:
+            units = operation.find_units(docker, settings, progress)
+            for path, text in units.items():
+                get_output().show(f"# {path}\n{text}")
+            print_dry_run(PlannedAction(act="write", kind="file", name=path) for path in units)
+        else:
+            operation.install(docker, settings, progress)
+            warn_of_outdated(settings, progress)

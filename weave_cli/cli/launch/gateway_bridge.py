@@ -1,4 +1,4 @@
-"""Gives IPv6 to Docker's gateway bridge, through which containers on weave's networks reach the outside.
+"""Enables IPv6 on Docker's gateway bridge, through which containers on weave's networks reach the outside.
 
 Docker creates that bridge with IPv4 only. Its userland proxy then relays IPv6 clients of published ports, so
 they all appear to come from the bridge's own address.
@@ -18,7 +18,7 @@ from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, LABEL, ME
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
-from weave_cli.engine import networks
+from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, list_container_rows, read_engine_facts
 from weave_cli.engine.gateway_network import create_gateway_network
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
@@ -29,9 +29,9 @@ CONSEQUENCE: Final = (
     "published ports see all IPv6 clients as the bridge's IPv4 address, and containers have no IPv6 route out"
 )
 
-#: Unique local (RFC 4193), and masqueraded, so all hosts can have the same. Docker before 27 chooses none.
+#: Unique local (RFC 4193), and masqueraded, so all hosts can share it. Docker before 27 does not pick one.
 _SUBNET6: Final = "fd77:6561:7665:6777::/64"
-#: On a bridge that replaced an existing one, which `weave reset` restores.
+#: Marks a bridge that replaced an existing one, which `weave reset` restores.
 _REPLACED_LABEL: Final = f"{LABEL}.replaced"
 _SYSCTL_FILE: Final = "/etc/sysctl.d/90-accept-ra.conf"
 
@@ -44,8 +44,8 @@ class Obstacle(NamedTuple):
 
 
 def needs_ipv6(client: Docker) -> bool:
-    """Whether this host and containers that reach the outside have IPv6, while the gateway bridge has not."""
-    rows = networks.list_rows(client)
+    """Return whether the host and a non-internal weave network have IPv6, but the gateway bridge lacks it."""
+    rows = lookup.list_network_rows(client)
     with_ipv6 = [row for row in rows if row.get("EnableIPv6") and not row.get("Internal")]
     return (
         any(row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER) for row in with_ipv6)
@@ -70,9 +70,9 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
         )
     if engine.is_in_swarm:
         yield Obstacle("the swarm uses it", "leave the swarm until the next step is done")
-    elif users := (_inspect(client) or {}).get("Containers"):
+    elif endpoints := (_inspect(client) or {}).get("Containers"):
         names = {row["Id"]: row["Names"][0].removeprefix("/") for row in list_container_rows(client)}
-        running = sorted(names.get(key, key[:12]) for key in users)
+        running = sorted(names.get(key, key[:12]) for key in endpoints)
         yield Obstacle("containers use it", f"docker stop {' '.join(running)}")
 
 
@@ -89,7 +89,7 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
         try:
             _add_ipv6(client)
         except DockerError as error:
-            obstacles = [Obstacle(error.message, "correct that")]
+            obstacles = [Obstacle(error.message, "fix that error")]
         else:
             reporter.notice(
                 f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it.",
@@ -131,7 +131,7 @@ def restore_gateway_bridge(client: Docker, reporter: Reporter) -> None:
 
 
 def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
-    """What `restore_gateway_bridge` does once weave's containers are disconnected."""
+    """List the actions of `restore_gateway_bridge`, assuming that weave's containers are disconnected."""
     labels = (_inspect(client) or {}).get("Labels") or {}
     if LABEL in labels and not read_engine_facts(client).is_in_swarm:
         if _REPLACED_LABEL in labels:
@@ -141,4 +141,4 @@ def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
 
 
 def _inspect(client: Docker) -> dict[str, Any] | None:
-    return networks.inspect_network(client, DOCKER_GATEWAY_BRIDGE)
+    return lookup.inspect_network(client, DOCKER_GATEWAY_BRIDGE)

@@ -1,4 +1,4 @@
-"""Gives the default network its IPv6 subnet after `weave launch --ipv6`. Docker can only make it anew."""
+"""Recreates the default network with an IPv6 subnet, because Docker cannot add one to a network."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from weave_cli.net.addresses import Cidr
 
 
 def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) -> None:
-    """Warns if containers are in the way. The plugin has to run."""
-    old = next((one for one in list_driver_networks(client) if one.name == name), None)
+    """Recreate the network with `subnet6`, or warn if containers use it. The plugin must be running."""
+    old = next((network for network in list_driver_networks(client) if network.name == name), None)
     if old is None or old.driver != MESH_DRIVER or old.subnet6 == str(subnet6):
         return
-    lack = f"has the IPv6 subnet {old.subnet6} instead of {subnet6}" if old.subnet6 else "has no IPv6"
-    if steps := _list_steps(client, name, old.id):
+    difference = f"has the IPv6 subnet {old.subnet6} instead of {subnet6}" if old.subnet6 else "has no IPv6"
+    if steps := _list_required_commands(client, name, old.id):
         reporter.notice(
-            f"WARNING: network {name} {lack}, and Docker cannot change it while containers use it.\n"
+            f"WARNING: network {name} {difference}, and Docker cannot change it while containers use it.\n"
             f"To change it: {'; '.join(steps)}; weave launch-plugin",
             NoticeCode.NETWORK_STAYS,
         )
@@ -37,17 +37,17 @@ def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) ->
                 reconnect(client, container, name)
             except DockerError as error:
                 reporter.notice(
-                    f"WARNING: {error.message}\nTo do it by hand: {container.describe_connecting(name)}",
+                    f"WARNING: {error.message}\nTo reconnect it: {container.describe_connecting(name)}",
                     NoticeCode.NOTE,
                 )
-    reporter.notice(f"Network {name} was created anew, with the IPv6 subnet {subnet6}.", NoticeCode.NOTE)
+    reporter.notice(f"Network {name} was recreated with the IPv6 subnet {subnet6}.", NoticeCode.NOTE)
 
 
-def _list_steps(client: Docker, name: str, network_id: str) -> list[str]:
-    """Commands that clear the way; none if it is clear."""
-    found = networks.find_our_network(client, network_id)
-    running = [] if found is None else sorted(one.name for one in found.attached)
-    # Docker starts these on no other network.
+def _list_required_commands(client: Docker, name: str, network_id: str) -> list[str]:
+    """Return the commands that the user must run before the network can be recreated."""
+    network = networks.find_our_network(client, network_id)
+    running = [] if network is None else sorted(container.name for container in network.attached)
+    # These containers refer to the network by its ID, so they would not start on the new one.
     by_id = sorted(
         row["Names"][0].removeprefix("/")
         for row in list_container_rows(client, all=True)

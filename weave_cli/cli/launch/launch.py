@@ -1,6 +1,6 @@
-"""`weave launch` and its parts: check everything, then start router, proxy and plugin in this order.
+"""The launch commands: check everything, then start the router, proxy and plugin in this order.
 
-The plugin needs the router's default subnet. On errors and interrupts, what was started is removed.
+The plugin needs the router's default subnet. An error or interrupt rolls the launch back.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Final
 
-from weave_cli.attach.bridge import accept_bridges, warn_of_firewall, warn_of_ipv6_filter
+from weave_cli.attach.bridge import warn_of_ipv6_filter
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
@@ -30,9 +30,10 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.cli.launch.gateway_bridge import ensure_gateway_ipv6
 from weave_cli.cli.launch.ipv6_network import ensure_ipv6
+from weave_cli.cli.launch.local_host import Host
 from weave_cli.cli.launch.passwords import choose_password
 from weave_cli.cli.launch.proxy import plan_proxy
-from weave_cli.cli.launch.supervisors import Containers, Services, Supervisor, ensure_image
+from weave_cli.cli.launch.supervisors import Containers, Services, Supervisor
 from weave_cli.cli.launch.swarm_plugin import enable_managed_plugin
 from weave_cli.deploy import own_containers, preflight, services
 from weave_cli.deploy.image.recipe import content_id
@@ -44,15 +45,9 @@ from weave_cli.deploy.launch_options import (
     make_router,
     parse_daemon,
 )
-from weave_cli.deploy.managed_plugin import (
-    create_managed,
-    disable_managed,
-    enable_managed,
-    find_managed,
-    remove_managed,
-)
+from weave_cli.deploy.managed_plugin import create_managed, disable_managed, enable_managed, remove_managed
 from weave_cli.deploy.specs import find_mesh_network_name
-from weave_cli.engine import lookup, networks
+from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import make_config
@@ -67,14 +62,15 @@ _FIRST_WITH_SOCKET: Final = "0.2"
 
 def launch(
     client: Docker,
+    host: Host,
     settings: Settings,
     options: LaunchOptions,
     reporter: Reporter,
     only: Component | None = None,
 ) -> dict[Component, str]:
-    """Start all daemons that are wanted, or only one; returns IDs of containers or names of services.
+    """Start all enabled daemons, or `only` one, and return their container IDs or unit names.
 
-    A plugin that is already running stays as it is. So does a proxy, unless only it was asked for.
+    A running plugin is left unchanged. So is a running proxy, but `only="proxy"` makes that an error.
     """
     settings = options.apply_to(settings)
     wanted = (
@@ -82,49 +78,56 @@ def launch(
         if only
         else {"router": True, "plugin": settings.wants_plugin, "proxy": settings.wants_proxy}
     )
-    containers = Containers(client, settings, reporter)
-    main = Services(client, settings, reporter) if services.are_installed() else containers
-    # In the order of their start. The proxy is always a container, because it needs Docker.
-    supervisors: dict[Component, Supervisor] = {"router": main, "proxy": containers, "plugin": main}
+    containers = Containers(client, host, settings, reporter)
+    default_supervisor = (
+        Services(client, host, settings, reporter) if services.are_installed() else containers
+    )
+    # In start order. The proxy is always a container, because it needs Docker.
+    supervisors: dict[Component, Supervisor] = {
+        "router": default_supervisor,
+        "proxy": containers,
+        "plugin": default_supervisor,
+    }
     running: dict[Component, str] = {}
     new: dict[Component, Daemon] = {}
     network = ""
 
     if wanted.get("router"):
         password = choose_password(options, settings, reporter)
-        main.check_not_running("router", options.peers)
+        default_supervisor.check_not_running("router", options.peers)
     if wanted.get("plugin"):
         plugin = make_daemon("plugin", options, settings)
-        if found := main.find_running("plugin"):
-            _warn_of_other_options(found, plugin, reporter)
-            running["plugin"] = found.id
-            network = find_mesh_network_name(found.command)
+        if existing := default_supervisor.find_running("plugin"):
+            _warn_about_other_options(existing, plugin, reporter)
+            running["plugin"] = existing.id
+            network = find_mesh_network_name(existing.command)
         else:
             _check_network(client, network := find_mesh_network_name(plugin.arguments))
             new["plugin"] = plugin
     if only == "proxy":
         containers.check_not_running("proxy")
     if wanted.get("proxy"):
-        if found := containers.find_running("proxy"):
-            running["proxy"] = found.id
+        if existing := containers.find_running("proxy"):
+            running["proxy"] = existing.id
         else:
-            new["proxy"] = plan_proxy(client, options, settings, reporter)
+            new["proxy"] = plan_proxy(client, host, options, settings, reporter)
     if wanted.get("router"):
-        new["router"] = _plan_router(client, options, settings, password, reporter)
+        new["router"] = _plan_router(client, host, options, settings, password, reporter)
 
-    running |= _start([(one, new[name]) for name, one in supervisors.items() if name in new], reporter)
+    planned = [(supervisor, new[name]) for name, supervisor in supervisors.items() if name in new]
+    running |= _start(host, planned, reporter)
     if network:
-        _follow_ipv6(client, network, settings, reporter)
+        _ensure_network_ipv6(client, network, settings, reporter)
     if wanted.get("plugin"):
         ensure_gateway_ipv6(client, reporter)
     if only is None:
         if settings.wants_plugin:
             enable_managed_plugin(client, reporter)
-        _check_subnet(options, settings, reporter)
+        _check_subnet(host, options, settings, reporter)
     return running
 
 
-def _follow_ipv6(client: Docker, network: str, settings: Settings, reporter: Reporter) -> None:
+def _ensure_network_ipv6(client: Docker, network: str, settings: Settings, reporter: Reporter) -> None:
     try:
         subnet6 = RouterClient(settings.http_address).find_subnet6()
     except RouterError:  # the plugin may run without a router
@@ -134,33 +137,40 @@ def _follow_ipv6(client: Docker, network: str, settings: Settings, reporter: Rep
         warn_of_ipv6_filter(reporter)
 
 
-def _start(planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter) -> dict[Component, str]:
-    """Start all or none."""
-    # Services last: the image may take long or fail, and units that were written stay.
-    for supervisor in sorted(dict(planned), key=lambda one: isinstance(one, Services)):
-        supervisor.prepare([daemon for one, daemon in planned if one is supervisor])
+def _start(
+    host: Host, planned: Sequence[tuple[Supervisor, Daemon]], reporter: Reporter
+) -> dict[Component, str]:
+    """Start all daemons; if one fails, roll all back."""
+    # Services last: building the image may be slow or fail, and written units are not rolled back.
+    for supervisor in sorted(dict(planned), key=lambda candidate: isinstance(candidate, Services)):
+        supervisor.prepare([daemon for owner, daemon in planned if owner is supervisor])
     started = {}
     with ExitStack() as stack:
         for supervisor, daemon in planned:
             stack.enter_context(undone_by(supervisor.make_undo(daemon.component)))
             if daemon.component == "router":
-                accept_bridges(reporter)
+                host.allow_bridge_traffic(reporter)
             started[daemon.component] = supervisor.serve(daemon)
     return started
 
 
 def _plan_router(
-    client: Docker, options: LaunchOptions, settings: Settings, password: bytes | None, reporter: Reporter
+    client: Docker,
+    host: Host,
+    options: LaunchOptions,
+    settings: Settings,
+    password: bytes | None,
+    reporter: Reporter,
 ) -> Daemon:
-    """Check options and host."""
+    """Check the options and the host, and describe the router."""
     preflight.check_peers(options.peers, settings)
-    settings = _admit_older_clients(client, settings, reporter)
+    settings = _allow_older_clients(client, settings, reporter)
     preflight.check_subnet(options.get("--ipalloc-range"), options.get("--ipalloc-default-subnet"))
-    preflight.check_tun()
+    host.check_tun()
     if options.has("--ipv6") or options.get("--ipv6-subnet"):
         preflight.check_ipv6(settings, has_password=password is not None)
-    preflight.check_first_ring(options.get("--ipalloc-range"), options.get("--ipalloc-init"))
-    preflight.check_range(options.get("--ipalloc-range"), reporter)
+    preflight.check_ipalloc_init(options.get("--ipalloc-range"), options.get("--ipalloc-init"))
+    host.check_range(options.get("--ipalloc-range"), reporter)
     for variable in settings.ignored:
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
     if options.get("--trusted-subnets") and password is None:
@@ -170,39 +180,39 @@ def _plan_router(
     if dns_address is None and not options.has("--no-dns"):
         raise UsageError(
             f"the bridge {settings.docker_bridge} has no address for weaveDNS to listen on",
-            hint="Name Docker's bridge in DOCKER_BRIDGE, or launch with --no-dns.",
+            hint="Set DOCKER_BRIDGE to Docker's bridge, or launch with --no-dns.",
             code=Code.BRIDGE_MISSING,
         )
     preflight.check_host(options.get("--host"))
     preflight.check_dns_clients(options, reporter)
-    # With a password, the port after the mesh's is needed as well, by the kernel's other overlay.
+    # With a password, the kernel's WireGuard overlay needs a port as well.
     for needed in preflight.list_needed_ports(
         settings.port, settings.http_address, dns_address, mesh_address=options.get("--host")
     ):
-        preflight.check_port(needed)
+        host.check_port(needed)
     router = make_router(options, settings, hostname=socket.gethostname(), bridge_address=bridge_address)
     return replace(router, password=password)
 
 
-def _admit_older_clients(client: Docker, settings: Settings, reporter: Reporter) -> Settings:
-    """Let root change the router over TCP if a plugin or proxy of an earlier release runs."""
+def _allow_older_clients(client: Docker, settings: Settings, reporter: Reporter) -> Settings:
+    """Let root change the router over TCP if a plugin or proxy of version 0.1.0 is running."""
     if settings.http_changes is not None:
         return settings
     versions = {
-        found.name: found.version
+        container.name: container.version
         for name in (PLUGIN_CONTAINER, PROXY_CONTAINER)
-        if (found := lookup.find_our_container(client, name)) is not None and found.is_running
+        if (container := lookup.find_our_container(client, name)) is not None and container.is_running
     }
-    managed = find_managed(client)
+    managed = lookup.find_managed(client)
     if managed is not None and managed.is_enabled:
         versions[SWARM_DRIVER] = managed.version
     older = [name for name, version in versions.items() if version and is_older(version, _FIRST_WITH_SOCKET)]
     if not older:
         return settings
     reporter.notice(
-        f"Still running from an earlier version: {', '.join(older)}. So that they can use the router, root"
-        " may change it over TCP until the next launch, also from containers with the host's network.\n"
-        "To end that: 'weave stop', then 'weave launch'.",
+        f"Still running version 0.1: {', '.join(older)}. So that they can use the router, root"
+        " may change it over TCP until the next launch, including from containers on the host network.\n"
+        "To disable that: 'weave stop', then 'weave launch'.",
         NoticeCode.NOTE,
     )
     return replace(settings, http_changes=TcpChanges.ROOT)
@@ -210,25 +220,29 @@ def _admit_older_clients(client: Docker, settings: Settings, reporter: Reporter)
 
 def _check_network(client: Docker, name: str) -> None:
     """Refuse a network name that another driver uses: the plugin would wait for it forever."""
-    facts = networks.inspect_network(client, name) if name else None
-    if facts is not None and facts["Name"] == name and facts["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER):
+    network = lookup.inspect_network(client, name) if name else None
+    if (
+        network is not None
+        and network["Name"] == name
+        and network["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER)
+    ):
         raise own_containers.NameTaken(
-            f"cannot launch the plugin: there is a network named {name} already (driver {facts['Driver']})",
+            f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
             hint=f"Remove it: docker network rm {name}. Or choose another name with --mesh-network-name.",
         )
 
 
-def _warn_of_other_options(found: OurContainer, plugin: Daemon, reporter: Reporter) -> None:
-    if parse_daemon("plugin", found.command, plugin.http_address, restarts=plugin.restarts) != plugin:
+def _warn_about_other_options(existing: OurContainer, plugin: Daemon, reporter: Reporter) -> None:
+    if parse_daemon("plugin", existing.command, plugin.http_address, restarts=plugin.restarts) != plugin:
         reporter.notice(
-            f"{found.name} is already running with other options, which were kept.\n"
+            f"{existing.name} is already running with other options, which were kept.\n"
             "To change them: 'weave stop-plugin', then 'weave launch-plugin'.",
             NoticeCode.OTHER_OPTIONS,
         )
 
 
-def _check_subnet(options: LaunchOptions, settings: Settings, reporter: Reporter) -> None:
-    """Report if the router's default subnet is an unexpected one, or a firewall blocks it."""
+def _check_subnet(host: Host, options: LaunchOptions, settings: Settings, reporter: Reporter) -> None:
+    """Report if the router's default subnet is unexpected, or if a firewall blocks it."""
     try:
         subnet = RouterClient(settings.http_address).default_subnet()
     except NoAllocator:
@@ -238,26 +252,26 @@ def _check_subnet(options: LaunchOptions, settings: Settings, reporter: Reporter
     )
     if not is_given and str(subnet) != DEFAULT_RANGE:
         reporter.notice(f"Keeping the address range {subnet}, which other hosts share.", NoticeCode.NOTE)
-    warn_of_firewall(subnet, reporter)
+    host.check_firewall(subnet, reporter)
 
 
 def launch_managed_plugin(
-    client: Docker, settings: Settings, options: LaunchOptions, reporter: Reporter
+    client: Docker, host: Host, settings: Settings, options: LaunchOptions, reporter: Reporter
 ) -> str:
-    """Install or update the plugin for swarms and enable it; returns its ID."""
+    """Install or update the plugin for swarms, enable it, and return its ID."""
     if not read_engine_facts(client).is_in_swarm:
         raise DockerError(
             "cannot launch the managed plugin: this host is not part of a swarm",
-            hint="First 'docker swarm init', or 'docker swarm join ...' as a manager prints it.\n"
+            hint="First run 'docker swarm init', or the 'docker swarm join' command from a manager.\n"
             "Without a swarm: 'weave launch', then 'weave network create'.",
         )
-    found = find_managed(client)
-    if found is not None and found.version is None:
+    existing = lookup.find_managed(client)
+    if existing is not None and existing.version is None:
         raise own_containers.NameTaken(
-            f"there is a plugin {SWARM_DRIVER} already, which was not created by weave",
+            f"plugin {SWARM_DRIVER} already exists and was not created by weave",
             hint=f"Remove it: docker plugin rm -f {SWARM_DRIVER}",
         )
-    ensure_image(client, reporter)
+    host.ensure_image(client, reporter)
     config = make_config(
         make_daemon("plugin", options, settings).arguments,
         settings.http_address,
@@ -266,12 +280,12 @@ def launch_managed_plugin(
         variables=lookup.read_image_environment(client, image_name()),
         content=content_id(),
     )
-    if found is not None and found.is_made_from(config):
+    if existing is not None and existing.is_made_from(config):
         enable_managed_plugin(client, reporter)
-        return found.id
+        return existing.id
     with uninterruptible():
-        if found is not None:
-            reporter.progress(f"replacing plugin {SWARM_DRIVER} of weave {found.version}")
+        if existing is not None:
+            reporter.progress(f"replacing plugin {SWARM_DRIVER} of weave {existing.version}")
             # Containers stay connected, but Docker's calls to the driver fail until the new one runs.
             disable_managed(client)
             remove_managed(client)
@@ -286,7 +300,7 @@ def launch_managed_plugin(
                 hint=error.hint or "Fix that, then repeat 'weave launch-plugin --managed'.",
                 code=Code.START_FAILED,
             ) from error
-    made = find_managed(client)
-    if made is None:
-        raise DockerError(f"plugin {SWARM_DRIVER} was removed while it was launched", hint="Try again.")
-    return made.id
+    created = lookup.find_managed(client)
+    if created is None:
+        raise DockerError(f"plugin {SWARM_DRIVER} was removed during the launch", hint="Try again.")
+    return created.id

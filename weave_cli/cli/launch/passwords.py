@@ -23,40 +23,40 @@ from weave_cli.deploy.launch_options import LaunchOptions
 _STANDARD_INPUT: Final = "-"
 
 #: Asks for the password, and keeps it out of the shell's history.
-_WRITE: Final = """(umask 077; read -rsp 'Password: ' word; printf '%s\\n' "$word" >{})"""
+_WRITE_COMMAND: Final = """(umask 077; read -rsp 'Password: ' word; printf '%s\\n' "$word" >{})"""
 
 
-def read_passwords_elsewhere(paths: Sequence[str]) -> bytes:
+def read_passwords_for_remote(paths: Sequence[str]) -> bytes:
     """Read password files for a command that runs on another machine, as its standard input."""
     return _join([password for _, password in _read_files(paths)]) + b"\n"
 
 
 def choose_password(options: LaunchOptions, settings: Settings, reporter: Reporter) -> bytes | None:
-    """Return the content of the router's password file, or None for a network without; raises UsageError.
+    """Return the content of the router's password file, or None without a password. Raises UsageError.
 
     Options take precedence over WEAVE_PASSWORD; an empty --password means none. Invisible bytes stay part of
-    the password, because running networks may use them on all hosts, but cause a notice.
+    the password, because running networks may use them on all hosts, but cause a warning.
     """
-    found = _read(options, settings)
-    for path, password in found:
-        if (unseen := describe_unseen(password)) is None:
+    passwords = _read(options, settings)
+    for path, password in passwords:
+        if (description := describe_unseen(password)) is None:
             continue
         source, file = ("the password", "FILE") if path is None else (f"password file {path}", path)
         reporter.notice(
-            f"{source} {unseen}. Every byte counts: hosts with a clean password are refused.\n"
-            f"To write a clean file for all hosts, in bash: {_WRITE.format(shlex.quote(file))}",
+            f"{source} {description}. Every byte counts: hosts with a clean password are refused.\n"
+            f"To write a clean file for all hosts, in bash: {_WRITE_COMMAND.format(shlex.quote(file))}",
             NoticeCode.PASSWORD_UNCLEAN,
         )
-    return _join([password for _, password in found]) if found else None
+    return _join([password for _, password in passwords]) if passwords else None
 
 
 def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, bytes]]:
-    """The passwords, the new one first, each with the path of its file if it has one."""
+    """Return the passwords, the new one first, each with the path of its file if it has one."""
     if options.password_file:
         if options.password is not None:
             raise UsageError(
-                "--password and --password-file contradict each other",
-                hint="Give one of them.",
+                "--password cannot be used with --password-file",
+                hint="Omit one or the other.",
                 code=Code.BAD_PASSWORD,
             )
         return _read_files(options.password_file)
@@ -68,19 +68,19 @@ def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, 
 def _read_files(paths: Sequence[str]) -> list[tuple[str | None, bytes]]:
     if len(paths) > 2:
         raise UsageError(
-            f"--password-file is given {len(paths)} times, but a host has two passwords at most",
-            hint="While you change the password, give the new one first, then the old one.",
+            f"--password-file is given {len(paths)} times, but a host has at most two passwords",
+            hint="To change the password, give the new one first, then the old one.",
             code=Code.BAD_PASSWORD,
         )
-    found: list[tuple[str | None, bytes]] = []
+    passwords: list[tuple[str | None, bytes]] = []
     for path in paths:
         if path == _STANDARD_INPUT:
             # A command on another machine may have sent two.
             sent = split_passwords(read_password(sys.stdin.buffer, "standard input"))
-            found += ((None, password) for password in sent if password is not None)
+            passwords += ((None, password) for password in sent if password is not None)
         else:
-            found.append((path, read_password_file(path)))
-    return found
+            passwords.append((path, read_password_file(path)))
+    return passwords
 
 
 def _join(passwords: Sequence[bytes]) -> bytes:

@@ -1,4 +1,4 @@
-"""Chooses where the Docker API proxy listens, and its certificates: by default like Docker's own."""
+"""Chooses the addresses and certificates of the Docker API proxy. By default they match Docker's own."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import PROXY_PORT, PROXY_SOCKET
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, host_root
-from weave_cli.cli.launch.proxy_daemon import CERTIFICATE_FILES, DaemonApi, read_daemon
+from weave_cli.cli.launch.dockerd_config import CERTIFICATE_FILES, DockerdConfig, read_dockerd_config
+from weave_cli.cli.launch.local_host import Host
 from weave_cli.deploy.launch_options import Daemon, LaunchOptions, make_daemon
-from weave_cli.deploy.preflight import NeededPort, check_port
+from weave_cli.deploy.preflight import NeededPort
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.net.addresses import is_loopback
 from weave_cli.net.proxy_listeners import ANYWHERE, Place, parse_place
@@ -24,40 +25,44 @@ from weave_cli.net.proxy_listeners import ANYWHERE, Place, parse_place
 _LOOPBACK: Final = "127.0.0.1"
 
 
-def plan_proxy(client: Docker, options: LaunchOptions, settings: Settings, reporter: Reporter) -> Daemon:
-    """Raises UsageError or HostError if the proxy cannot listen as it should."""
-    places = _choose_places(client, options, settings, reporter)
-    ports = [place for place in places if place.path is None]
-    for place in ports:
-        address = place.address or ANYWHERE
-        check_port(NeededPort("tcp", place.port, address, "the proxy", "choose another port with -H"))
+def plan_proxy(
+    client: Docker, host: Host, options: LaunchOptions, settings: Settings, reporter: Reporter
+) -> Daemon:
+    """Describe the proxy. Raises UsageError or HostError if it cannot listen as requested."""
+    listeners = _choose_listeners(client, options, settings, reporter)
+    ports = [listener for listener in listeners if listener.path is None]
+    for listener in ports:
+        address = listener.address or ANYWHERE
+        host.check_port(NeededPort("tcp", listener.port, address, "the proxy", "choose another port with -H"))
     proxy = make_daemon("proxy", options, settings)
-    arguments = (*(f"-H={place}" for place in places), *proxy.arguments)
+    arguments = (*(f"-H={listener}" for listener in listeners), *proxy.arguments)
     return replace(proxy, arguments=arguments, certificates=choose_tls(options, settings) if ports else {})
 
 
-def _choose_places(
+def _choose_listeners(
     client: Docker, options: LaunchOptions, settings: Settings, reporter: Reporter
 ) -> list[Place]:
-    places = [parse_place(text) for text in options.listen]
-    wants_port = any(place.path is None for place in places) if places else not _uses_socket(settings)
+    listeners = [parse_place(text) for text in options.listen]
+    wants_port = (
+        any(listener.path is None for listener in listeners) if listeners else not _uses_socket(settings)
+    )
     if wants_port and (plugins := read_engine_facts(client).authorization_plugins):
-        # Docker takes a user's name from the TLS certificate only, and the proxy reaches it by its socket.
-        reason = f"Docker's authorization plugin {plugins[0]} cannot tell who uses the proxy"
-        if not places:
+        # Docker takes a user's name from the TLS certificate only, and the proxy uses Docker's socket.
+        reason = f"Docker's authorization plugin {plugins[0]} cannot identify the proxy's clients"
+        if not listeners:
             reporter.notice(
                 f"The proxy listens at unix://{PROXY_SOCKET} only, as {reason}."
                 f" To open a port anyway: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
             )
             return [Place(path=PROXY_SOCKET)]
-        reporter.notice(f"WARNING: {reason}: its clients may do what users of Docker's socket may.")
-    return places or find_usual_places(settings, reporter)
+        reporter.notice(f"WARNING: {reason}: they get the same access as users of Docker's socket.")
+    return listeners or find_default_listeners(settings, reporter)
 
 
-def find_usual_places(
-    settings: Settings, reporter: Reporter, *, read: Callable[[Settings], DaemonApi] = read_daemon
+def find_default_listeners(
+    settings: Settings, reporter: Reporter, *, read: Callable[[Settings], DockerdConfig] = read_dockerd_config
 ) -> list[Place]:
-    """Where the user reaches Docker, and nowhere else than Docker. Raises the errors of read_daemon."""
+    """Listen the way the user reaches Docker, but on no more addresses than Docker. Raises HostError."""
     if _uses_socket(settings):
         return [Place(path=PROXY_SOCKET)]
     docker = read(settings).addresses
@@ -67,25 +72,25 @@ def find_usual_places(
             f" To open one: weave launch-proxy -H tcp://{_LOOPBACK}:{PROXY_PORT}"
         )
         return [Place(path=PROXY_SOCKET)]
-    places = [
+    listeners = [
         Place(address=address, port=PROXY_PORT)
         for address in choose_addresses(urlsplit(settings.client_host).hostname or "", docker)
     ]
-    if places[0].address != ANYWHERE:
+    if listeners[0].address != ANYWHERE:
         reporter.notice(
-            f"The proxy listens at {' and '.join(map(str, places))} only, as you reach Docker."
-            f" For all addresses of the host: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
+            f"The proxy listens at {' and '.join(map(str, listeners))} only, to match how you reach"
+            f" Docker. For all addresses of the host: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
         )
-    return places
+    return listeners
 
 
 def _uses_socket(settings: Settings) -> bool:
-    """Whether the user reaches Docker by a unix socket."""
+    """Return whether the user reaches Docker through a unix socket."""
     return settings.endpoint.is_socket and settings.client_host.partition("://")[0] in ("", "unix")
 
 
 def choose_addresses(client: str, docker: Sequence[str]) -> list[str]:
-    """client: where the user reaches Docker; docker: where it listens."""
+    """Choose the proxy's TCP addresses. client: the address that the user connects to; docker: Docker's."""
     if is_loopback(client):  # on this host, or through a tunnel
         return [_LOOPBACK]
     if any(_is_any(address) for address in docker):
@@ -101,40 +106,43 @@ def _is_any(address: str) -> bool:
 
 
 def choose_tls(
-    options: LaunchOptions, settings: Settings, *, read: Callable[[Settings], DaemonApi] = read_daemon
+    options: LaunchOptions,
+    settings: Settings,
+    *,
+    read: Callable[[Settings], DockerdConfig] = read_dockerd_config,
 ) -> dict[str, str]:
-    """The given certificates, else those of Docker's own ports; empty for no TLS.
+    """Return the given certificates, or else those of Docker's own ports; empty for no TLS.
 
-    If Docker requires client certificates, so does the proxy. Raises UsageError for missing files, and the
-    errors of read_daemon.
+    If Docker requires client certificates, so does the proxy. Raises UsageError for missing files, and
+    HostError if Docker's configuration is unknown.
     """
     given = {"tlscert": options.tlscert, "tlskey": options.tlskey, "tlscacert": options.tlscacert}
     directory = settings.certificate_directory
-    usual: Mapping[str, str | None] = {
+    defaults: Mapping[str, str | None] = {
         option: directory and f"{directory}/{name}" for option, name in CERTIFICATE_FILES.items()
     }
     has_tls = options.tls or options.tlsverify
     verifies = options.tlsverify
     if not has_tls and not options.no_detect_tls:
-        daemon = read(settings)
-        has_tls, verifies = daemon.has_tls, daemon.verifies
-        usual = daemon.files if has_tls else usual
+        dockerd = read(settings)
+        has_tls, verifies = dockerd.has_tls, dockerd.verifies
+        defaults = dockerd.files if has_tls else defaults
     if not has_tls and not any(given.values()):
         return {}
     # --tlscacert alone means that client certificates are to be checked.
     if not verifies and (options.tlscacert is None or options.tls):
         del given["tlscacert"]
-    return {option: _checked(option, path or usual[option]) for option, path in given.items()}
+    return {option: _check_file(option, path or defaults[option]) for option, path in given.items()}
 
 
-def _checked(option: str, path: str | None) -> str:
+def _check_file(option: str, path: str | None) -> str:
     """Return the absolute path; raises UsageError if there is no file."""
     if path is None:
         raise UsageError(f"TLS needs a file for --{option}", hint=f"Give --{option}.")
-    whole = path if host_root() is not None else os.path.abspath(path)
-    if not whole.startswith("/") or not on_host(whole).is_file():
+    absolute = path if host_root() is not None else os.path.abspath(path)
+    if not absolute.startswith("/") or not on_host(absolute).is_file():
         raise UsageError(
-            f"there is no file {whole}, which TLS needs as --{option}",
-            hint=f"Give it with --{option}, as a path of the host that Docker is on.",
+            f"there is no file {absolute}, which TLS needs as --{option}",
+            hint=f"Give it with --{option}, as a path on the Docker host.",
         )
-    return whole
+    return absolute

@@ -34,11 +34,13 @@ def launch_proxy(**values: Any) -> None:
 
 
 @command("env", needs=Needs.NOTHING)
-@click.option("--restore", is_flag=True, help="Print the command that goes back to Docker itself.")
+@click.option(
+    "--restore", is_flag=True, help="Print the command that points docker back at the Docker daemon"
+)
 def env(*, restore: bool) -> None:
     """Print the shell command that points docker at the proxy.
 
-    As in: eval $(weave env). Without a proxy, nothing is printed but a message on stderr.
+    Use it as 'eval $(weave env)'. Without a proxy, it only prints a message on stderr.
     """
     output, settings = get_output(), read_settings()
     if restore:
@@ -75,26 +77,26 @@ def _restore(settings: Settings) -> None:
 def config() -> None:
     """Print the option that points docker at the proxy.
 
-    As in: docker $(weave config) run. Without a proxy, nothing is printed but a message on stderr, and the
-    exit status is 1.
+    Use it as 'docker $(weave config) run'. Without a proxy, it only prints a message on stderr, and exits
+    with status 1.
     """
     option = f"-H={_find_address(read_settings())}"
     get_output().answer("DockerOptions", {"options": [option]}, text=f"{option}\n")
 
 
 def _find_address(settings: Settings) -> str:
-    """The first address of the proxy; raises RouterError if there is no proxy."""
+    """Return the proxy's first address. Raises RouterError if there is no proxy."""
     from weave_cli.net.proxy_listeners import advertise, parse_place
 
     if runs_remotely(Needs.ROUTER, settings):
         from weave_cli.cli.framework.remote import run_remotely_as_json
 
-        told = run_remotely_as_json(settings, Needs.ROUTER, ("config",), tell=get_output().tell)
-        # Of the host of Docker, whose answer goes into a shell here.
-        address = str(parse_place(str(told["options"][0]).removeprefix("-H=")))
+        result = run_remotely_as_json(settings, Needs.ROUTER, ("config",), tell=get_output().tell)
+        # Validate the Docker host's response, because a shell evaluates it here.
+        address = str(parse_place(str(result["options"][0]).removeprefix("-H=")))
         if address.startswith("unix://") and not settings.endpoint.is_socket:
             raise RouterError(
-                f"The proxy listens at {address} only, which no other host reaches.",
+                f"The proxy listens at {address} only, which other hosts cannot reach.",
                 hint="Give it a port: 'weave stop-proxy', then 'weave launch-proxy -H tcp://IP:12375'.",
                 code=Code.PROXY_ABSENT,
             )
@@ -110,7 +112,7 @@ def _find_address(settings: Settings) -> str:
 @command("proxy-env", needs=Needs.NOTHING, hidden=True)
 @click.pass_context
 def proxy_env(context: click.Context) -> None:
-    """Do what 'weave env' does."""
+    """Run 'weave env' (deprecated alias)."""
     get_output(context).tell("Warning: proxy-env is deprecated; please use env", NoticeCode.DEPRECATED)
     context.invoke(env, restore=False)
 
@@ -118,6 +120,6 @@ def proxy_env(context: click.Context) -> None:
 @command("proxy-config", needs=Needs.NOTHING, hidden=True)
 @click.pass_context
 def proxy_config(context: click.Context) -> None:
-    """Do what 'weave config' does."""
+    """Run 'weave config' (deprecated alias)."""
     get_output(context).tell("Warning: proxy-config is deprecated; please use config", NoticeCode.DEPRECATED)
     context.invoke(config)

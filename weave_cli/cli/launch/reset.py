@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.bridge import list_bridge_removals, tear_down
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
@@ -16,15 +15,14 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.docker_retry import DockerRetry
 from weave_cli.cli.launch.gateway_bridge import list_gateway_removal, restore_gateway_bridge
-from weave_cli.cli.launch.stop import find_component, plan_end, warn_about_proxied
+from weave_cli.cli.launch.local_host import Host
+from weave_cli.cli.launch.stop import find_component, plan_removal, warn_about_proxied
 from weave_cli.cli.launch.swarm_plugin import (
     list_disconnections,
     list_managed_plugin_removal,
     remove_managed_plugin,
 )
 from weave_cli.deploy import own_containers, services
-from weave_cli.deploy.plugin_fallback import list_failfast_specs, remove_failfast_spec
-from weave_cli.deploy.plugin_sockets import answer_for_plugin, list_sockets, remove_dead_sockets
 from weave_cli.deploy.resumer import list_resumers, remove_resumers
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup, networks
@@ -35,22 +33,24 @@ from weave_cli.router_api.report.report_states import list_owners
 from weave_cli.router_api.sync import RouterClient
 
 #: Time for the router's last gossip to reach other hosts.
-_LAST_GOSSIP_S: Final = 0.5
+_GOSSIP_GRACE_S: Final = 0.5
 
 
-def plan_reset(client: Docker, settings: Settings, reporter: Reporter, *, force: bool) -> list[Step]:
-    """Leave the mesh and remove everything that weave created.
+def plan_reset(
+    client: Docker, host: Host, settings: Settings, reporter: Reporter, *, force: bool
+) -> list[Step]:
+    """Return the steps of a reset.
 
     force: disconnect attached containers, and do not hand addresses over. If Docker restarts meanwhile,
     failed steps are repeated.
     """
     retry = DockerRetry(client, reporter)
-    steps = retry.run(lambda: list(_plan_reset(client, settings, reporter, retry, force=force)))
+    steps = retry.run(lambda: list(_plan_reset(client, host, settings, reporter, retry, force=force)))
     return [Step(partial(retry.run, step.run), step.actions) for step in steps]
 
 
 def _plan_reset(
-    client: Docker, settings: Settings, reporter: Reporter, retry: DockerRetry, *, force: bool
+    client: Docker, host: Host, settings: Settings, reporter: Reporter, retry: DockerRetry, *, force: bool
 ) -> Iterator[Step]:
     router = find_component(client, settings.router_container)
     plugin = find_component(client, PLUGIN_CONTAINER) if settings.wants_plugin else None
@@ -62,7 +62,7 @@ def _plan_reset(
         reporter.progress("handing addresses over")
         try:
             RouterClient(settings.http_address).leave()
-            gossip_ends_at = time.monotonic() + _LAST_GOSSIP_S
+            gossip_ends_at = time.monotonic() + _GOSSIP_GRACE_S
         except RouterError as error:
             warning = f"WARNING: addresses were not handed over to other hosts: {error.message}"
             reporter.notice(warning, NoticeCode.NOT_HANDED_OVER)
@@ -80,24 +80,24 @@ def _plan_reset(
             )
     _warn_about_disconnected(client, reporter)
 
-    def attempt(act: Callable[[Docker, Reporter], None]) -> None:
-        """Warn of what cannot be removed, and go on."""
+    def attempt(remove: Callable[[Docker, Reporter], None]) -> None:
+        """Run a removal, and only warn if it fails."""
         try:
-            retry.run(partial(act, client, reporter))
+            retry.run(partial(remove, client, reporter))
         except DockerError as error:
             reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_STAYS)
 
     if plugin is not None:
-        yield plan_end(client, plugin, reporter)
+        yield plan_removal(client, plugin, reporter)
     if settings.wants_plugin:
-        yield Step(partial(attempt, _remove_networks), _list_network_removals(client))
+        yield Step(partial(attempt, partial(_remove_networks, host)), _list_network_removals(client))
         yield Step(partial(attempt, remove_managed_plugin), list_managed_plugin_removal(client))
         yield Step(partial(attempt, restore_gateway_bridge), list_gateway_removal(client))
-        yield Step(remove_dead_sockets, removals("socket", list_sockets))
-    yield Step(lambda: time.sleep(max(0.0, gossip_ends_at - time.monotonic())))
-    for found in (router, proxy):
-        if found is not None:
-            yield plan_end(client, found, reporter)
+        yield Step(host.remove_dead_sockets, removals("socket", host.list_sockets))
+    yield Step(lambda: host.sleep(max(0.0, gossip_ends_at - time.monotonic())))
+    for container in (router, proxy):
+        if container is not None:
+            yield plan_removal(client, container, reporter)
     yield Step(partial(remove_resumers, client), removals("container", partial(list_resumers, client)))
     yield Step(partial(warn_about_proxied, client, reporter))
     now = time.time()
@@ -108,9 +108,9 @@ def _plan_reset(
     volumes = removals("volume", lambda: [state] if own_containers.has_volume(client, state) else [])
     yield Step(partial(own_containers.remove_volume, client, state), volumes)
     yield Step(partial(own_containers.remove_unused_volume, client, WAIT_VOLUME), _list_wait_volume(client))
-    yield Step(remove_failfast_spec, removals("file", list_failfast_specs))
-    yield Step(partial(tear_down, reporter), list_bridge_removals())
-    yield Step(services.uninstall, removals("file", services.list_files))  # last, because it may fail
+    yield Step(host.remove_failfast_spec, removals("file", host.list_failfast_specs))
+    yield Step(partial(host.remove_network_setup, reporter), host.list_network_setup())
+    yield Step(host.uninstall_services, removals("file", services.list_files))  # last, because it may fail
 
 
 def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
@@ -124,12 +124,12 @@ def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
 
 def _check_unused(client: Docker) -> None:
     """Raise DockerError with the containers that a reset would disconnect."""
-    found = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
-    members = [(network.name, network.describe_members()) for network in found]
-    lines = [f"  network {name}: {words}" for name, words in members if words]
+    ours = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
+    members = [(network.name, network.describe_members()) for network in ours]
+    lines = [f"  network {name}: {description}" for name, description in members if description]
     if lines:
         raise DockerError(
-            "\n".join(["attached containers would lose their network for good:", *lines]),
+            "\n".join(["attached containers would permanently lose their network:", *lines]),
             hint="Remove them first, or disconnect them: weave reset --force"
             " (it does not hand this host's addresses over to other hosts)",
             code=Code.CONTAINERS_ATTACHED,
@@ -140,7 +140,7 @@ def _check_running(router: OurContainer) -> None:
     if not router.is_running:
         raise RouterError(
             "cannot leave the cluster: the router is not running",
-            hint="Launch it again and repeat, or go without handing over addresses: weave reset --force",
+            hint="Launch it and try again, or reset without handing over addresses: weave reset --force",
             code=Code.ROUTER_STOPPED,
         )
 
@@ -155,7 +155,7 @@ def _list_handover(settings: Settings, reporter: Reporter) -> Iterator[PlannedAc
         )
         return
     if "IPAM" in report and "Refusal" in report["IPAM"]:
-        return  # its addresses belong to others already
+        return  # other peers already own its addresses
     own = report["Router"]["Name"]
     owners = list_owners(report["IPAM"], own) if "IPAM" in report else []
     size = sum(owner.size for owner in owners if owner.name == own)
@@ -164,28 +164,30 @@ def _list_handover(settings: Settings, reporter: Reporter) -> Iterator[PlannedAc
 
 
 def _warn_about_disconnected(client: Docker, reporter: Reporter) -> None:
-    """Name containers that lose their connection with the bridge."""
-    names = sorted(found.name for found in lookup.list_running(client) if _is_attached_by_hand(found))
+    """Warn about containers that lose their connection to the bridge."""
+    names = sorted(
+        container.name for container in lookup.list_running(client) if _is_attached_manually(container)
+    )
     if names:
         reporter.notice(f"Disconnected until 'weave attach': {', '.join(names)}.", NoticeCode.CUT_OFF)
 
 
-def _is_attached_by_hand(found: RunningContainer) -> bool:
-    if not found.has_own_network:
+def _is_attached_manually(container: RunningContainer) -> bool:
+    if not container.has_own_network:
         return False
     try:
-        return bool(read_guest(found.pid))
+        return bool(read_guest(container.pid))
     except ProcessLookupError:
         return False
 
 
-def _remove_networks(client: Docker, reporter: Reporter) -> None:
-    """Disconnect all containers and remove our networks, while a fallback server answers Docker."""
-    found = networks.list_our_networks(client)
-    if not found:
+def _remove_networks(host: Host, client: Docker, reporter: Reporter) -> None:
+    """Disconnect all containers and remove our networks, while a fallback server responds to Docker."""
+    ours = networks.list_our_networks(client)
+    if not ours:
         return
-    with answer_for_plugin():
-        for network in found:
+    with host.serve_fallback():
+        for network in ours:
             if network.describe_members():
                 reporter.notice(
                     f"Disconnected from network {network.name}: {network.describe_members()}.",

@@ -15,6 +15,7 @@ from weave_cli.cli.framework.session import docker_session, exclusive_session
 if TYPE_CHECKING:
     from weave_cli.base.plan import Step
     from weave_cli.base.settings import Settings
+    from weave_cli.cli.launch.local_host import Host
     from weave_cli.cli.output.progress import Progress
     from weave_cli.engine.client import Docker
 
@@ -25,8 +26,8 @@ def stop(*, dry_run: bool) -> None:
     """Stop the router, plugin and proxy.
 
     Containers keep their interfaces and addresses, and those on this host can still reach each other. The
-    Docker network 'weave' is removed unless a container, running or stopped, is attached to it. It is no
-    error if nothing is running.
+    Docker network 'weave' is removed unless a container, running or stopped, is attached to it. It is not
+    an error if nothing is running.
 
     'docker start weave' starts all of them again, with the same options and build. After an upgrade, the
     image for the next launch is built before anything stops.
@@ -78,7 +79,7 @@ def reset(*, force: bool, dry_run: bool) -> None:
 
     Hands this host's addresses over to other hosts, then removes the router, plugin, proxy and their state,
     the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a container, running or
-    stopped, is attached to one of the plugin's networks, because it would lose that network for good.
+    stopped, is attached to one of the plugin's networks, because it would permanently lose that network.
     """
     from weave_cli.cli.launch.reset import plan_reset
 
@@ -86,30 +87,33 @@ def reset(*, force: bool, dry_run: bool) -> None:
 
 
 def _apply(
-    plan: Callable[[Docker, Settings, Progress], Iterable[Step]],
+    plan: Callable[[Docker, Host, Settings, Progress], Iterable[Step]],
     *,
     dry_run: bool,
     waits_for_docker: bool = False,
     expects_relaunch: bool = False,
 ) -> None:
-    """Carry the plan out, or only print it."""
+    """Execute the plan, or only print it."""
     from weave_cli.base.plan import carry_out
-    from weave_cli.cli.launch.upgrade import prepare_relaunch
+    from weave_cli.cli.launch.local_host import LOCAL_HOST
+    from weave_cli.cli.launch.stop import prepare_relaunch
     from weave_cli.deploy.proxy_beacon import points_to_proxy
 
     if dry_run:
         with docker_session() as (docker, settings, progress):
-            print_dry_run(action for step in plan(docker, settings, progress) for action in step.actions)
+            print_dry_run(
+                action for step in plan(docker, LOCAL_HOST, settings, progress) for action in step.actions
+            )
         return
     with exclusive_session(waits_for_docker=waits_for_docker) as (docker, settings, progress):
         if expects_relaunch:
-            prepare_relaunch(docker, settings, progress)
+            prepare_relaunch(docker, LOCAL_HOST, settings, progress)
         used_proxy = points_to_proxy(settings)
-        carry_out(plan(docker, settings, progress))
+        carry_out(plan(docker, LOCAL_HOST, settings, progress))
         has_lost_proxy = used_proxy and not points_to_proxy(settings)
     if has_lost_proxy:
         # on stdout, as the original script did
         get_output().show(
             "WARNING: DOCKER_HOST points to the proxy, which is being stopped: 'eval $(weave env --restore)'"
-            " goes back to Docker itself."
+            " points it back at the Docker daemon."
         )

@@ -1,4 +1,4 @@
-"""Starts daemons and waits until they are ready: in containers of Docker, or as services of systemd."""
+"""Starts daemons and waits until they are ready: as Docker containers or as systemd services."""
 
 from __future__ import annotations
 
@@ -10,26 +10,22 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from weave_cli.attach.bridge import tear_down
-from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.base.host_port import host_of
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import BRIDGE, DOCKER_BRIDGE, PLUGIN_STATE, WAIT_VOLUME
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.launch.stop import end_plugin
+from weave_cli.cli.launch.stop import remove_plugin
 from weave_cli.daemon.exit_record import find_exit_record
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.image.builder import build_image, find_image, restore_image
 from weave_cli.deploy.launch_options import Component, Daemon, container_name
-from weave_cli.deploy.plugin_fallback import install_failfast_spec
-from weave_cli.deploy.plugin_sockets import is_plugin_listening, remove_dead_sockets
-from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.deploy.resumer import remove_resumers
 from weave_cli.deploy.service_units import SERVICE_PASSWORD, SERVICE_STATE, SOCKET_UNIT, UNITS, make_units
 from weave_cli.deploy.specs import (
@@ -43,14 +39,15 @@ from weave_cli.deploy.specs import (
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer
-from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
-from weave_cli.host.system.run_directory import prepare_run_directory
 from weave_cli.router_api.sync import RouterClient
 
+if TYPE_CHECKING:
+    from weave_cli.cli.launch.local_host import Host
+
 _POLL_S: Final = 0.1
-_LOOK_EVERY: Final = 5  # polls; asking the supervisor costs more than asking the daemon
+_POLLS_PER_CHECK: Final = 5  # querying Docker or systemd costs more than probing the daemon
 _LOG_LINES: Final = 10
 #: Files that differ between cloned machines.
 _IDENTITY_FILES: Final = (
@@ -64,92 +61,95 @@ SENTINEL: Final = Path(SERVICE_STATE, "restart.sentinel")
 
 
 class Supervisor(ABC):
-    """A daemon's ID is that of its container, or the name of its unit."""
+    """Runs daemons. A daemon's ID is its container ID or its unit name."""
 
-    def __init__(self, client: Docker, settings: Settings, reporter: Reporter) -> None:
+    def __init__(self, client: Docker, host: Host, settings: Settings, reporter: Reporter) -> None:
         self._client = client
+        self._host = host
         self._settings = settings
         self._reporter = reporter
 
     @abstractmethod
     def find_running(self, component: Component) -> OurContainer | None:
-        """None if a new one can start; raises WeaveError if something else is in its way."""
+        """Return the running daemon, or None if one can be started. Raises WeaveError for a conflict."""
 
     @abstractmethod
     def prepare(self, daemons: Sequence[Daemon]) -> None:
-        """Do what can be done before any of them starts."""
+        """Do the work that must precede the start of any of the daemons."""
 
     @abstractmethod
     def make_undo(self, component: Component) -> Callable[[], None]:
-        """What takes back a start that is about to happen."""
+        """Return a function that rolls a start back. Call this before the start."""
 
     @abstractmethod
     def start(self, daemon: Daemon) -> str:
-        """Start it without waiting; returns its ID."""
+        """Start the daemon without waiting, and return its ID."""
 
     @abstractmethod
     def _name(self, component: Component) -> str: ...
 
     @abstractmethod
     def _check_starting(self, daemon_id: str, name: str, waited_s: float) -> None:
-        """Raise WeaveError if it died or takes too long. One restart counts, as more would follow."""
+        """Raise WeaveError if the daemon exited or timed out. One restart counts, as more would follow."""
 
     def check_not_running(self, component: Component, peers: Sequence[str] = ()) -> None:
-        """peers: those on the command line of a second launch."""
-        if (found := self.find_running(component)) is not None:
+        """Raise AlreadyRunning if the daemon is running. peers: those on the command line, for the hint."""
+        if (existing := self.find_running(component)) is not None:
             hint = f"You can stop it with 'weave stop-{component}'."
             if peers:
                 hint = f"To add peers, run 'weave connect {' '.join(map(quote_word, peers))}'.\n{hint}"
-            raise own_containers.AlreadyRunning(f"{found.name} is already running", hint=hint)
+            raise own_containers.AlreadyRunning(f"{existing.name} is already running", hint=hint)
 
     def serve(self, daemon: Daemon) -> str:
-        """Start it and wait until it is ready; returns its ID."""
+        """Start the daemon, wait until it is ready, and return its ID."""
         with ExitStack() as stack:
             if daemon.component == "router":
-                prepare_run_directory(daemon.http_address)
+                self._host.prepare_control_socket(daemon.http_address)
                 api = RouterClient(daemon.http_address)
-                stack.enter_context(registering_addresses(self._client, api, self._reporter))
+                stack.enter_context(self._host.restoring_addresses(self._client, api, self._reporter))
             elif daemon.component == "plugin":
-                install_failfast_spec(self._reporter)
+                self._host.install_failfast_spec(self._reporter)
             daemon_id = self.start(daemon)
             self.wait(daemon, daemon_id)
         return daemon_id
 
     def wait(self, daemon: Daemon, daemon_id: str) -> None:
-        name, is_ready = self._name(daemon.component), _make_ready_check(self._client, daemon)
+        name, is_ready = self._name(daemon.component), _make_ready_check(self._client, self._host, daemon)
         self._reporter.progress(f"waiting for {name}")
         started, polls = time.monotonic(), 0
         while not is_ready():
-            if polls % _LOOK_EVERY == 0:
+            if polls % _POLLS_PER_CHECK == 0:
                 self._check_starting(daemon_id, name, time.monotonic() - started)
-            time.sleep(_POLL_S)
+            self._host.sleep(_POLL_S)
             polls += 1
 
 
 class Containers(Supervisor):
+    """Runs daemons as Docker containers."""
+
     limit_s = 120
 
     def find_running(self, component: Component) -> OurContainer | None:
-        """Removes our own stopped container."""
+        """Also remove the daemon's container if it is stopped."""
         name = self._name(component)
-        found = lookup.find_our_container(self._client, name)
-        if found is not None and found.is_ours and found.is_running:
-            return found
+        existing = lookup.find_our_container(self._client, name)
+        if existing is not None and existing.is_ours and existing.is_running:
+            return existing
         remove_resumers(self._client)
-        if found is None:
+        if existing is None:
             return None
-        if not found.is_ours:
-            state = "another running container" if found.is_running else "another container"
+        if not existing.is_ours:
+            state = "another running container" if existing.is_running else "another container"
             raise own_containers.NameTaken(
-                f"cannot launch the {component}: there is {state} named {name} (image {found.image})",
+                f"cannot launch the {component}: there is {state} named {name} (image {existing.image})",
                 hint=f"Rename or remove it: docker rm -f {name}",
             )
-        if found.status == "restarting":
+        if existing.status == "restarting":
             raise own_containers.Restarting(
                 f"{name} keeps restarting",
                 hint=f"See 'docker logs {name}'; you can stop it with 'weave stop-{component}'.",
             )
-        own_containers.remove_container(self._client, found.id)
+        own_containers.remove_container(self._client, existing.id)
         return None
 
     def prepare(self, daemons: Sequence[Daemon]) -> None:
@@ -157,36 +157,36 @@ class Containers(Supervisor):
             for warning in self._make_spec(daemon).extra.warnings:
                 self._reporter.notice(warning, NoticeCode.IGNORED)
         if daemons:
-            ensure_image(self._client, self._reporter)
+            self._host.ensure_image(self._client, self._reporter)
 
     def make_undo(self, component: Component) -> Callable[[], None]:
-        """Also removes the daemon's volume and the router's bridge, unless they were there before."""
+        """The rollback also removes the daemon's volume and the bridge, unless they existed before."""
         client = self._client
         volume = WAIT_VOLUME if component == "proxy" else self._settings.state_volume
-        makes_volume = component != "plugin" and not own_containers.has_volume(client, volume)
-        # `read_bridge` is slow to import, and a launch that succeeds does without it.
+        creates_volume = component != "plugin" and not own_containers.has_volume(client, volume)
+        # `has_bridge` needs slow imports, which a successful launch avoids.
         had_device = any(name == BRIDGE for _, name in socket.if_nameindex())
 
         def undo() -> None:
-            made = lookup.find_our_container(client, self._name(component))
-            if made is None or not made.is_ours:
+            container = lookup.find_our_container(client, self._name(component))
+            if container is None or not container.is_ours:
                 return
             if component == "plugin":
-                end_plugin(client, made)
+                remove_plugin(client, self._host, container)
             else:
-                own_containers.end_container(client, made.id)
-            if makes_volume and component == "proxy":  # a client may have created a container already
+                own_containers.end_container(client, container.id)
+            if creates_volume and component == "proxy":  # a client may have created a container already
                 own_containers.remove_unused_volume(client, volume)
-            elif makes_volume:
+            elif creates_volume:
                 own_containers.remove_volume(client, volume)
-            if component == "router" and not (had_device and read_bridge()):
-                tear_down(self._reporter)
+            if component == "router" and not (had_device and self._host.has_bridge()):
+                self._host.remove_network_setup(self._reporter)
 
         return undo
 
     def start(self, daemon: Daemon) -> str:
         if daemon.component == "plugin":
-            remove_dead_sockets()
+            self._host.remove_dead_sockets()
         spec = self._make_spec(daemon)
         self._reporter.progress(f"starting container {spec.name}")
         with uninterruptible():
@@ -205,29 +205,29 @@ class Containers(Supervisor):
         return container_name(component, self._settings)
 
     def _check_starting(self, daemon_id: str, name: str, waited_s: float) -> None:
-        found = lookup.find_our_container(self._client, daemon_id)
-        if found is None:
+        existing = lookup.find_our_container(self._client, daemon_id)
+        if existing is None:
             hint = "Another program removed it; try again."
             raise DockerError(f"{name} was removed while starting", hint=hint, code=Code.START_FAILED)
-        if not found.is_running or found.restart_count > 0:
-            late, hint = None, "It was removed, so that Docker does not restart it forever."
+        if not existing.is_running or existing.restart_count > 0:
+            timeout, hint = None, "It was removed, so that Docker does not restart it forever."
         elif waited_s > self.limit_s:
-            late, hint = f"after {self.limit_s} s", "It was removed. Try again with --log-level=debug."
+            timeout, hint = f"after {self.limit_s} s", "It was removed. Try again with --log-level=debug."
         else:
             return
         lines = lookup.read_last_log_lines(self._client, daemon_id, count=_LOG_LINES)
-        raise _explain_failure(DockerError, name, late, lines, hint)
+        raise _explain_failure(DockerError, name, timeout, lines, hint)
 
 
 class Services(Supervisor):
-    """For router and plugin. If a launch fails, the units keep its options."""
+    """Runs the router and plugin as systemd services. If a launch fails, the units keep its options."""
 
     limit_s = 60
 
     def find_running(self, component: Component) -> OurContainer | None:
-        found = services.find_service(container_name(component, self._settings))
+        existing = services.find_service(container_name(component, self._settings))
         # systemd starts an enabled plugin at Docker's next call.
-        return found if found is not None and (found.is_running or component == "plugin") else None
+        return existing if existing is not None and (existing.is_running or component == "plugin") else None
 
     def prepare(self, daemons: Sequence[Daemon]) -> None:
         for daemon in daemons:
@@ -263,25 +263,25 @@ class Services(Supervisor):
         return UNITS[component]
 
     def _check_starting(self, daemon_id: str, name: str, waited_s: float) -> None:
-        facts = systemd.read_properties(name, "ActiveState", "NRestarts")
-        is_dead = facts.get("ActiveState") == "failed" or int(facts.get("NRestarts") or 0) > 0
+        properties = systemd.read_properties(name, "ActiveState", "NRestarts")
+        is_dead = properties.get("ActiveState") == "failed" or int(properties.get("NRestarts") or 0) > 0
         if is_dead or waited_s > self.limit_s:
             try:
                 lines = systemd.read_journal(name, count=_LOG_LINES)
             except HostError:
                 lines = []
-            hint = f"It was stopped again. See 'journalctl --unit={name}'."
+            hint = f"It was stopped. See 'journalctl --unit={name}'."
             raise _explain_failure(HostError, name, None if is_dead else "in time", lines, hint)
 
 
 def ensure_image(client: Docker, reporter: Reporter) -> None:
-    """Build the image unless Docker has the one of this installation."""
+    """Build the image unless Docker already has the image of this build."""
     if find_image(client) != "current" and not restore_image(client):
         build_image(client, reporter.progress)
 
 
 def save_password(password: bytes | None) -> None:
-    """Write the service's file, which only root can read, or remove it."""
+    """Write the service's password file, which only root can read; remove it if there is no password."""
     path = Path(SERVICE_PASSWORD)
     path.unlink(missing_ok=True)
     if password is not None:
@@ -291,38 +291,38 @@ def save_password(password: bytes | None) -> None:
 
 
 def _follow_bridge(daemon: Daemon) -> Daemon:
-    """A service starts before Docker's bridge has its address, so a weaveDNS there has to wait for it.
+    """Add --dns-follows-bridge if weaveDNS listens on Docker's bridge, which has no address yet at boot.
 
-    Routers of earlier releases were not told to, nor are those with --dns-listen-address.
+    Routers of version 0.1.0 and those launched with --dns-listen-address lack that option.
     """
-    address = find_option(daemon.arguments, "--dns-listen-address").rpartition(":")[0]
+    address = host_of(find_option(daemon.arguments, "--dns-listen-address"))
     bridge = find_option(daemon.arguments, "--docker-bridge", DOCKER_BRIDGE)
     if "--dns-follows-bridge" in daemon.arguments or address != find_dns_address(bridge):
         return daemon
     return replace(daemon, arguments=(*daemon.arguments, "--dns-follows-bridge"))
 
 
-def _make_ready_check(client: Docker, daemon: Daemon) -> Callable[[], bool]:
+def _make_ready_check(client: Docker, host: Host, daemon: Daemon) -> Callable[[], bool]:
     api = RouterClient(daemon.http_address)
     if daemon.component == "router":
         return api.is_ready
     if daemon.component == "proxy":
-        return lambda: find_proxy() is not None
+        return host.is_proxy_listening
     # Without a router, the plugin creates its network later. Without address allocation, it creates none.
     network = find_mesh_network_name(daemon.arguments)
     if network and api.is_ready() and api.has_allocator():
-        return lambda: is_plugin_listening() and networks.find_our_network(client, network) is not None
-    return is_plugin_listening
+        return lambda: host.is_plugin_listening() and networks.find_our_network(client, network) is not None
+    return host.is_plugin_listening
 
 
 def _explain_failure(
-    kind: type[WeaveError], name: str, late: str | None, lines: Sequence[str], hint: str
+    error_class: type[WeaveError], name: str, timeout: str | None, lines: Sequence[str], hint: str
 ) -> WeaveError:
-    """late: when it should have been ready; None if it died. lines: the end of its log."""
-    if late is None and (record := find_exit_record(lines)):
-        return kind(
+    """Describe a failed start. timeout: such as "after 120 s"; None if it exited. lines: its log's end."""
+    if timeout is None and (record := find_exit_record(lines)):
+        return error_class(
             f"{name} cannot start: {record.message}", hint=record.hint or hint, code=Code.START_FAILED
         )
-    what = "died while starting" if late is None else f"was not ready {late}"
+    outcome = "died while starting" if timeout is None else f"was not ready {timeout}"
     log = "\n".join(f"  {line}" for line in lines) or "  (nothing)"
-    return kind(f"{name} {what}; last log lines:\n{log}", hint=hint, code=Code.START_FAILED)
+    return error_class(f"{name} {outcome}; last log lines:\n{log}", hint=hint, code=Code.START_FAILED)

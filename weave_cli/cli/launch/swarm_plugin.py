@@ -1,4 +1,4 @@
-"""Docker's managed plugin for swarms: enable, disable and remove it.
+"""Enables, disables and removes Docker's managed plugin for swarms.
 
 Docker waits 15 s for each call to a missing plugin. So the plugin stays enabled while containers use its
 networks; only `weave reset` disconnects them first. The networks belong to the swarm and are never removed
@@ -16,7 +16,7 @@ from weave_cli.base.names import SWARM_DRIVER, SWARM_SOCKET
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.managed_plugin import disable_managed, enable_managed, find_ours, remove_managed
-from weave_cli.deploy.plugin_sockets import DIRECTORY, answer_on_socket
+from weave_cli.deploy.plugin_sockets import DIRECTORY, serve_fallback_at
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import ManagedPlugin
@@ -24,9 +24,9 @@ from weave_cli.engine.networks import WeaveNetwork
 
 
 def enable_managed_plugin(client: Docker, reporter: Reporter) -> None:
-    """Enable it again after `weave stop`."""
-    found = find_ours(client)
-    if found is None or found.is_enabled:
+    """Enable the plugin if `weave stop` disabled it."""
+    plugin = find_ours(client)
+    if plugin is None or plugin.is_enabled:
         return
     reporter.progress(f"enabling plugin {SWARM_DRIVER}")
     enable_managed(client)
@@ -38,27 +38,27 @@ def disable_managed_plugin(client: Docker, reporter: Reporter) -> None:
 
 
 def find_stoppable(client: Docker) -> tuple[ManagedPlugin | None, Sequence[WeaveNetwork]]:
-    """Our enabled plugin, and its networks that containers of this host use."""
-    found = find_ours(client)
-    if found is None or not found.is_enabled:
+    """Return our enabled plugin, and those of its networks that containers on this host use."""
+    plugin = find_ours(client)
+    if plugin is None or not plugin.is_enabled:
         return None, ()
-    return found, [network for network in networks.list_swarm_networks(client) if network.attached]
+    return plugin, [network for network in networks.list_swarm_networks(client) if network.attached]
 
 
 def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
     """Disconnect this host's containers and remove the plugin; the networks stay."""
-    found = find_ours(client)
-    if found is None:
+    plugin = find_ours(client)
+    if plugin is None:
         return
-    directory = DIRECTORY / found.id
-    needs_fallback = not found.is_enabled and directory.is_dir()
-    with answer_on_socket(directory / SWARM_SOCKET) if needs_fallback else nullcontext():
-        left = networks.list_swarm_networks(client)
-        for network in left:
+    directory = DIRECTORY / plugin.id
+    needs_fallback = not plugin.is_enabled and directory.is_dir()
+    with serve_fallback_at(directory / SWARM_SOCKET) if needs_fallback else nullcontext():
+        remaining = networks.list_swarm_networks(client)
+        for network in remaining:
             if not network.attached:
                 continue
             reporter.notice(
-                f"Disconnected from network {network.name}: {_names(network)}.", NoticeCode.CUT_OFF
+                f"Disconnected from network {network.name}: {_format_attached(network)}.", NoticeCode.CUT_OFF
             )
             for attached in network.attached:
                 try:
@@ -68,22 +68,22 @@ def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
     reporter.progress(f"removing plugin {SWARM_DRIVER}")
     disable_managed(client)
     remove_managed(client)
-    if left:
-        names = " ".join(network.name for network in left)
+    if remaining:
+        names = " ".join(network.name for network in remaining)
         reporter.notice(
-            f"Networks of the swarm stay: {names}. If this host is a manager, Docker looks for their plugin"
-            f" at its start, 15 s for each. If no host needs them: docker network rm {names}",
+            f"Networks of the swarm stay: {names}. If this host is a manager, Docker waits 15 s per network"
+            f" for their plugin at startup. If no host needs them: docker network rm {names}",
             NoticeCode.NETWORK_STAYS,
         )
 
 
 def list_managed_plugin_removal(client: Docker) -> Iterator[PlannedAction]:
-    found = find_ours(client)
-    if found is None:
+    plugin = find_ours(client)
+    if plugin is None:
         return
     for network in networks.list_swarm_networks(client):
         yield from list_disconnections(network)
-    yield removal("plugin", found.name)
+    yield removal("plugin", plugin.name)
 
 
 def list_disconnections(network: WeaveNetwork) -> Iterator[PlannedAction]:
@@ -94,13 +94,13 @@ def list_disconnections(network: WeaveNetwork) -> Iterator[PlannedAction]:
 
 
 def explain_kept_plugin(in_use: Sequence[WeaveNetwork]) -> str:
-    users = "; ".join(f"{network.name}: {_names(network)}" for network in in_use)
+    users = "; ".join(f"{network.name}: {_format_attached(network)}" for network in in_use)
     return (
         f"WARNING: plugin {SWARM_DRIVER} stays enabled, because containers are attached ({users}).\n"
-        "Docker would wait 15 s and more for each of them that ends. To stop it all the same:"
+        "Docker would wait at least 15 s for each of them that stops. To disable it anyway:"
         f" docker plugin disable -f {SWARM_DRIVER}"
     )
 
 
-def _names(network: WeaveNetwork) -> str:
+def _format_attached(network: WeaveNetwork) -> str:
     return ", ".join(attached.name for attached in network.attached)

@@ -5,17 +5,19 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from tests.fakes.docker_client import FakeContainer, FakeEngine
+from tests.fakes.docker_engine import FakeContainer, FakeEngine
+from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch import launch, stop, supervisors
+from weave_cli.cli.launch import launch, supervisors
 from weave_cli.deploy import preflight, services
 from weave_cli.deploy.launch_options import LaunchOptions, make_launch_options
 from weave_cli.deploy.own_containers import AlreadyRunning, NameTaken, Restarting
@@ -23,31 +25,11 @@ from weave_cli.host.system.listeners import UNSEEN_OWNER
 
 
 @pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    """An engine on a host where all ports are free, the image is there, and plugins listen when started."""
-    made = FakeEngine()
-
-    def is_listening() -> bool:
-        return "weaveplugin" in made.containers and made.containers["weaveplugin"].status == "running"
-
-    monkeypatch.setattr(preflight, "find_listener", lambda *_: None)
-    monkeypatch.setattr(preflight, "check_range", lambda *_: None)
-    monkeypatch.setattr(supervisors, "find_image", lambda _: "current")
-    monkeypatch.setattr(supervisors, "is_plugin_listening", is_listening)
-    monkeypatch.setattr(supervisors, "remove_dead_sockets", lambda: None)
-    monkeypatch.setattr(supervisors, "install_failfast_spec", lambda _: made.calls.append("declare absence"))
-    monkeypatch.setattr(supervisors, "_POLL_S", 0.001)
-    monkeypatch.setattr(supervisors, "registering_addresses", lambda *_: nullcontext())
-    monkeypatch.setattr(supervisors, "read_bridge", lambda: None)
-    monkeypatch.setattr(launch, "accept_bridges", lambda _: None)
-    monkeypatch.setattr(supervisors, "prepare_run_directory", lambda _: None)
-    monkeypatch.setattr(launch, "warn_of_firewall", lambda *_: None)
-    monkeypatch.setattr(supervisors, "tear_down", lambda _: made.calls.append("tear down"))
-    monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)
-    monkeypatch.setattr(stop, "answer_for_plugin", nullcontext)
-    monkeypatch.setattr(stop, "remove_failfast_spec", lambda: made.calls.append("withdraw absence"))
-    made.on_start = lambda container: _make_network(made, container)
-    return made
+def engine() -> FakeEngine:
+    """An engine whose plugin creates its network when it starts."""
+    engine = FakeEngine()
+    engine.on_start = lambda container: _make_network(engine, container)
+    return engine
 
 
 @pytest.fixture
@@ -66,9 +48,12 @@ def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
         engine.add_network("weave", "weavemesh")
 
 
-def _launch(engine: FakeEngine, settings: Settings, options: LaunchOptions | None = None) -> FakeReporter:
-    reporter = FakeReporter()
-    launch.launch(engine.client, settings, options or make_launch_options(), reporter)
+def _launch(
+    engine: FakeEngine, settings: Settings, options: LaunchOptions | None = None, **operations: Any
+) -> FakeReporter:
+    """operations: replace those of the fake host."""
+    reporter, host = FakeReporter(), replace(make_fake_host(engine), **operations)
+    launch.launch(engine.client, host, settings, options or LaunchOptions(), reporter)
     return reporter
 
 
@@ -77,7 +62,8 @@ def test_launch_starts_router_then_plugin(engine: FakeEngine, settings: Settings
     assert engine.calls == [
         "create weave",
         "start weave",
-        "declare absence",
+        "install spec",
+        "remove sockets",
         "create weaveplugin",
         "start weaveplugin",
     ]
@@ -107,13 +93,15 @@ def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, sett
     before = dict(engine.containers)
     reporter = FakeReporter()
     with pytest.raises(AlreadyRunning, match="weave is already running") as caught:
-        launch.launch(engine.client, settings, make_launch_options(log_level="debug"), reporter)
-    assert reporter.notices == []  # of the plugin, there is nothing to say then
+        launch.launch(
+            engine.client, make_fake_host(engine), settings, make_launch_options(log_level="debug"), reporter
+        )
+    assert reporter.notices == []  # no warning about the plugin's options
     assert caught.value.exit_status == 1
     assert engine.containers == before
 
 
-def test_stopped_container_of_ours_is_replaced(engine: FakeEngine, settings: Settings) -> None:
+def test_own_stopped_container_is_replaced(engine: FakeEngine, settings: Settings) -> None:
     engine.add_ours("weave", status="exited")
     _launch(engine, settings)
     assert engine.calls[:2] == ["remove weave", "create weave"]
@@ -128,7 +116,7 @@ def test_restarting_router_is_refused_with_status_3(engine: FakeEngine, settings
 
 @pytest.mark.parametrize("name", ["weave", "weaveplugin"])
 @pytest.mark.parametrize("status", ["running", "exited"])
-def test_foreign_container_of_our_name_is_refused_with_status_2_before_anything_starts(
+def test_foreign_container_with_our_name_is_refused_with_status_2_before_anything_starts(
     engine: FakeEngine, settings: Settings, name: str, status: str
 ) -> None:
     engine.add_container(name, status=status)
@@ -138,11 +126,11 @@ def test_foreign_container_of_our_name_is_refused_with_status_2_before_anything_
     assert engine.calls == []
 
 
-def test_foreign_network_of_our_name_is_refused_with_status_2_before_anything_starts(
+def test_foreign_network_with_our_name_is_refused_with_status_2_before_anything_starts(
     engine: FakeEngine, settings: Settings
 ) -> None:
     engine.add_network("weave", "bridge")
-    with pytest.raises(NameTaken, match=r"network named weave already \(driver bridge\)") as caught:
+    with pytest.raises(NameTaken, match=r"network named weave already exists \(driver bridge\)") as caught:
         _launch(engine, settings)
     assert caught.value.exit_status == 2
     assert caught.value.hint is not None and "docker network rm weave" in caught.value.hint
@@ -220,9 +208,9 @@ def test_router_timeout_is_an_error(
 def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
     api.answers.clear()
     engine.on_start = None
-    container_id = launch.launch(engine.client, settings, make_launch_options(), FakeReporter(), "plugin")[
-        "plugin"
-    ]
+    container_id = launch.launch(
+        engine.client, make_fake_host(engine), settings, make_launch_options(), FakeReporter(), "plugin"
+    )["plugin"]
     assert container_id == engine.containers["weaveplugin"].id
 
 
@@ -243,14 +231,22 @@ def test_plugin_starts_without_address_allocation(
 
 
 def test_launch_plugin_returns_the_id_of_a_running_plugin(engine: FakeEngine, settings: Settings) -> None:
-    made = engine.add_ours("weaveplugin", command=["python", "-m", "weave_cli.plugin"])
+    plugin = engine.add_ours("weaveplugin", command=["python", "-m", "weave_cli.plugin"])
     reporter = FakeReporter()
     assert (
-        launch.launch(engine.client, settings, make_launch_options(), reporter, "plugin")["plugin"] == made.id
+        launch.launch(
+            engine.client, make_fake_host(engine), settings, make_launch_options(), reporter, "plugin"
+        )["plugin"]
+        == plugin.id
     )
     assert reporter.notices == []
-    others = make_launch_options(mesh_network_name="mesh")
-    assert launch.launch(engine.client, settings, others, reporter, "plugin")["plugin"] == made.id
+    other_options = make_launch_options(mesh_network_name="mesh")
+    assert (
+        launch.launch(engine.client, make_fake_host(engine), settings, other_options, reporter, "plugin")[
+            "plugin"
+        ]
+        == plugin.id
+    )
     assert reporter.codes == [NoticeCode.OTHER_OPTIONS]
 
 
@@ -260,8 +256,8 @@ def test_password_is_only_in_a_file_of_the_container(engine: FakeEngine, setting
     assert router.files == {"/weave/password": (0o600, b"s3cret\n")}
     assert "--password-file=/weave/password" in router.command
     assert engine.containers["weaveplugin"].files == {}
-    seen = repr((router.command, router.labels, router.host_config, router.environment))
-    assert "s3cret" not in seen
+    visible = repr((router.command, router.labels, router.host_config, router.environment))
+    assert "s3cret" not in visible
 
 
 def test_launch_without_password_writes_no_password_file(engine: FakeEngine, settings: Settings) -> None:
@@ -270,7 +266,7 @@ def test_launch_without_password_writes_no_password_file(engine: FakeEngine, set
     _launch(engine, settings)
     router = engine.containers["weave"]
     assert router.files == {}
-    assert not [word for word in router.command if "password" in word]
+    assert not [argument for argument in router.command if "password" in argument]
 
 
 def test_readable_password_file_is_refused(engine: FakeEngine, settings: Settings, tmp_path: Path) -> None:
@@ -281,6 +277,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
     with pytest.raises(UsageError, match="open to others"):
         launch.launch(
             engine.client,
+            make_fake_host(engine),
             settings,
             make_launch_options(password_file=(str(file),)),
             FakeReporter(),
@@ -291,16 +288,30 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
 def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
     reporter = FakeReporter()
     options = make_launch_options(trusted_subnets="10.0.0.0/8")
-    launch.launch(engine.client, settings, options, reporter, "router")
+    launch.launch(engine.client, make_fake_host(engine), settings, options, reporter, "router")
     assert reporter.notices == ["WARNING: --trusted-subnets has no effect without a password."]
     assert "--trusted-subnets=10.0.0.0/8" in engine.containers["weave"].command
 
 
 def test_bridge_needs_an_address_for_weavedns(engine: FakeEngine, settings: Settings) -> None:
-    elsewhere = replace(settings, docker_bridge="no-such-device")
+    without_bridge = replace(settings, docker_bridge="no-such-device")
     with pytest.raises(UsageError, match="no-such-device"):
-        launch.launch(engine.client, elsewhere, make_launch_options(), FakeReporter(), "router")
-    launch.launch(engine.client, elsewhere, make_launch_options(no_dns=True), FakeReporter(), "router")
+        launch.launch(
+            engine.client,
+            make_fake_host(engine),
+            without_bridge,
+            make_launch_options(),
+            FakeReporter(),
+            "router",
+        )
+    launch.launch(
+        engine.client,
+        make_fake_host(engine),
+        without_bridge,
+        make_launch_options(no_dns=True),
+        FakeReporter(),
+        "router",
+    )
     assert "weave" in engine.containers
 
 
@@ -310,7 +321,7 @@ def test_missing_image_is_built_first(
     monkeypatch.setattr(supervisors, "find_image", lambda _: "stale")
     monkeypatch.setattr(supervisors, "restore_image", lambda _: False)
     monkeypatch.setattr(supervisors, "build_image", lambda *_: engine.calls.append("build"))
-    launch.launch(engine.client, settings, make_launch_options(), FakeReporter(), "router")
+    _launch(engine, settings, ensure_image=supervisors.ensure_image)
     assert engine.calls[0] == "build"
 
 
@@ -321,7 +332,7 @@ def test_port_in_use_is_reported_with_its_owner(
         preflight, "find_listener", lambda protocol, port, _: "nc (pid 7)" if port == 6783 else None
     )
     with pytest.raises(Exception, match=r"6783/tcp for the mesh: in use by nc \(pid 7\)"):
-        _launch(engine, settings)
+        _launch(engine, settings, check_port=preflight.check_port)
     assert engine.containers == {}
 
 
@@ -331,40 +342,34 @@ def test_existing_vxlan_device_may_use_the_port(
     monkeypatch.setattr(
         preflight, "find_listener", lambda protocol, port, _: UNSEEN_OWNER if protocol == "udp" else None
     )
-    _launch(engine, settings)
+    _launch(engine, settings, check_port=preflight.check_port)
     assert "weave" in engine.containers
 
 
-def test_image_is_checked_once(
-    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    looks = 0
-
-    def look(_: object) -> str:
-        nonlocal looks
-        looks += 1
-        return "current"
-
-    monkeypatch.setattr(supervisors, "find_image", look)
-    _launch(engine, settings)
-    assert looks == 1
+def test_image_is_checked_once(engine: FakeEngine, settings: Settings) -> None:
+    _launch(engine, settings, ensure_image=lambda *_: engine.calls.append("check image"))
+    assert engine.calls.count("check image") == 1
 
 
-def test_plugin_of_an_earlier_release_may_change_the_new_router(
-    engine: FakeEngine, settings: Settings
-) -> None:
-    # It knows no socket of the router's.
+def test_plugin_of_version_0_1_may_change_the_new_router(engine: FakeEngine, settings: Settings) -> None:
+    # Version 0.1.0 does not use the router's control socket.
     engine.add_container(
         "weaveplugin", status="running", command=["python", "-m", "weave_cli.plugin"], labels={LABEL: "0.1.0"}
     )
-    assert "from an earlier version: weaveplugin" in _launch(engine, settings).notices[0]
+    assert "version 0.1: weaveplugin" in _launch(engine, settings).notices[0]
     assert "--http-changes=root" in engine.containers["weave"].command
 
 
 def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, settings)
     with pytest.raises(AlreadyRunning) as caught:
-        launch.launch(engine.client, settings, make_launch_options(peers=("a", "b:7")), FakeReporter())
+        launch.launch(
+            engine.client,
+            make_fake_host(engine),
+            settings,
+            make_launch_options(peers=("a", "b:7")),
+            FakeReporter(),
+        )
     assert "'weave connect a b:7'" in str(caught.value.hint)
 
 
@@ -380,14 +385,22 @@ def _fail_lookups(monkeypatch: pytest.MonkeyPatch, errno: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("peer", "says"), [("10.205.0.300", "invalid peer address"), ("typo:7000", "lookup typo: no such host")]
+    ("peer", "message"),
+    [("10.205.0.300", "invalid peer address"), ("typo:7000", "lookup typo: no such host")],
 )
 def test_mistyped_peer_starts_nothing(
-    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, peer: str, says: str
+    engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch, peer: str, message: str
 ) -> None:
     _fail_lookups(monkeypatch, socket.EAI_NONAME)
-    with pytest.raises(UsageError, match=says):
-        launch.launch(engine.client, settings, make_launch_options(peers=(peer,)), FakeReporter(), "router")
+    with pytest.raises(UsageError, match=message):
+        launch.launch(
+            engine.client,
+            make_fake_host(engine),
+            settings,
+            make_launch_options(peers=(peer,)),
+            FakeReporter(),
+            "router",
+        )
     assert engine.calls == []
 
 
@@ -399,5 +412,12 @@ def test_name_that_the_router_may_resolve_is_left_to_it(
 ) -> None:
     _fail_lookups(monkeypatch, errno)
     settings = replace(settings, router_arguments=arguments)
-    launch.launch(engine.client, settings, make_launch_options(peers=("host2",)), FakeReporter(), "router")
+    launch.launch(
+        engine.client,
+        make_fake_host(engine),
+        settings,
+        make_launch_options(peers=("host2",)),
+        FakeReporter(),
+        "router",
+    )
     assert "start weave" in engine.calls

@@ -10,7 +10,7 @@ from weave_cli.net.addresses import split_address_specs
 
 
 @pytest.mark.parametrize(
-    ("typed", "meant"),
+    ("typed", "expected"),
     [
         ("--wait", "--wait=1m"),
         ("--wait host2", "--wait=1m host2"),
@@ -26,8 +26,8 @@ from weave_cli.net.addresses import split_address_specs
         ("--nickname --wait", "--nickname=--wait"),
     ],
 )
-def test_optional_value_is_recognized(typed: str, meant: str) -> None:
-    assert normalize_words(launch, typed.split()) == meant.split()
+def test_optional_value_is_recognized(typed: str, expected: str) -> None:
+    assert normalize_words(launch, typed.split()) == expected.split()
 
 
 def test_peer_is_not_taken_for_an_optional_value() -> None:
@@ -37,7 +37,7 @@ def test_peer_is_not_taken_for_an_optional_value() -> None:
     assert (context.params["wait"], context.params["peers"]) == (90.0, ("host2", "host3"))
 
 
-def test_blanks_and_line_breaks_around_words_are_removed() -> None:
+def test_whitespace_around_arguments_is_removed() -> None:
     typed = ["host2\n", "--ipalloc-range=10.2.0.0/16\r\n", "--nickname", " a b ", "--password", " p ", " "]
     assert normalize_words(launch, typed) == [
         *("host2", "--ipalloc-range=10.2.0.0/16", "--nickname=a b", "--password= p ", " "),
@@ -57,10 +57,10 @@ def test_old_options_are_recognized_after_an_omitted_value(first: str) -> None:
     assert parse("--password", "-nodiscovery")["password"] == "-nodiscovery"
 
 
-@pytest.mark.parametrize("part", ["plugin", "proxy"])
-def test_help_and_reference_spell_a_switch_as_it_parses(part: str) -> None:
-    spelling = f"--{part}=false"
+@pytest.mark.parametrize("component", ["plugin", "proxy"])
+def test_help_and_reference_spell_a_switch_as_it_parses(component: str) -> None:
+    spelling = f"--{component}=false"
     assert f"  {spelling} " in launch.get_help(click.Context(launch))
     assert f"| `{spelling}` |" in render_commands()
     params = launch.make_context("launch", [spelling]).params
-    assert (params[part], params["peers"]) == (False, ())
+    assert (params[component], params["peers"]) == (False, ())

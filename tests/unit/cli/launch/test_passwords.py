@@ -13,64 +13,69 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch.passwords import choose_password, read_passwords_elsewhere
+from weave_cli.cli.launch.passwords import choose_password, read_passwords_for_remote
 from weave_cli.deploy.launch_options import make_launch_options
 
-NOTHING = read_settings({})
+NO_VARIABLES = read_settings({})
 FROM_ENVIRONMENT = read_settings({"WEAVE_PASSWORD": "outer"})
 
 
 @pytest.fixture
 def file(tmp_path: Path) -> str:
-    made = tmp_path / "password"
-    made.touch(mode=0o600)
-    made.write_text("from file\n")
-    return str(made)
+    path = tmp_path / "password"
+    path.touch(mode=0o600)
+    path.write_text("from file\n")
+    return str(path)
 
 
 @pytest.mark.parametrize(
-    ("settings", "word", "password"),
+    ("settings", "argument", "password"),
     [
-        (NOTHING, None, None),
-        (NOTHING, "", None),
-        (NOTHING, "word", b"word"),
+        (NO_VARIABLES, None, None),
+        (NO_VARIABLES, "", None),
+        (NO_VARIABLES, "word", b"word"),
         (FROM_ENVIRONMENT, None, b"outer"),
         (FROM_ENVIRONMENT, "word", b"word"),
         (FROM_ENVIRONMENT, "", None),
-        (NOTHING, "pässwörd ☃", "pässwörd ☃".encode()),
-        (NOTHING, "\udcff", b"\xff"),
+        (NO_VARIABLES, "pässwörd ☃", "pässwörd ☃".encode()),
+        (NO_VARIABLES, "\udcff", b"\xff"),
     ],
 )
-def test_most_explicit_word_counts(settings: Settings, word: str | None, password: bytes | None) -> None:
-    assert choose_password(make_launch_options(password=word), settings, FakeReporter()) == password
+def test_option_overrides_the_variable(
+    settings: Settings, argument: str | None, password: bytes | None
+) -> None:
+    assert choose_password(make_launch_options(password=argument), settings, FakeReporter()) == password
 
 
-def test_file_counts_before_the_environment(file: str) -> None:
+def test_file_overrides_the_variable(file: str) -> None:
     assert (
         choose_password(make_launch_options(password_file=(file,)), FROM_ENVIRONMENT, FakeReporter())
         == b"from file"
     )
 
 
-def test_two_passwords_at_once_are_refused(file: str) -> None:
-    with pytest.raises(UsageError, match="contradict each other"):
-        choose_password(make_launch_options(password_file=(file,), password="x"), NOTHING, FakeReporter())
+def test_password_with_password_file_is_refused(file: str) -> None:
+    with pytest.raises(UsageError, match="cannot be used with --password-file"):
+        choose_password(
+            make_launch_options(password_file=(file,), password="x"), NO_VARIABLES, FakeReporter()
+        )
 
 
-def test_standard_input_is_a_file_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_is_read_from_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(b"from a pipe\n")))
     assert (
-        choose_password(make_launch_options(password_file=("-",)), NOTHING, FakeReporter()) == b"from a pipe"
+        choose_password(make_launch_options(password_file=("-",)), NO_VARIABLES, FakeReporter())
+        == b"from a pipe"
     )
     with pytest.raises(UsageError, match="standard input is empty"):
-        choose_password(make_launch_options(password_file=("-",)), NOTHING, FakeReporter())
+        choose_password(make_launch_options(password_file=("-",)), NO_VARIABLES, FakeReporter())
 
 
 def test_a_password_with_hidden_bytes_is_kept_and_reported(file: str) -> None:
     reporter = FakeReporter()
     Path(file).write_bytes(b"\xef\xbb\xbfs3cret\n")
     assert (
-        choose_password(make_launch_options(password_file=(file,)), NOTHING, reporter)
+        choose_password(make_launch_options(password_file=(file,)), NO_VARIABLES, reporter)
         == b"\xef\xbb\xbfs3cret"
     )
     (notice,) = reporter.notices
@@ -79,13 +84,13 @@ def test_a_password_with_hidden_bytes_is_kept_and_reported(file: str) -> None:
     assert reporter.codes == [NoticeCode.PASSWORD_UNCLEAN]
 
 
-def test_the_advice_writes_a_clean_file(file: str) -> None:
+def test_the_hint_writes_a_clean_file(file: str) -> None:
     reporter = FakeReporter()
     Path(file).write_bytes(b"word \n")
-    choose_password(make_launch_options(password_file=(file,)), NOTHING, reporter)
+    choose_password(make_launch_options(password_file=(file,)), NO_VARIABLES, reporter)
     command = reporter.notices[0].rpartition("in bash: ")[2]
     subprocess.run(["bash", "-c", command], input=b" word \n", check=True)
-    assert choose_password(make_launch_options(password_file=(file,)), NOTHING, reporter) == b"word"
+    assert choose_password(make_launch_options(password_file=(file,)), NO_VARIABLES, reporter) == b"word"
     assert len(reporter.notices) == 1
 
 
@@ -97,25 +102,28 @@ def write(path: Path, password: bytes) -> str:
 
 def test_the_second_file_has_the_old_password(file: str, tmp_path: Path) -> None:
     new, reporter = write(tmp_path / "new", b"new\n"), FakeReporter()
-    content = choose_password(make_launch_options(password_file=(new, file)), NOTHING, reporter)
+    content = choose_password(make_launch_options(password_file=(new, file)), NO_VARIABLES, reporter)
     assert content is not None
     assert split_passwords(content) == (b"new\n", b"from file")
     assert reporter.notices[0].startswith(f"password file {new} ends with empty lines")
     written = write(tmp_path / "router's", content)
     assert split_passwords(read_password_file(written)) == (b"new\n", b"from file")
-    assert choose_password(make_launch_options(password_file=(file, file)), NOTHING, reporter) == b"from file"
+    assert (
+        choose_password(make_launch_options(password_file=(file, file)), NO_VARIABLES, reporter)
+        == b"from file"
+    )
 
 
 def test_two_passwords_reach_another_machine(
     file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sent = read_passwords_elsewhere([write(tmp_path / "new", b"new"), file])
+    sent = read_passwords_for_remote([write(tmp_path / "new", b"new"), file])
     monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(sent)))
-    content = choose_password(make_launch_options(password_file=("-",)), NOTHING, FakeReporter())
+    content = choose_password(make_launch_options(password_file=("-",)), NO_VARIABLES, FakeReporter())
     assert content is not None
     assert split_passwords(content) == (b"new", b"from file")
 
 
 def test_three_passwords_are_refused(file: str) -> None:
-    with pytest.raises(UsageError, match="given 3 times, but a host has two passwords at most"):
-        choose_password(make_launch_options(password_file=(file,) * 3), NOTHING, FakeReporter())
+    with pytest.raises(UsageError, match="given 3 times, but a host has at most two passwords"):
+        choose_password(make_launch_options(password_file=(file,) * 3), NO_VARIABLES, FakeReporter())

@@ -1,20 +1,20 @@
 from __future__ import annotations
 
-import socket
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_client import FakeEngine
+from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError, HostError, UsageError
 from weave_cli.base.plan import carry_out
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
-from weave_cli.cli.launch import launch, proxy, supervisors
+from weave_cli.cli.launch import launch, local_host, proxy
 from weave_cli.cli.launch import stop_commands as stop
 from weave_cli.cli.launch.stop import plan_stop_proxy
 from weave_cli.cli.output.progress import Progress
@@ -26,56 +26,44 @@ from weave_cli.engine.client import Docker
 from weave_cli.net.proxy_listeners import advertise, parse_place
 
 
-@pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
-    """On its host all ports are free, the image is there, and a proxy listens once it is started."""
-    made = FakeEngine()
-
-    def find_proxy() -> tuple[str, ...] | None:
-        found = made.containers.get("weaveproxy")
-        return ("unix:///var/run/weave/weave.sock",) if found and found.status == "running" else None
-
-    monkeypatch.setattr(preflight, "find_listener", lambda *_: None)
-    monkeypatch.setattr(supervisors, "find_image", lambda _: "current")
-    monkeypatch.setattr(supervisors, "find_proxy", find_proxy)
-    monkeypatch.setattr(proxy_beacon, "find_proxy", find_proxy)
-    monkeypatch.setattr(supervisors, "_POLL_S", 0.001)
-    return made
-
-
 def _launch(engine: FakeEngine, options: LaunchOptions | None = None, **variables: str) -> FakeReporter:
     reporter = FakeReporter()
     launch.launch(
-        engine.client, read_settings(variables), options or make_launch_options(), reporter, "proxy"
+        engine.client,
+        make_fake_host(engine),
+        read_settings(variables),
+        options or make_launch_options(),
+        reporter,
+        "proxy",
     )
     return reporter
 
 
-def _words(engine: FakeEngine) -> tuple[str, ...]:
+def _command(engine: FakeEngine) -> tuple[str, ...]:
     return tuple(engine.containers["weaveproxy"].command)
 
 
 @pytest.mark.parametrize(
-    ("variables", "place"),
+    ("variables", "address"),
     [
         ({}, "unix:///var/run/weave/weave.sock"),
         ({"DOCKER_HOST": "unix:///srv/docker.sock"}, "unix:///var/run/weave/weave.sock"),
         ({"DOCKER_CLIENT_HOST": "unix:///srv/docker.sock"}, "unix:///var/run/weave/weave.sock"),
     ],
 )
-def test_it_listens_as_the_user_reaches_docker(
-    engine: FakeEngine, variables: dict[str, str], place: str
+def test_proxy_listens_on_a_socket_if_docker_is_used_through_one(
+    engine: FakeEngine, variables: dict[str, str], address: str
 ) -> None:
     _launch(engine, make_launch_options(), **variables)
 
     assert engine.calls == ["create weaveproxy", "start weaveproxy"]
-    assert f"-H={place}" in _words(engine)
+    assert f"-H={address}" in _command(engine)
 
 
-@pytest.mark.parametrize("place", ["unix://weave.sock", "http://a:1", "tcp://0.0.0.0", "tcp://h:0", "x"])
-def test_wrong_places_are_refused_before_anything_is_made(engine: FakeEngine, place: str) -> None:
-    with pytest.raises(UsageError, match=f"cannot listen on {place}"):
-        _launch(engine, make_launch_options(listen=(place,)))
+@pytest.mark.parametrize("address", ["unix://weave.sock", "http://a:1", "tcp://0.0.0.0", "tcp://h:0", "x"])
+def test_invalid_addresses_are_refused_before_anything_is_created(engine: FakeEngine, address: str) -> None:
+    with pytest.raises(UsageError, match=f"cannot listen on {address}"):
+        _launch(engine, make_launch_options(listen=(address,)))
 
     assert engine.calls == []
 
@@ -85,8 +73,10 @@ def test_port_of_another_program_is_refused_with_its_name(
 ) -> None:
     monkeypatch.setattr(preflight, "find_listener", lambda *_: "nginx (pid 7)")
 
+    host = replace(make_fake_host(engine), check_port=preflight.check_port)
+    options = make_launch_options(listen=("tcp://:80",))
     with pytest.raises(HostError, match=r"0\.0\.0\.0:80/tcp for the proxy: in use by nginx \(pid 7\)"):
-        _launch(engine, make_launch_options(listen=("tcp://:80",)))
+        launch.launch(engine.client, host, read_settings({}), options, FakeReporter(), "proxy")
 
     assert engine.calls == []
 
@@ -95,13 +85,13 @@ def test_second_launch_and_foreign_containers_are_refused(engine: FakeEngine) ->
     _launch(engine)
     with pytest.raises(AlreadyRunning, match="already running"):
         _launch(engine)
-    carry_out(plan_stop_proxy(engine.client, read_settings({}), FakeReporter()))
+    carry_out(plan_stop_proxy(engine.client, make_fake_host(engine), read_settings({}), FakeReporter()))
     engine.add_container("weaveproxy")
     with pytest.raises(NameTaken):
         _launch(engine)
 
 
-def test_nothing_is_left_of_one_that_dies(engine: FakeEngine) -> None:
+def test_crashed_proxy_is_removed(engine: FakeEngine) -> None:
     engine.on_start = lambda container: setattr(container, "status", "exited")
 
     with pytest.raises(DockerError, match="weaveproxy died"):
@@ -119,6 +109,11 @@ def test_stop_warns_if_docker_host_points_to_the_proxy(
 
     settings = read_settings({"DOCKER_HOST": "unix:///var/run/weave/weave.sock"})
     monkeypatch.setattr(stop, "exclusive_session", session)
+    host = make_fake_host(engine)
+    monkeypatch.setattr(local_host, "LOCAL_HOST", host)
+    monkeypatch.setattr(
+        proxy_beacon, "find_proxy", lambda: (settings.client_host,) if host.is_proxy_listening() else None
+    )
     _launch(engine)
     assert root.run(["stop-proxy"]) == 0
     out, err = capsys.readouterr()
@@ -128,7 +123,7 @@ def test_stop_warns_if_docker_host_points_to_the_proxy(
     assert "remove volume weavewait" not in engine.calls
 
 
-def test_selinux_lets_containers_execute_the_waiting_program() -> None:
+def test_selinux_lets_containers_execute_the_entrypoint_wrapper() -> None:
     """Docker labels a named volume by itself only if its mount has no mode."""
     settings = read_settings({})
     spec = make_proxy_spec(make_daemon("proxy", make_launch_options(), settings), settings, "/d.sock")
@@ -146,7 +141,9 @@ def test_options_reach_the_program(engine: FakeEngine, tmp_path: Path) -> None:
     )
 
     spec = make_proxy_spec(
-        proxy.plan_proxy(engine.client, options, settings, FakeReporter()), settings, "/d.sock"
+        proxy.plan_proxy(engine.client, make_fake_host(engine), options, settings, FakeReporter()),
+        settings,
+        "/d.sock",
     )
 
     assert set(spec.command[3:]) == {
@@ -171,45 +168,12 @@ def test_options_reach_the_program(engine: FakeEngine, tmp_path: Path) -> None:
         ("/run/x.sock", "unix:///run/x.sock", "unix:///run/x.sock"),
     ],
 )
-def test_places(text: str, shown: str, advertised: str) -> None:
+def test_listen_addresses_are_parsed_and_advertised(text: str, shown: str, advertised: str) -> None:
     assert str(parse_place(text)) == shown
     assert advertise(shown, "h") == advertised
 
 
-@contextmanager
-def _beacon(monkeypatch: pytest.MonkeyPatch, place: Path, text: bytes) -> Iterator[None]:
-    name = str(place / "proxy.sock")
-    monkeypatch.setattr(proxy_beacon, "PROXY_BEACON", name)
-    with socket.socket(socket.AF_UNIX) as opened:
-        opened.bind(name)
-        opened.listen()
-
-        def serve() -> None:
-            caller, _ = opened.accept()
-            with caller:
-                caller.sendall(text)
-
-        thread = threading.Thread(target=serve)
-        thread.start()
-        yield
-        thread.join()
-
-
-def test_proxy_is_found_by_its_own_word(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(proxy_beacon, "is_served_by_root", lambda _: True)
-    with _beacon(monkeypatch, tmp_path, b"tcp://0.0.0.0:12375\nunix:///x\n"):
-        assert proxy_beacon.find_proxy() == ("tcp://0.0.0.0:12375", "unix:///x")
-    assert proxy_beacon.find_proxy() is None
-
-
-def test_nothing_but_addresses_reaches_the_shell(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(proxy_beacon, "is_served_by_root", lambda _: True)
-    bad = b"tcp://h:1;id\nunix:///x;id\nunix:///$(id)\nunix:///a b\n`id`\nunix:///x\x1b[2J\ntcp://[::1]:5\n"
-    with _beacon(monkeypatch, tmp_path, bad):
-        assert proxy_beacon.find_proxy() == ("tcp://[::1]:5",)
-
-
-def test_environment_that_points_to_the_proxy_means_docker_itself() -> None:
+def test_commands_bypass_the_proxy_in_docker_host() -> None:
     by_socket = read_settings({"DOCKER_HOST": "unix:///var/run/weave/weave.sock"})
     by_port = read_settings({"DOCKER_HOST": "tcp://127.0.0.1:12375", "ORIG_DOCKER_HOST": "unix:///d.sock"})
     other = read_settings({"DOCKER_HOST": "tcp://127.0.0.1:2375", "ORIG_DOCKER_HOST": ""})

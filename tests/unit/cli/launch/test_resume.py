@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_client import FakeEngine, FakeImage
+from tests.fakes.docker_engine import FakeEngine, FakeImage
+from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.plan import carry_out
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.launch import resume_main, stop
+from weave_cli.cli.launch import resume_main
 from weave_cli.cli.launch.stop import plan_resumable_stop
 from weave_cli.cli.launch.supervisors import Containers
 from weave_cli.deploy import resumer
@@ -23,32 +24,29 @@ _RECORD = "/weave/resume"
 
 @pytest.fixture
 def settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Settings:
-    for module in (stop, resume_main):
-        monkeypatch.setattr(module, "remove_dead_sockets", lambda: None)
-    monkeypatch.setattr(stop, "remove_failfast_spec", lambda: None)
-    monkeypatch.setattr(resume_main, "install_failfast_spec", lambda _: None)
-    monkeypatch.setattr(resume_main, "discard_names", lambda: None)
     monkeypatch.setattr("weave_cli.base.lock._PATH", tmp_path / "lock")
     return read_settings({})
 
 
 @pytest.fixture
 def engine() -> FakeEngine:
-    """Router and proxy run, with a password."""
-    made = FakeEngine()
-    router = made.add_ours("weave", command=["router", "--port=7000"], image="weave-cli:1")
+    """An engine with a running proxy, and a running router that has a password."""
+    engine = FakeEngine()
+    router = engine.add_ours("weave", command=["router", "--port=7000"], image="weave-cli:1")
     router.files[PASSWORD_FILE] = (0o600, b"secret\n")
-    made.add_ours("weaveproxy", command=["proxy"])
-    return made
+    engine.add_ours("weaveproxy", command=["proxy"])
+    return engine
 
 
 def stop_all(engine: FakeEngine, settings: Settings) -> None:
-    carry_out(plan_resumable_stop(engine.client, settings, FakeReporter()))
+    carry_out(plan_resumable_stop(engine.client, make_fake_host(engine), settings, FakeReporter()))
 
 
-def test_stop_leaves_a_container_that_no_command_sees(engine: FakeEngine, settings: Settings) -> None:
+def test_stop_leaves_a_resumer_that_commands_ignore(engine: FakeEngine, settings: Settings) -> None:
     stop_all(engine, settings)
-    assert [(one.name, one.status) for one in engine.containers.values()] == [("weave", "created")]
+    assert [(container.name, container.status) for container in engine.containers.values()] == [
+        ("weave", "created")
+    ]
     assert engine.containers["weave"].files[_RECORD][0] == 0o600
     assert find_our_container(engine.client, "weave") is None
     stop_all(engine, settings)
@@ -62,26 +60,26 @@ def start_resumer(
     def start() -> None:
         (tmp_path / "resume").write_bytes(engine.containers["weave"].files[_RECORD][1])
         monkeypatch.setattr(resumer, "_RECORD", tmp_path / "resume")
-        resume_main.resume(engine.client, settings, FakeReporter())
+        resume_main.resume(engine.client, make_fake_host(engine), settings, FakeReporter())
 
     return start
 
 
-def test_started_container_brings_back_what_ran(
+def test_resumer_restarts_the_stopped_daemons(
     engine: FakeEngine, settings: Settings, start_resumer: Callable[[], None]
 ) -> None:
     stop_all(engine, settings)
     start_resumer()
-    assert {name: (one.status, one.command) for name, one in engine.containers.items()} == {
+    assert {name: (container.status, container.command) for name, container in engine.containers.items()} == {
         "weave": ("running", ["router", "--port=7000"]),
         "weaveproxy": ("running", ["proxy"]),
     }
     assert engine.containers["weave"].files[PASSWORD_FILE][1] == b"secret\n"
 
 
-def test_launch_takes_the_name_back(engine: FakeEngine, settings: Settings) -> None:
+def test_launch_removes_the_resumer(engine: FakeEngine, settings: Settings) -> None:
     stop_all(engine, settings)
-    Containers(engine.client, settings, FakeReporter()).check_not_running("router")
+    Containers(engine.client, make_fake_host(engine), settings, FakeReporter()).check_not_running("router")
     assert engine.containers == {}
 
 
@@ -91,7 +89,7 @@ def test_stop_without_router_leaves_nothing(engine: FakeEngine, settings: Settin
     assert engine.containers == {}
 
 
-def test_record_names_no_host(engine: FakeEngine, settings: Settings) -> None:
+def test_record_has_no_hostname(engine: FakeEngine, settings: Settings) -> None:
     """Docker refuses a host name for a container on the host's network."""
     engine.containers["weave"].hostname = "host1"
     stop_all(engine, settings)
@@ -99,7 +97,7 @@ def test_record_names_no_host(engine: FakeEngine, settings: Settings) -> None:
     assert "Hostname" not in router["config"]
 
 
-def test_other_build_is_resumed_by_this_one_with_its_own_image(
+def test_different_build_is_resumed_with_its_own_image(
     engine: FakeEngine, settings: Settings, start_resumer: Callable[[], None]
 ) -> None:
     router = engine.containers["weave"]
@@ -111,10 +109,10 @@ def test_other_build_is_resumed_by_this_one_with_its_own_image(
     assert engine.containers["weave"].image == "sha256:0"
 
 
-def test_stop_says_when_it_cannot_leave_a_resumer(engine: FakeEngine, settings: Settings) -> None:
+def test_stop_warns_if_it_cannot_leave_a_resumer(engine: FakeEngine, settings: Settings) -> None:
     engine.containers["weave"].labels[CONTENT_LABEL] = "other"
     reporter = FakeReporter()
-    carry_out(plan_resumable_stop(engine.client, settings, reporter))
+    carry_out(plan_resumable_stop(engine.client, make_fake_host(engine), settings, reporter))
     assert engine.containers == {}
     assert "'docker start weave' will not work" in reporter.notices[-1]
 

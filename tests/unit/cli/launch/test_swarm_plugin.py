@@ -1,17 +1,20 @@
-"""The managed plugin's life: launched, renewed, left alone while in use, taken apart."""
+"""Installing, updating, disabling and removing the managed plugin."""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from tests.fakes.docker_client import FakeEngine, FakePlugin
+from tests.fakes.docker_engine import FakeEngine, FakePlugin
+from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.plan import carry_out
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import launch as operation
-from weave_cli.cli.launch import stop, swarm_plugin
+from weave_cli.cli.launch import swarm_plugin
 from weave_cli.cli.launch.stop import plan_stop_plugin
 from weave_cli.deploy.launch_options import make_launch_options
 from weave_cli.deploy.own_containers import NameTaken
@@ -28,19 +31,16 @@ def settings() -> Settings:
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     """An engine in a swarm, with the image."""
-    monkeypatch.setattr(operation, "ensure_image", lambda *_: None)
     monkeypatch.setattr(operation, "content_id", lambda: "content")
     monkeypatch.setattr(lookup, "read_image_environment", lambda *_: ("PATH=/weave/bin",))
-    monkeypatch.setattr(stop, "remove_dead_sockets", lambda: None)
-    monkeypatch.setattr(stop, "list_sockets", list)
     return FakeEngine(is_in_swarm=True)
 
 
 def launch(engine: FakeEngine, settings: Settings, log_level: str | None = None) -> list[str]:
-    """What the engine was asked to do."""
+    """Launch the plugin and return the engine's calls."""
     before = len(engine.calls)
     options = make_launch_options(log_level=log_level)
-    operation.launch_managed_plugin(engine.client, settings, options, FakeReporter())
+    operation.launch_managed_plugin(engine.client, make_fake_host(engine), settings, options, FakeReporter())
     return [call for call in engine.calls[before:] if "nameless" not in call]
 
 
@@ -76,7 +76,7 @@ def test_foreign_plugin_is_refused(engine: FakeEngine, settings: Settings) -> No
     engine.plugins[SWARM_DRIVER] = FakePlugin(id="x", config=FOREIGN, is_enabled=True)
     with pytest.raises(NameTaken, match="not created by weave"):
         launch(engine, settings)
-    carry_out(plan_stop_plugin(engine.client, settings, FakeReporter()))
+    carry_out(plan_stop_plugin(engine.client, make_fake_host(engine), settings, FakeReporter()))
     swarm_plugin.remove_managed_plugin(engine.client, FakeReporter())
     assert engine.plugins[SWARM_DRIVER].is_enabled
 
@@ -96,7 +96,8 @@ def test_plugin_that_cannot_be_enabled_is_removed(
 
 def test_stop_disables_and_launch_enables_the_plugin(engine: FakeEngine, settings: Settings) -> None:
     launch(engine, settings)
-    steps = list(plan_stop_plugin(engine.client, settings, FakeReporter()))
+    host = replace(make_fake_host(engine), list_sockets=list)
+    steps = list(plan_stop_plugin(engine.client, host, settings, FakeReporter()))
     assert [str(action) for step in steps for action in step.actions] == [f"disable plugin {SWARM_DRIVER}"]
     carry_out(steps)
     assert not engine.plugins[SWARM_DRIVER].is_enabled
@@ -108,7 +109,7 @@ def test_stop_keeps_the_plugin_while_it_is_used(engine: FakeEngine, settings: Se
     launch(engine, settings)
     engine.add_network("shop", SWARM_DRIVER, {"1": "web"})
     reporter = FakeReporter()
-    carry_out(plan_stop_plugin(engine.client, settings, reporter))
+    carry_out(plan_stop_plugin(engine.client, make_fake_host(engine), settings, reporter))
     assert "shop: web" in "\n".join(reporter.notices)
     assert engine.plugins[SWARM_DRIVER].is_enabled
 
@@ -121,6 +122,6 @@ def test_reset_disconnects_containers_and_keeps_swarm_networks(
     reporter = FakeReporter()
     swarm_plugin.remove_managed_plugin(engine.client, reporter)
     assert network.attached == {} and engine.plugins == {} and network.id in engine.networks
-    said = "\n".join(reporter.notices)
-    assert "Disconnected from network shop: web." in said
-    assert "docker network rm shop" in said
+    notices = "\n".join(reporter.notices)
+    assert "Disconnected from network shop: web." in notices
+    assert "docker network rm shop" in notices

@@ -6,16 +6,12 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.docker_client import FakeEngine, pack_files
+from tests.fakes.docker_client import pack_files
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
-from weave_cli.deploy.managed_plugin import (
-    create_managed,
-    disable_managed,
-    find_managed,
-    pack_plugin,
-    remove_managed,
-)
+from weave_cli.deploy.managed_plugin import create_managed, disable_managed, pack_plugin, remove_managed
+from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import make_config
 
 
@@ -53,9 +49,9 @@ def test_config_has_variables_for_python_docker_and_router() -> None:
 
 
 def test_options_are_in_the_entrypoint() -> None:
-    words = _config("--log-level=debug", "--no-multicast-route")["entrypoint"]
-    assert words[:3] == ["python", "-m", "weave_cli.plugin"]
-    assert {"--managed", "--log-level=debug", "--no-multicast-route"} <= set(words)
+    entrypoint = _config("--log-level=debug", "--no-multicast-route")["entrypoint"]
+    assert entrypoint[:3] == ["python", "-m", "weave_cli.plugin"]
+    assert {"--managed", "--log-level=debug", "--no-multicast-route"} <= set(entrypoint)
 
 
 def test_archive_has_config_and_root_file_system() -> None:
@@ -71,10 +67,10 @@ def test_archive_has_config_and_root_file_system() -> None:
             entry.type, entry.linkname = kind, target
             archive.addfile(entry)
     data = pack_files({"a/file": b"x" * 3000})[:3584] + exported.getvalue()
-    pieces = (data[start : start + 501] for start in range(0, len(data), 501))
-    with tarfile.open(fileobj=io.BytesIO(b"".join(pack_plugin({"env": []}, pieces)))) as packed:
-        found = {member.name: (member.type, member.linkname, member.size) for member in packed}
-    assert found == {
+    chunks = (data[start : start + 501] for start in range(0, len(data), 501))
+    with tarfile.open(fileobj=io.BytesIO(b"".join(pack_plugin({"env": []}, chunks)))) as packed:
+        members = {member.name: (member.type, member.linkname, member.size) for member in packed}
+    assert members == {
         "config.json": (tarfile.REGTYPE, "", 11),
         "rootfs": (tarfile.DIRTYPE, "", 0),
         "rootfs/a/file": (tarfile.REGTYPE, "", 3000),
@@ -90,11 +86,11 @@ def test_created_plugin_is_recognized() -> None:
     create_managed(engine.client, CONFIG, image="weave-cli:1")
     assert engine.plugins[SWARM_DRIVER].files == ("config.json", "rootfs", "rootfs/bin/python")
     assert engine.containers == {}
-    found = find_managed(engine.client)
-    assert found is not None and not found.is_enabled and found.version == __version__
-    assert found.is_made_from(CONFIG)
+    plugin = find_managed(engine.client)
+    assert plugin is not None and not plugin.is_enabled and plugin.version == __version__
+    assert plugin.is_made_from(CONFIG)
     for other in (_config("--log-level=debug"), _config(address="127.0.0.1:6784"), _config(content="d")):
-        assert not found.is_made_from(other)
+        assert not plugin.is_made_from(other)
 
 
 def test_leftover_export_container_counts_as_stale_helper(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -108,8 +104,8 @@ def test_leftover_export_container_counts_as_stale_helper(monkeypatch: pytest.Mo
     monkeypatch.setattr(client.api, "remove_container", lambda *_, **__: None)
     with pytest.raises(KeyboardInterrupt):
         create_managed(client, CONFIG, image="weave-cli:1")
-    (left,) = engine.containers.values()
-    assert left.labels == {LABEL: __version__, COMPONENT_LABEL: "helper"}
+    (leftover,) = engine.containers.values()
+    assert leftover.labels == {LABEL: __version__, COMPONENT_LABEL: "helper"}
 
 
 def test_disabling_and_removing_are_idempotent() -> None:

@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import FakeRouterApi, serving
-from weave_cli.cli.launch.join_wait import Awaited, NotJoined, find_missing, resolve, wait_until_joined
+from weave_cli.cli.launch.join import AwaitedPeer, NotJoined, find_missing, resolve, wait_until_joined
 from weave_cli.router_api.report.reports import Report, RingEntry
 from weave_cli.router_api.sync import RouterClient
 
@@ -28,15 +28,15 @@ def _report(*dead_targets: str, is_divided: bool = True, pending: bool = False) 
     return report
 
 
-def _at(*ips: str, port: int = 6783) -> Awaited:
-    return Awaited(text="host2", ips=ips, port=port)
+def _at(*ips: str, port: int = 6783) -> AwaitedPeer:
+    return AwaitedPeer(text="host2", ips=ips, port=port)
 
 
 def test_this_host_itself_is_not_missing() -> None:
     report = _report("10.0.0.1:6783")
     report["Router"]["Connections"][-1]["Info"] = "cannot connect to ourself, retry: never"
     assert find_missing(report, [_at("10.0.0.1"), _at("10.0.0.2")]) == {}
-    # Another host's name may have an address that we have, too.
+    # Another host's name may have an address that this host also has.
     assert find_missing(report, [_at("10.0.0.1", "10.0.0.7")]) == {"host2": "not tried yet"}
 
 
@@ -63,13 +63,13 @@ def test_inbound_peer_counts_with_any_port() -> None:
         (_report(pending=True), _at("10.0.0.2"), "pending none   7a:42:00:00:00:02(host2)"),
     ],
 )
-def test_missing_peers_have_a_reason(report: Report, peer: Awaited, reason: str) -> None:
+def test_missing_peers_have_a_reason(report: Report, peer: AwaitedPeer, reason: str) -> None:
     assert find_missing(report, [peer]) == {"host2": reason}
 
 
 def test_undivided_range_is_missing() -> None:
     report = _report(is_divided=False)
-    assert find_missing(report, []) == {"the address range": "nobody has divided it yet"}
+    assert find_missing(report, []) == {"the address range": "not divided yet"}
     report["IPAM"]["Paxos"] = {"Elector": True, "KnownNodes": 1, "Quorum": 2}
     assert find_missing(report, []) == {"the address range": "awaiting consensus (quorum: 2, known: 1)"}
     del report["IPAM"]
@@ -77,8 +77,10 @@ def test_undivided_range_is_missing() -> None:
 
 
 def test_peers_are_resolved_with_their_port() -> None:
-    assert resolve("127.0.0.1", 6783) == Awaited(text="127.0.0.1", ips=("127.0.0.1",), port=6783)
-    assert resolve("localhost:7000", 6783) == Awaited(text="localhost:7000", ips=("127.0.0.1",), port=7000)
+    assert resolve("127.0.0.1", 6783) == AwaitedPeer(text="127.0.0.1", ips=("127.0.0.1",), port=6783)
+    assert resolve("localhost:7000", 6783) == AwaitedPeer(
+        text="localhost:7000", ips=("127.0.0.1",), port=7000
+    )
     assert resolve("no-such-host.invalid", 6783).ips == ()
 
 
@@ -104,7 +106,7 @@ def test_timeout_names_peer_and_reason(api: FakeRouterApi) -> None:
     with pytest.raises(NotJoined) as caught:
         _wait(api, "10.0.0.2", "10.0.0.3", limit_s=0.3)
     assert str(caught.value) == (
-        "weave runs, but after 0.3s these are still missing:\n"
+        "weave is running, but after 0.3s these are still missing:\n"
         "  10.0.0.2: pending none   7a:42:00:00:00:02(host2)\n"
         "  10.0.0.3: not tried yet"
     )
@@ -119,12 +121,12 @@ def test_impossible_peer_ends_the_wait(api: FakeRouterApi) -> None:
 
 def test_range_is_requested_once(api: FakeRouterApi) -> None:
     api.answers["GET /report"] = (200, json.dumps(_report(is_divided=False)))
-    with pytest.raises(NotJoined, match="the address range: nobody has divided it yet"):
+    with pytest.raises(NotJoined, match="the address range: not divided yet"):
         _wait(api, limit_s=1)
     assert [request for request, _ in api.asked].count("GET /ring") == 1
 
 
-def test_silent_router_is_reported_as_missing() -> None:
+def test_unreachable_router_is_reported_as_missing() -> None:
     api = RouterClient("127.0.0.1:9")
-    with pytest.raises(NotJoined, match="the router: it does not answer"):
+    with pytest.raises(NotJoined, match="the router: not responding"):
         wait_until_joined(api, ["10.0.0.2"], port=6783, limit_s=0.1, reporter=FakeReporter())

@@ -1,0 +1,69 @@
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from tests.fakes.docker_engine import FakeEngine
+from weave_cli.base.errors import DockerError
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.commands.ps import list_attached_interfaces
+from weave_cli.engine import lookup
+from weave_cli.host.netlink import netns
+from weave_cli.host.netlink.interfaces import Interface
+from weave_cli.net.addresses import parse_cidr
+
+_ETHWE = Interface(name="ethwe0", mac="7a:00:00:00:00:02", addresses=(parse_cidr("10.32.0.1/12"),))
+
+
+_ETH0 = Interface(name="eth0", mac="02:42:00:00:00:01", addresses=(parse_cidr("172.18.0.2/16"),))
+
+
+_BRIDGE = Interface(name="weave", mac="7a:00:00:00:00:01", addresses=())
+
+
+@pytest.fixture
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    """Containers a (attached), b (not attached), c (host network), d (exits during the listing)."""
+    engine = FakeEngine()
+    engine.add_container("a", status="running", pid=1)
+    engine.add_container("b", status="running", pid=2)
+    engine.add_container("c", status="running", pid=3, host_config={"NetworkMode": "host"})
+    engine.add_container("d", status="running", pid=4)
+    interfaces: dict[int | None, Sequence[Interface]] = {
+        None: [_ETH0, _BRIDGE],
+        1: [_ETH0, _ETHWE],
+        2: [_ETH0],
+    }
+
+    def read_interfaces(pid: int | None = None) -> Sequence[Interface]:
+        if pid not in interfaces:
+            raise ProcessLookupError
+        return interfaces[pid]
+
+    monkeypatch.setattr(netns, "read_interfaces", read_interfaces)
+    monkeypatch.setattr(lookup, "call", lambda _, __, path: engine.get(path))
+    return engine
+
+
+def test_ps_lists_the_host_first_and_then_attached_containers_by_short_id(engine: FakeEngine) -> None:
+    interfaces = list(list_attached_interfaces((), read_settings({})))
+    assert [(interface.owner, interface.mac) for interface in interfaces] == [
+        ("weave:expose", "7a:00:00:00:00:01"),
+        (engine.containers["a"].id[:12], "7a:00:00:00:00:02"),
+    ]
+
+
+def test_ps_prints_the_given_names_in_order(engine: FakeEngine) -> None:
+    interfaces = list_attached_interfaces(("a", "missing", "weave:expose", "b", "c", "d"), read_settings({}))
+    assert [interface.owner for interface in interfaces] == ["a", "weave:expose"]
+
+
+def test_ps_of_the_host_needs_no_docker(engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise DockerError("no docker")
+
+    monkeypatch.setattr(lookup, "call", refuse)
+    assert [
+        interface.owner for interface in list_attached_interfaces(("weave:expose",), read_settings({}))
+    ] == ["weave:expose"]

@@ -1,0 +1,82 @@
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from weave_cli.base.errors import HostError
+from weave_cli.base.settings import read_settings
+from weave_cli.cli.launch import launch
+from weave_cli.cli.launch.install_service import _with_resume, clear_state, copy_state, find_obstacle
+from weave_cli.cli.launch.supervisors import Containers, Services
+from weave_cli.deploy.launch_options import make_daemon, make_launch_options
+
+_SWARM = {"swarm-plugin.db": "s", "plugin/swarm-plugin.db-wal": "w"}
+
+
+def test_journal_of_the_managed_plugin_is_not_copied(tmp_path: Path) -> None:
+    volume, state = tmp_path / "volume", tmp_path / "services"
+    (volume / "plugin").mkdir(parents=True)
+    _write(volume, {"router.db": "1", "router.db-wal": "2", "plugin/plugin.db": "3", **_SWARM})
+    copy_state(volume, state)
+    clear_state(volume)
+    assert _read(state) == {"router.db": "1", "router.db-wal": "2", "plugin/plugin.db": "3"}
+    assert _read(volume) == _SWARM
+    assert state.stat().st_mode & 0o777 == 0o700
+    # In the other direction, files that only services use are not copied.
+    (state / "router.db-wal").unlink()
+    _write(state, {"router.db": "4", "password": "secret", "restart.sentinel": ""})
+    (state / "link").symlink_to("password")
+    copy_state(state, volume)
+    assert _read(volume) == {"router.db": "4", "plugin/plugin.db": "3", **_SWARM}
+
+
+def _write(directory: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (directory / name).write_text(text)
+
+
+def _read(directory: Path) -> dict[str, str]:
+    return {
+        str(path.relative_to(directory)): path.read_text() for path in directory.rglob("*") if path.is_file()
+    }
+
+
+@pytest.mark.parametrize("state", ["active", "activating", "reloading"])
+def test_docker_service_is_accepted(state: str) -> None:
+    assert find_obstacle({"DockerRootDir": "/var/lib/docker", "SecurityOptions": None}, state) is None
+
+
+@pytest.mark.parametrize(
+    ("info", "state", "message"),
+    [
+        ({"SecurityOptions": ["name=seccomp,profile=default", "name=rootless"]}, "inactive", "runs rootless"),
+        ({"SecurityOptions": ["name=rootless"]}, "active", "runs rootless"),  # that unit runs another Docker
+        ({"DockerRootDir": "/var/snap/docker/common/var-lib-docker"}, "inactive", "snap"),
+        ({"DockerRootDir": "/var/lib/docker"}, "inactive", "docker.service is inactive"),
+        ({}, "", "docker.service is unknown"),
+    ],
+)
+def test_other_docker_installations_are_refused_with_a_hint(
+    info: dict[str, Any], state: str, message: str
+) -> None:
+    error = find_obstacle(info, state)
+    assert error is not None and message in error.message and error.hint
+
+
+def test_units_and_password_stay_if_the_proxys_image_cannot_be_built() -> None:
+    units, containers = Mock(Services), Mock(Containers)
+    containers.prepare.side_effect = HostError("no space left on device")
+    with pytest.raises(HostError):
+        launch._start(Mock(), [(units, Mock()), (containers, Mock())], Mock())
+    assert units.mock_calls == []
+
+
+def test_router_that_moves_back_to_a_container_resumes_with_its_last_peers() -> None:
+    plugin = make_daemon("plugin", make_launch_options(), read_settings({}))
+    router = _with_resume(_with_resume(replace(plugin, component="router", peers=("host2",))))
+    assert (router.peers, router.arguments.count("--resume")) == ((), 1)
+    assert _with_resume(plugin) == plugin

@@ -1,0 +1,69 @@
+from __future__ import annotations
+
+import pytest
+
+from tests.fakes.docker_engine import FakeEngine
+from weave_cli.base.errors import RouterError
+from weave_cli.base.settings import read_settings
+from weave_cli.deploy import router_call
+from weave_cli.deploy.router_call import call_router, explain_unreachable
+from weave_cli.engine import lookup
+from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+
+
+@pytest.fixture
+def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+    engine = FakeEngine()
+    monkeypatch.setattr(lookup, "call", lambda _, __, path: engine.get(path))
+    return engine
+
+
+@pytest.mark.parametrize(
+    ("status", "message"),
+    [
+        (None, "weave container is not present. Have you launched it?"),
+        ("exited", "weave container is not running."),
+        ("restarting", "weave container is restarting."),
+        ("running", "unreachable"),
+    ],
+)
+def test_unreachable_router_is_explained_by_its_container(
+    engine: FakeEngine, status: str | None, message: str
+) -> None:
+    if status:
+        engine.add_ours("weave", status=status)
+    assert explain_unreachable(RouterUnreachable("unreachable"), read_settings({})).message == message
+
+
+@pytest.mark.parametrize(("status", "calls"), [("running", 3), (None, 1), ("exited", 1), ("restarting", 1)])
+def test_starting_router_is_waited_for(
+    engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, status: str | None, calls: int
+) -> None:
+    if status:
+        engine.add_ours("weave", status=status)
+    monkeypatch.setattr(router_call, "_POLL_S", 0)
+    attempts = []
+
+    def call(_: RouterClient) -> str:
+        attempts.append("again")
+        if len(attempts) < 3:
+            raise RouterUnreachable("unreachable") from ConnectionRefusedError()
+        return "response"
+
+    if status == "running":
+        assert call_router(call, read_settings({})) == "response"
+    else:
+        with pytest.raises(RouterError, match="weave container is"):
+            call_router(call, read_settings({}))
+    assert len(attempts) == calls
+
+
+def test_wait_for_a_starting_router_is_limited(engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    engine.add_ours("weave", status="running")
+    monkeypatch.setattr(router_call, "_START_TIMEOUT_S", 0)
+
+    def call(_: RouterClient) -> str:
+        raise RouterUnreachable("unreachable") from ConnectionRefusedError()
+
+    with pytest.raises(RouterUnreachable, match="unreachable"):
+        call_router(call, read_settings({}))

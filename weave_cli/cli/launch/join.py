@@ -1,0 +1,154 @@
+"""Joining a mesh after a launch: `--wait`, and the command that other hosts use to join."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from weave_cli.base.durations import format_duration
+from weave_cli.base.error_codes import Code, ExitStatus
+from weave_cli.base.errors import RouterError
+from weave_cli.base.host_port import split_host_port
+from weave_cli.base.names import DEFAULT_RANGE, MESH_PORT
+from weave_cli.base.reporter import Reporter
+from weave_cli.host.netlink.ip_sockets import resolve_host
+from weave_cli.host.system.own_addresses import find_default_source, list_outer_addresses
+from weave_cli.router_api.report.report_states import is_ourself
+from weave_cli.router_api.report.reports import Ipam, Report
+from weave_cli.router_api.sync import RouterClient
+
+_POLL_S: Final = 0.2
+
+#: The label of the address range among the missing peers.
+_RING: Final = "the address range"
+
+
+class NotJoined(RouterError):
+    """The router runs, but --wait timed out."""
+
+    exit_status = ExitStatus.NOT_JOINED
+    code = Code.NOT_JOINED
+
+
+class AwaitedPeer(NamedTuple):
+    """A peer from the command line, with its IP addresses; none if its name cannot be resolved."""
+
+    text: str
+    ips: tuple[str, ...]
+    port: int
+
+
+def wait_until_joined(
+    api: RouterClient, peers: Sequence[str], *, port: int, limit_s: float, reporter: Reporter
+) -> None:
+    """Wait until the peers are connected and addresses can be allocated. port: the default port of peers.
+
+    Raises NotJoined after `limit_s`, or immediately if a peer can never connect.
+    """
+    deadline = time.monotonic() + limit_s
+    is_primed = False
+    while True:
+        missing: Mapping[str, str] = {"the router": "not responding"}
+        with suppress(RouterError):
+            report: Report = json.loads(api.get_report())
+            missing = find_missing(report, [resolve(peer, port) for peer in peers])
+            if _RING in missing and not is_primed:
+                is_primed = True  # the range is divided only on the first request
+                threading.Thread(target=_request_ring, args=(api,), daemon=True).start()
+        if not missing:
+            return
+        if time.monotonic() >= deadline or any(
+            reason.endswith("retry: never") for reason in missing.values()
+        ):
+            raise _not_joined(missing, limit_s)
+        reporter.progress(f"waiting for {', '.join(missing)}")
+        time.sleep(min(_POLL_S, max(0.0, deadline - time.monotonic())))
+
+
+def resolve(peer: str, port: int) -> AwaitedPeer:
+    """Resolve a peer as the router does. The result is not cached, because DNS may change."""
+    host, port_text = split_host_port(peer)
+    number = int(port_text) if port_text.isascii() and port_text.isdigit() else port
+    try:
+        return AwaitedPeer(text=peer, ips=tuple(resolve_host(host)), port=number)
+    except (OSError, UnicodeError):
+        return AwaitedPeer(text=peer, ips=(), port=number)
+
+
+def find_missing(report: Report, peers: Sequence[AwaitedPeer]) -> dict[str, str]:
+    """Return the missing peers with the reason that the router reports; empty if all are connected."""
+    missing = {peer.text: reason for peer in peers if (reason := _find_obstacle(report, peer)) is not None}
+    if "IPAM" in report and not report["IPAM"]["Entries"]:
+        missing[_RING] = _describe_election(report["IPAM"])
+    return missing
+
+
+def _find_obstacle(report: Report, peer: AwaitedPeer) -> str | None:
+    """Return why the peer is not connected; None if it is, in either direction, or if it is this host."""
+    if not peer.ips:
+        return "its name cannot be resolved"
+    obstacles = dict.fromkeys(peer.ips, "not tried yet")
+    for connection in report["Router"]["Connections"]:
+        host, port = split_host_port(connection["Address"])
+        if host not in peer.ips or (connection["Outbound"] and port != str(peer.port)):
+            continue
+        if connection["State"] == "established":
+            return None
+        if is_ourself(connection["Info"]):
+            obstacles.pop(host, None)
+        else:
+            obstacles[host] = (
+                connection["Info"]
+                if connection["State"] == "failed"
+                else f"{connection['State']} {connection['Info']}".strip()
+            )
+    return next(iter(obstacles.values()), None)
+
+
+def _describe_election(ipam: Ipam) -> str:
+    paxos = ipam["Paxos"]
+    if paxos is None or not paxos["Elector"]:
+        return "not divided yet"
+    return f"awaiting consensus (quorum: {paxos['Quorum']}, known: {paxos['KnownNodes']})"
+
+
+def _request_ring(api: RouterClient) -> None:
+    with suppress(RouterError):
+        api.wait_for_ring()
+
+
+def _not_joined(missing: Mapping[str, str], limit_s: float) -> NotJoined:
+    lines = "".join(f"\n  {label}: {reason}" for label, reason in missing.items())
+    return NotJoined(
+        f"weave is running, but after {format_duration(limit_s)} these are still missing:{lines}",
+        hint="It keeps trying; see 'weave status connections'. To stop it: 'weave stop'.",
+    )
+
+
+def make_join_command(report: Report, host: str | None) -> str | None:
+    """Return the command that joins this host, with the options that all hosts must share.
+
+    host: the value of --host. Returns None if this host has no usable address.
+    """
+    address = host if host and host not in ("0.0.0.0", "::") else _choose_address()
+    if address is None:
+        return None
+    router, options = report["Router"], []
+    if router["Port"] != MESH_PORT:
+        options.append(f"--port={router['Port']}")
+    address_range = report["IPAM"]["Range"] if "IPAM" in report else ""
+    if address_range != DEFAULT_RANGE:
+        options.append(f"--ipalloc-range={address_range}")
+    if router["Encryption"]:
+        options.append("--password-file=FILE")
+    return " ".join(["weave launch", *options, address])
+
+
+def _choose_address() -> str | None:
+    addresses = list_outer_addresses()
+    preferred = (find_default_source(ipv6=ipv6) for ipv6 in (False, True))
+    return next((address for address in (*preferred, *addresses) if address in addresses), None)
