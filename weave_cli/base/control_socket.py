@@ -1,7 +1,7 @@
-"""Where the router takes changes: a unix socket that only root can open, and who else may change it by TCP.
+"""The router's control socket, which only root can open, and the policy for changes over TCP. No I/O.
 
-Pure. The router listens in a directory of the host's /run, for commands and the proxy, and beside its state,
-which the plugin's containers have mounted.
+The router listens in two places: in a directory under the host's /run, for commands and the proxy, and in its
+state directory, which the plugin's containers mount.
 """
 
 from __future__ import annotations
@@ -11,25 +11,26 @@ from typing import Final
 
 from weave_cli.base.names import HTTP_ADDRESS
 
-#: Of the host; a tmpfs, so a socket does not outlive a reboot.
+#: On the host. It is a tmpfs, so sockets do not survive a reboot.
 RUN_DIRECTORY: Final = "/run/weave"
-#: All that the router sees of it. Beside it is the proxy's socket, which is as good as root on the host.
+#: The only part of RUN_DIRECTORY that the router sees. The proxy's socket, which is equivalent to root access
+#: on the host, is outside it.
 ROUTER_DIRECTORY: Final = f"{RUN_DIRECTORY}/router"
 
 
 class TcpChanges(StrEnum):
-    """Who may change the router over TCP; everybody who reaches its address may read."""
+    """Who may change the router over TCP. Any client that can reach its address may read."""
 
     NOBODY = "nobody"
     ROOT = "root"
-    """Processes of root on this host. In a container with the host's network, root is root here, too."""
+    """Root processes on this host, including those in containers on the host network."""
     ANYONE = "anyone"
 
 
 def control_socket(http_address: str, directory: str = RUN_DIRECTORY) -> str:
-    """The path in `directory` of the socket that belongs to the API at `ip:port`.
+    """Return the path, in `directory`, of the control socket for the API at `http_address`.
 
-    By default the one that users know, a link into ROUTER_DIRECTORY.
+    The default is the documented path, which is a symlink into ROUTER_DIRECTORY.
     """
     name = "router" if http_address == HTTP_ADDRESS else f"router-{http_address}"
     return f"{directory}/{name}.sock"

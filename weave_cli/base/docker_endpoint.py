@@ -1,171 +1,177 @@
-"""Which Docker engine the user means, found as the docker command finds it. Talks to none.
+"""Find the Docker engine to use, by the same rules as the Docker CLI. Does not connect to it.
 
-Words in DOCKER_CLIENT_ARGS count before DOCKER_HOST, that before DOCKER_CONTEXT, and that before the context
-which `docker context use` has chosen. Reads docker's own configuration files; knows no variable of ours.
+In order of precedence: DOCKER_CLIENT_ARGS, DOCKER_HOST, DOCKER_CONTEXT, and the context selected with `docker
+context use`.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.base.docker_client_config import (
-    Headers,
-    find_current_context,
-    find_headers,
-    read_client_config,
-)
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
+from weave_cli.base.host_port import join_host_port, split_host_port
 
-#: The context that has no files: it means DOCKER_HOST, or the socket of this machine.
-_NO_CONTEXT: Final = "default"
+#: This context has no files. It means DOCKER_HOST, or the local socket.
+_DEFAULT_CONTEXT: Final = "default"
 
-#: Options of the docker command that say where the engine is, or how to talk to it; the others are not ours.
-_VALUED: Final = {
+#: Global options of the Docker CLI, mapped to our keys. Those with an empty key are accepted and ignored.
+_VALUE_OPTIONS: Final = {
     "-H": "host", "--host": "host", "-c": "context", "--context": "context", "--config": "config",
     "--tlscacert": "ca", "--tlscert": "certificate", "--tlskey": "key",
     "-l": "", "--log-level": "",
 }  # fmt: skip
-_SWITCHES: Final = {"--tls": "tls", "--tlsverify": "verify", "-D": "", "--debug": ""}
+_FLAGS: Final = {"--tls": "tls", "--tlsverify": "verify", "-D": "", "--debug": ""}
 
-#: The docker command takes this port with TLS, too, when it is given a host without port.
-_PORT: Final = 2375
-#: Where it looks for an engine when it is to use TLS, and is not told where.
+#: The Docker CLI uses this port for a host without one, even with TLS.
+_DEFAULT_PORT: Final = 2375
+#: The Docker CLI's default host when TLS is on.
 _TLS_HOST: Final = "tcp://localhost:2376"
+
+
+_HEADERS_VARIABLE: Final = "DOCKER_CUSTOM_HEADERS"
+#: The keys of config.json that weave reads, with their types. The Docker CLI ignores their case.
+_KEYS: Final[Mapping[str, tuple[type, str]]] = {
+    "currentContext": (str, "a string"),
+    "HttpHeaders": (dict, "an object"),
+}
+
+Headers = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsFiles:
-    """How to talk TLS to the engine: paths of PEM files, None where there is none."""
+    """Paths of the PEM files for TLS to the engine; None if absent."""
 
     ca: str | None = None
     certificate: str | None = None
     key: str | None = None
     verifies: bool = True
-    """False: whoever answers is believed to be the engine."""
+    """Whether the engine's certificate is verified."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Endpoint:
-    """An engine: `host` like `tcp://10.0.0.1:2376`, None for the usual socket of this machine."""
+    """A Docker engine. `host` is a URL such as `tcp://10.0.0.1:2376`, or None for the default socket."""
 
     host: str | None = None
     tls: TlsFiles | None = None
     headers: Headers = field(default=(), repr=False)
-    """For each request; they may hold credentials."""
+    """Sent with each request. May contain credentials."""
 
     @property
     def is_socket(self) -> bool:
-        """Is it reached through a socket of this machine's files?"""
+        """Whether the engine is reached through a local unix socket."""
         return self.host is None or self.host.startswith("unix://")
 
     @property
     def is_ssh(self) -> bool:
-        """Is it reached through the ssh program?"""
+        """Whether the engine is reached through ssh."""
         return self.host is not None and self.host.startswith("ssh://")
 
 
 def split_client_arguments(text: str) -> list[str]:
-    """The words of DOCKER_CLIENT_ARGS; raises UsageError for a quotation mark without its pair."""
+    """Split DOCKER_CLIENT_ARGS as a shell does. Raises UsageError for an unbalanced quote."""
     if not text:
         return []
-    import shlex  # imported here, as most have no such words
+    import shlex  # imported late because the variable is rarely set
 
     try:
         return shlex.split(text)
     except ValueError as error:
-        hint = "It takes options of the docker command, quoted as in a shell."
+        hint = "Expected Docker CLI options, quoted as in a shell."
         raise _invalid(f"{text!r}: {error}", hint) from error
 
 
-def _invalid(what: str, hint: str | None = None) -> UsageError:
-    return UsageError(f"invalid value in DOCKER_CLIENT_ARGS: {what}", hint=hint, code=Code.BAD_SETTING)
+def _invalid(reason: str, hint: str | None = None) -> UsageError:
+    return UsageError(f"invalid value in DOCKER_CLIENT_ARGS: {reason}", hint=hint, code=Code.BAD_SETTING)
 
 
 def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
-    """Where DOCKER_CLIENT_ARGS, DOCKER_HOST, DOCKER_CONTEXT or docker's configuration lead.
+    """Resolve the engine from the environment and Docker's configuration.
 
-    Raises UsageError for words and files that do not parse, and for a context that is not there.
+    Raises UsageError for invalid options or files, and for an unknown context.
     """
-    given = _parse(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
-    if "host" in given and "context" in given:
+    options = _parse_options(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
+    if "host" in options and "context" in options:
         raise UsageError(
-            "DOCKER_CLIENT_ARGS names both a host and a context",
-            hint="Give -H or --context, not both.",
+            "DOCKER_CLIENT_ARGS specifies both a host and a context",
+            hint="Use -H or --context, not both.",
             code=Code.BAD_SETTING,
         )
-    configuration = _configuration_directory(given, environment)
-    config, _ = read_client_config(configuration)
+    config_directory = _find_config_directory(options, environment)
+    config, _ = read_client_config(config_directory)
     headers = find_headers(config, environment)
-    host = given.get("host")
-    if host is None and "context" not in given:
+    host = options.get("host")
+    if host is None and "context" not in options:
         host = environment.get("DOCKER_HOST") or None
     if host is None:
-        context = given.get("context") or environment.get("DOCKER_CONTEXT") or find_current_context(config)
-        if context and context != _NO_CONTEXT:
-            return replace(_read_context(context, configuration), headers=headers)
-    tls = _find_tls(given, environment, configuration)
-    host = _canonical(host or environment.get("DOCKER_HOST") or (_TLS_HOST if tls else None))
+        context = options.get("context") or environment.get("DOCKER_CONTEXT") or config.get("currentContext")
+        if context and context != _DEFAULT_CONTEXT:
+            return replace(_read_context(context, config_directory), headers=headers)
+    tls = _find_tls(options, environment, config_directory)
+    host = _normalize_host(host or environment.get("DOCKER_HOST") or (_TLS_HOST if tls else None))
     return Endpoint(host=host, tls=None if host is None else tls, headers=headers)
 
 
 def find_config_warning(environment: Mapping[str, str]) -> str | None:
-    """Why docker's config.json is ignored in whole or in part; None if it is valid or absent."""
+    """Return why Docker's config.json is wholly or partly ignored; None if it is valid or absent."""
     try:
-        given = _parse(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
+        options = _parse_options(split_client_arguments(environment.get("DOCKER_CLIENT_ARGS", "")))
     except UsageError:
         return None  # commands that use Docker report that as an error
-    return read_client_config(_configuration_directory(given, environment))[1]
+    return read_client_config(_find_config_directory(options, environment))[1]
 
 
-def _parse(words: Sequence[str]) -> dict[str, str]:
-    """What the options say, by our names for them."""
-    found: dict[str, str] = {}
-    rest = iter(words)
-    for word in rest:
-        option, equals, value = word.partition("=")
-        if option in _SWITCHES:
-            found[_SWITCHES[option]] = "yes" if not equals or value.lower() in ("true", "1", "t") else ""
-        elif option in _VALUED:
-            found[_VALUED[option]] = value if equals else _next(rest, option)
-        elif option[:2] in _VALUED and not option.startswith("--"):  # -Htcp://...
-            found[_VALUED[option[:2]]] = word[2:].removeprefix("=")
+def _parse_options(arguments: Sequence[str]) -> dict[str, str]:
+    """Parse global options of the Docker CLI into a mapping by our keys."""
+    options: dict[str, str] = {}
+    rest = iter(arguments)
+    for argument in rest:
+        option, equals, value = argument.partition("=")
+        if option in _FLAGS:
+            options[_FLAGS[option]] = "yes" if not equals or value.lower() in ("true", "1", "t") else ""
+        elif option in _VALUE_OPTIONS:
+            options[_VALUE_OPTIONS[option]] = value if equals else _take_value(rest, option)
+        elif option[:2] in _VALUE_OPTIONS and not option.startswith("--"):  # -Htcp://...
+            options[_VALUE_OPTIONS[option[:2]]] = argument[2:].removeprefix("=")
         else:
-            hint = "It takes options that stand before a command of docker's, such as -H and --tlsverify."
-            raise _invalid(repr(word), hint)
-    return found
+            hint = "Expected global Docker CLI options, such as -H and --tlsverify."
+            raise _invalid(repr(argument), hint)
+    return options
 
 
-def _next(rest: Any, option: str) -> str:
+def _take_value(rest: Iterator[str], option: str) -> str:
     value = next(rest, None)
     if value is None:
         raise _invalid(f"{option} needs a value")
-    return str(value)
+    return value
 
 
-def _canonical(host: str | None) -> str | None:
-    """As the docker command completes it: a host without scheme is one to reach by TCP."""
+def _normalize_host(host: str | None) -> str | None:
+    """Add the default scheme, host and port, as the Docker CLI does."""
     if host is None or host.startswith("/"):
         return host
-    whole = host if "://" in host else f"tcp://{host}"
-    whole = _remove_credentials(whole)
-    scheme, _, rest = whole.partition("://")
-    place, slash, path = rest.partition("/")
-    name, colon, port = place.rpartition(":")
-    if scheme != "tcp" or (colon and port and "]" not in port):  # [::1] has colons, and no port
-        return whole
-    return f"tcp://{(place if port else name) or 'localhost'}:{_PORT}{slash}{path}"
+    url = host if "://" in host else f"tcp://{host}"
+    url = _remove_credentials(url)
+    scheme, _, rest = url.partition("://")
+    authority, slash, path = rest.partition("/")
+    name, port = split_host_port(authority)
+    if scheme != "tcp" or port or (":" in name and not authority.startswith("[")):
+        return url
+    return f"tcp://{join_host_port(name or 'localhost', _DEFAULT_PORT)}{slash}{path}"
 
 
 def _remove_credentials(url: str) -> str:
-    """No transport uses them, and a URL parser would quote parts of a password in its errors.
+    """Remove credentials: no transport uses them, and URL parsers quote them in error messages.
 
-    ssh keeps its user, and a placeholder for the password so that it is refused.
+    An ssh URL keeps its user, and a placeholder for the password so that it is rejected.
     """
     scheme, _, rest = url.partition("://")
     if scheme == "unix" or not (match := re.match(r"([^:/\[]*):(?!\d+/).*@|[^/]*@", rest, re.DOTALL)):
@@ -175,61 +181,134 @@ def _remove_credentials(url: str) -> str:
     return url if match[1] is None else f"ssh://{match[1]}:xxxxx@{rest[match.end() :]}"
 
 
-def _configuration_directory(given: Mapping[str, str], environment: Mapping[str, str]) -> Path | None:
-    """Docker's: None when nobody says where home is."""
-    named = given.get("config") or environment.get("DOCKER_CONFIG")
-    if named:
-        return Path(named)
+def _find_config_directory(options: Mapping[str, str], environment: Mapping[str, str]) -> Path | None:
+    """Return Docker's configuration directory; None if it is not specified and HOME is unset."""
+    directory_option = options.get("config") or environment.get("DOCKER_CONFIG")
+    if directory_option:
+        return Path(directory_option)
     home = environment.get("HOME")
     return Path(home, ".docker") if home else None
 
 
-def _read_context(name: str, configuration: Path | None) -> Endpoint:
-    """What `docker context create` has written."""
+def _read_context(name: str, config_directory: Path | None) -> Endpoint:
+    """Read a context written by `docker context create`."""
     import hashlib
 
     directory = hashlib.sha256(name.encode()).hexdigest()
-    problem = UsageError(
-        f"there is no Docker context {name!r}", hint="'docker context ls' lists them.", code=Code.BAD_SETTING
+    not_found = UsageError(
+        f"Docker context {name!r} not found", hint="'docker context ls' lists them.", code=Code.BAD_SETTING
     )
-    if configuration is None:
-        raise problem
+    if config_directory is None:
+        raise not_found
     try:
-        meta = json.loads((configuration / "contexts/meta" / directory / "meta.json").read_bytes())
-        found = meta["Endpoints"]["docker"]
-        host = _canonical(found.get("Host") or None)
-        verifies = not found.get("SkipTLSVerify")
+        meta = json.loads((config_directory / "contexts/meta" / directory / "meta.json").read_bytes())
+        endpoint = meta["Endpoints"]["docker"]
+        host = _normalize_host(endpoint.get("Host") or None)
+        verifies = not endpoint.get("SkipTLSVerify")
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        raise problem from None
-    tls = _find_files(configuration / "contexts/tls" / directory / "docker", verifies=verifies)
+        raise not_found from None
+    tls = _find_tls_files(config_directory / "contexts/tls" / directory / "docker", verifies=verifies)
     has_tls = bool(tls.ca or tls.certificate or not verifies)
     return Endpoint(host=host, tls=tls if has_tls and host is not None else None)
 
 
 def _find_tls(
-    given: Mapping[str, str], environment: Mapping[str, str], configuration: Path | None
+    options: Mapping[str, str], environment: Mapping[str, str], config_directory: Path | None
 ) -> TlsFiles | None:
-    """As options and DOCKER_TLS_VERIFY, DOCKER_TLS, DOCKER_CERT_PATH have it; any value but none is a yes.
+    """Read the TLS options and DOCKER_TLS_VERIFY, DOCKER_TLS and DOCKER_CERT_PATH.
 
-    An option counts before its variable; --tlsverify means TLS even when it is false.
+    Any non-empty value means true. An option overrides its variable. --tlsverify enables TLS even if false.
     """
-    verifies = bool(given.get("verify", environment.get("DOCKER_TLS_VERIFY", "")))
-    if not (verifies or "verify" in given or given.get("tls", environment.get("DOCKER_TLS", ""))):
+    verifies = bool(options.get("verify", environment.get("DOCKER_TLS_VERIFY", "")))
+    if not (verifies or "verify" in options or options.get("tls", environment.get("DOCKER_TLS", ""))):
         return None
-    named = environment.get("DOCKER_CERT_PATH")
-    usual = _find_files(Path(named) if named else configuration, verifies=verifies)
+    directory_option = environment.get("DOCKER_CERT_PATH")
+    defaults = _find_tls_files(
+        Path(directory_option) if directory_option else config_directory, verifies=verifies
+    )
     return replace(
-        usual,
-        ca=given.get("ca") or usual.ca,
-        certificate=given.get("certificate") or usual.certificate,
-        key=given.get("key") or usual.key,
+        defaults,
+        ca=options.get("ca") or defaults.ca,
+        certificate=options.get("certificate") or defaults.certificate,
+        key=options.get("key") or defaults.key,
     )
 
 
-def _find_files(directory: Path | None, *, verifies: bool) -> TlsFiles:
-    """Those that are there, by their usual names."""
+def _find_tls_files(directory: Path | None, *, verifies: bool) -> TlsFiles:
+    """Find the PEM files that exist under their default names."""
     ca, certificate, key = (
         str(directory / name) if directory is not None and (directory / name).is_file() else None
         for name in ("ca.pem", "cert.pem", "key.pem")
     )
     return TlsFiles(ca=ca, certificate=certificate, key=key, verifies=verifies)
+
+
+def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | None]:
+    """Return the valid settings in Docker's config.json, and a warning about any invalid ones.
+
+    Like the Docker CLI, warn about a broken file and continue.
+    """
+    if directory is None:
+        return {}, None
+    path = directory / "config.json"
+    try:
+        document = _decode(path.read_bytes())
+    except (FileNotFoundError, NotADirectoryError):
+        return {}, None
+    except OSError as error:
+        # After `su`, HOME may be another user's directory, which need not have such a file.
+        return {}, _warn(str(path), str(error.strerror)) if os.path.lexists(directory) else None
+    except (ValueError, RecursionError) as error:
+        return {}, _warn(str(path), f"invalid JSON: {error}")
+    if not isinstance(document, dict):
+        return {}, None if document is None else _warn(str(path), "it is not a JSON object")
+    values = {key.lower(): value for key, value in document.items()}
+    config: dict[str, Any] = {}
+    warning = None
+    for key, (expected, description) in _KEYS.items():
+        value = values.get(key.lower())
+        if value is None:
+            continue
+        if isinstance(value, expected):
+            config[key] = value
+        else:
+            warning = _warn(f"{key} in {path}", f"it is not {description}")
+    return config, warning
+
+
+def _decode(data: bytes) -> object:
+    """Return None for an empty file. Accept byte-order marks, UTF-16 and UTF-32 from Windows editors."""
+    text = data.decode(json.detect_encoding(data), errors="replace")
+    start = len(text) - len(text.lstrip(" \t\r\n"))
+    # The Docker CLI ignores anything after the first value.
+    return json.JSONDecoder().raw_decode(text, start)[0] if text[start:] else None
+
+
+def _warn(subject: str, reason: str) -> str:
+    return f"WARNING: ignoring {subject}: {reason}. Fix the file, or weave may use the wrong Docker engine."
+
+
+def find_headers(config: Mapping[str, Any], environment: Mapping[str, str]) -> Headers:
+    """Return the HTTP headers to send with each request, for authorization plugins and reverse proxies.
+
+    DOCKER_CUSTOM_HEADERS overrides those in the file. Raises UsageError if it is invalid.
+    """
+    variable = environment.get(_HEADERS_VARIABLE)
+    if variable:
+        return _parse_headers(variable)
+    headers = config.get("HttpHeaders", {})
+    return tuple((name, value) for name, value in headers.items() if name and isinstance(value, str))
+
+
+def _parse_headers(text: str) -> Headers:
+    """Parse `name=value,"name=value, with a comma"`."""
+    import csv  # imported late because the variable is rarely set
+
+    pairs = [field.partition("=") for field in next(csv.reader([text]))]
+    if not all(name.strip() and equals for name, equals, _ in pairs):
+        raise UsageError(
+            f"invalid value in {_HEADERS_VARIABLE}",
+            hint="Expected comma-separated NAME=VALUE pairs.",
+            code=Code.BAD_SETTING,
+        )
+    return tuple({name.strip(): value for name, _, value in pairs}.items())

@@ -1,7 +1,7 @@
-"""What can go wrong, as words that programs may compare, and what a command's exit status says.
+"""Exit statuses, and the error and notice codes of `-o json`.
 
-Both are promises: a code or a number keeps its meaning for as long as the output is `weave/v1`; new ones may
-come. docs/output.md is made from here. A leaf: knows no room.
+These are a stable interface: each keeps its meaning as long as the output format is `weave/v1`, though new
+ones may be added. docs/output.md is generated from the descriptions.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Self
 
 
 class ExitStatus(IntEnum):
-    """How a command ends; the numbers are the original script's."""
+    """Exit statuses of commands, compatible with Weave Net's script."""
 
     meaning: str
 
@@ -21,132 +21,123 @@ class ExitStatus(IntEnum):
         member.meaning = meaning
         return member
 
-    SUCCESS = 0, "done, or answered"
-    FAILURE = 1, "wrong words, or something failed"
-    NOT_RUNNING = 2, "the container named is there, but does not run; or its name is somebody else's"
-    RESTARTING = 3, "router or plugin is there, and Docker restarts it again and again"
-    NOT_JOINED = 4, "of 'weave launch --wait': it runs, but what was to be waited for did not come about"
-    WARNINGS = 10, "of 'weave doctor' and 'weave connectivity': something deserves attention"
-    BROKEN = 11, "of 'weave doctor' and 'weave connectivity': something is broken"
-    HUNG_UP = 129, "ended by SIGHUP; the message says what became of what was begun"
-    INTERRUPTED = 130, "ended by Ctrl-C; the message says what became of what was begun"
-    TERMINATED = 143, "ended by SIGTERM; the message says what became of what was begun"
+    SUCCESS = 0, "success"
+    FAILURE = 1, "usage error or general failure"
+    NOT_RUNNING = 2, "the container exists but is not running, or another container has its name"
+    RESTARTING = 3, "the router or plugin container is in a restart loop"
+    NOT_JOINED = 4, "'weave launch --wait' timed out; weave keeps running"
+    WARNINGS = 10, "'weave doctor' or 'weave connectivity' reported warnings"
+    BROKEN = 11, "'weave doctor' or 'weave connectivity' reported failures"
+    HUNG_UP = 129, "interrupted by SIGHUP; the message says whether changes were rolled back"
+    INTERRUPTED = 130, "interrupted by Ctrl-C; the message says whether changes were rolled back"
+    TERMINATED = 143, "interrupted by SIGTERM; the message says whether changes were rolled back"
 
 
-class _Word(StrEnum):
-    """A word with what it says."""
+class _DescribedCode(StrEnum):
+    """A code with a description for the documentation."""
 
     meaning: str
 
-    def __new__(cls, word: str, meaning: str) -> Self:
-        member = str.__new__(cls, word)
-        member._value_ = word
+    def __new__(cls, code: str, meaning: str) -> Self:
+        member = str.__new__(cls, code)
+        member._value_ = code
         member.meaning = meaning
         return member
 
 
-class NoticeCode(_Word):
-    """The kinds of what is worth knowing although the command succeeds."""
+class NoticeCode(_DescribedCode):
+    """Codes of notices: warnings and notes from a command that succeeds."""
 
-    NOTE = "note", "something without a word of its own; more of these may get one"
-    CUT_OFF = "cut-off", "containers lost a network, as was asked for"
-    DEPRECATED = "deprecated", "a command or option has a successor, or is needed no more"
-    DNS_OFF = "dns-off", "the router was launched without weaveDNS: nobody sees the name"
-    DOCKER_AWAY = "docker-away", "Docker did not answer for a while, and was waited for"
-    DRY_RUN = "dry-run", "nothing was done, as was asked for"
-    FIREWALL = "firewall", "a firewall of the host may keep containers or other hosts from each other"
-    IGNORED = "ignored", "an option, variable or address has no effect here"
-    IMAGE_ABSENT = "image-absent", "there is no image yet"
-    IMAGE_MADE = "image-made", "the image had to be made first, which takes its time"
-    KERNEL_OLD = "kernel-old", "the kernel is older than what weave works with"
-    LEFTOVERS_REMOVED = "leftovers-removed", "what an earlier run left was removed"
-    NAME_TOO_LONG = "name-too-long", "the container's name is no hostname, so it gets another"
-    NETWORK_STAYS = (
-        "network-stays",
-        "a network was not removed, because containers are attached, or Docker refused",
-    )
-    NOT_HANDED_OVER = "not-handed-over", "other hosts did not get the addresses of this one"
-    NOT_RUNNING = "not-running", "what was to be stopped did not run"
-    NOTHING_TO_DO = "nothing-to-do", "what was named is not what the command works on"
-    OUTDATED = "outdated", "a daemon runs another build of weave than the command"
-    OTHER_OPTIONS = "other-options", "what was to be launched runs already, with other options, which stay"
+    NOTE = "note", "a notice without a specific code; it may get one in a later release"
+    CUT_OFF = "cut-off", "containers were disconnected from a network, as requested"
+    DEPRECATED = "deprecated", "a command or option has been replaced or is no longer needed"
+    DNS_OFF = "dns-off", "the router was launched without weaveDNS, so the name cannot be resolved"
+    DOCKER_AWAY = "docker-away", "the command waited for Docker, which was temporarily unavailable"
+    DRY_RUN = "dry-run", "dry run; nothing was changed"
+    FIREWALL = "firewall", "a host firewall may block traffic between containers or hosts"
+    IGNORED = "ignored", "an option, variable or address has no effect"
+    IMAGE_ABSENT = "image-absent", "the image has not been built yet"
+    IMAGE_MADE = "image-made", "the image had to be built first, which takes some time"
+    KERNEL_OLD = "kernel-old", "the kernel is older than the minimum supported version"
+    LEFTOVERS_REMOVED = "leftovers-removed", "leftovers of an earlier run were removed"
+    NAME_TOO_LONG = "name-too-long", "the container name is not a valid hostname, so another one is used"
+    NETWORK_STAYS = "network-stays", "a network was not removed: it has containers, or Docker refused"
+    NOT_HANDED_OVER = "not-handed-over", "this host's addresses were not handed over to other hosts"
+    NOT_RUNNING = "not-running", "the component to stop was not running"
+    NOTHING_TO_DO = "nothing-to-do", "the command does not apply to the given target"
+    OUTDATED = "outdated", "a daemon runs a different build of weave than the command"
+    OTHER_OPTIONS = "other-options", "the component is already running with different options, which it keeps"
     PASSWORD_UNCLEAN = (
         "password-unclean",
-        "the password has a byte-order mark, blanks, line breaks or an encoding that count as part of it",
+        "the password includes a byte-order mark, whitespace or line breaks, or has an unusual encoding",
     )
-    PROXY_ABSENT = "proxy-absent", "there is no proxy to point to"
-    PROXY_NEEDED = "proxy-needed", "containers start late and without the network while no proxy runs"
-    RANGE_OVERLAP = "range-overlap", "the host routes addresses elsewhere that containers have or get"
-    UNCLAIMED = "unclaimed", "an address that a container has could not be claimed for it"
-    WAITING = "waiting", "another weave command was waited for"
+    PROXY_ABSENT = "proxy-absent", "the proxy is not running"
+    PROXY_NEEDED = "proxy-needed", "until the proxy runs, containers start late and without the network"
+    RANGE_OVERLAP = "range-overlap", "container addresses overlap with a route on the host"
+    UNCLAIMED = "unclaimed", "a container's existing address could not be claimed for it"
+    WAITING = "waiting", "the command waited for another weave command"
 
 
-class Code(_Word):
-    """The kinds of errors."""
+class Code(_DescribedCode):
+    """Codes of errors."""
 
-    # The caller's words
-    USAGE = "usage", "words on the command line are wrong"
-    UNKNOWN_COMMAND = "unknown-command", "there is no such command"
-    RETIRED = "retired", "the command is no more; the message says what to do instead"
-    UNKNOWN_PAGE = "unknown-page", "'weave status' has no such page"
-    BAD_ADDRESS = "bad-address", "an IP address, CIDR or subnet does not parse or does not fit"
-    BAD_PEER_NAME = "bad-peer-name", "a peer name does not parse"
-    BAD_SETTING = "bad-setting", "an environment variable has a value that cannot be used"
-    BAD_PASSWORD = "bad-password", "the password, or the file that has it, cannot be used"
+    # Usage
+    USAGE = "usage", "invalid command-line arguments"
+    UNKNOWN_COMMAND = "unknown-command", "unknown command"
+    RETIRED = "retired", "the command has been removed; the message says what to use instead"
+    UNKNOWN_PAGE = "unknown-page", "unknown page of 'weave status'"
+    BAD_ADDRESS = "bad-address", "invalid or unusable IP address, CIDR or subnet"
+    BAD_PEER_NAME = "bad-peer-name", "invalid peer name"
+    BAD_SETTING = "bad-setting", "invalid value in an environment variable"
+    BAD_PASSWORD = "bad-password", "invalid password or password file"
     NO_EFFECT = "no-effect", "nothing was found or changed; without a terminal, the notice nothing-to-do"
 
-    # Docker, and what is in it
-    DOCKER = "docker", "Docker refused something, or failed at it"
-    DOCKER_UNREACHABLE = "docker-unreachable", "nobody answers where Docker should be"
-    DOCKER_TOO_OLD = "docker-too-old", "the engine is older than what weave works with"
-    DOCKER_COMMAND = "docker-command", "the program docker is missing, or it failed"
-    CONTAINER_UNKNOWN = "container-unknown", "there is no container of that name or id"
+    # Docker and containers
+    DOCKER = "docker", "a Docker request failed"
+    DOCKER_UNREACHABLE = "docker-unreachable", "cannot connect to the Docker daemon"
+    DOCKER_TOO_OLD = "docker-too-old", "Docker Engine is older than the minimum supported version"
+    DOCKER_COMMAND = "docker-command", "the docker command is missing or failed"
+    CONTAINER_UNKNOWN = "container-unknown", "no container has that name or ID"
     CONTAINER_NOT_RUNNING = "container-not-running", "the container is stopped or restarting"
-    CONTAINER_DIED = "container-died", "the container ended while something was done to it"
-    CONTAINER_ON_HOST = (
-        "container-on-host-network",
-        "the container has the host's own network",
-    )
-    NAME_TAKEN = "name-taken", "a container or network of somebody else has a name that weave needs"
-    CONTAINERS_ATTACHED = "containers-attached", "containers would lose their network; the message names them"
-    ALREADY_RUNNING = "already-running", "what was to be launched runs already"
-    RESTARTING = "restarting", "what was to be launched is there, and Docker restarts it again and again"
-    START_FAILED = "start-failed", "router or plugin died, or was not ready in time, when it was launched"
-    IMAGE = "image", "the image cannot be made out of this installation"
+    CONTAINER_DIED = "container-died", "the container exited during the operation"
+    CONTAINER_ON_HOST = "container-on-host-network", "the container uses the host network"
+    NAME_TAKEN = "name-taken", "an unrelated container or network has a name that weave needs"
+    CONTAINERS_ATTACHED = "containers-attached", "containers would lose their network; the message lists them"
+    ALREADY_RUNNING = "already-running", "the component to launch is already running"
+    RESTARTING = "restarting", "the component to launch exists and is in a restart loop"
+    START_FAILED = "start-failed", "the router or plugin exited during launch, or was not ready in time"
+    IMAGE = "image", "the image cannot be built from this installation"
 
     # The router
-    ROUTER = "router", "the router refused a call"
-    ROUTER_ABSENT = "router-absent", "there is no router: it was not launched"
-    ROUTER_STOPPED = "router-stopped", "the router's container is there, but does not run"
-    ROUTER_RESTARTING = "router-restarting", "Docker restarts the router just now"
-    ROUTER_UNREACHABLE = "router-unreachable", "nobody answers at the router's address"
-    ROUTER_NOT_READY = "router-not-ready", "the router serves, but not all of it is up yet"
-    ALLOCATION_OFF = "allocation-off", "the router was launched without addresses to give out"
-    ALLOCATION_ENDED = "allocation-ended", "the router gave up before there was an address: it stops"
+    ROUTER = "router", "the router rejected a request"
+    ROUTER_ABSENT = "router-absent", "the router has not been launched"
+    ROUTER_STOPPED = "router-stopped", "the router container exists but is not running"
+    ROUTER_RESTARTING = "router-restarting", "the router container is restarting"
+    ROUTER_UNREACHABLE = "router-unreachable", "cannot connect to the router"
+    ROUTER_NOT_READY = "router-not-ready", "the router is still starting"
+    ALLOCATION_OFF = "allocation-off", "the router was launched without IP address allocation"
+    ALLOCATION_ENDED = "allocation-ended", "the router shut down before it could allocate an address"
     DNS_OFF = "dns-off", "the router was launched without weaveDNS"
-    DNS_UNREACHABLE = "dns-unreachable", "weaveDNS does not answer"
-    PROXY_ABSENT = "proxy-absent", "there is no proxy to point to"
-    NOT_JOINED = "not-joined", "router and plugin run, but peers or addresses were not there in time"
-    TAKEOVER_REFUSED = "takeover-refused", "the addresses of a peer could not be taken over"
+    DNS_UNREACHABLE = "dns-unreachable", "weaveDNS does not respond"
+    PROXY_ABSENT = "proxy-absent", "the proxy is not running"
+    NOT_JOINED = "not-joined", "the router and plugin are running; waiting for peers or addresses timed out"
+    TAKEOVER_REFUSED = "takeover-refused", "a peer's addresses could not be taken over"
 
     # The host
-    HOST = "host", "the host refused something, or lacks it"
+    HOST = "host", "an operation on the host failed, or a prerequisite is missing"
     NOT_ROOT = "not-root", "the command must be run as root"
-    NOT_LINUX = "not-linux", "weave runs on Linux only"
-    PROGRAM_MISSING = "program-missing", "a program that weave calls is missing, or does not run"
-    KERNEL = "kernel", "the kernel refused a change of its network"
-    KERNEL_FEATURE = "kernel-feature", "the kernel lacks something that weave needs"
-    FIREWALL = "firewall", "the firewall's rules cannot be read or changed"
-    PORT_IN_USE = "port-in-use", "another program has a port that weave needs"
-    RANGE_OVERLAP = "range-overlap", "the host routes addresses elsewhere that weave would give out"
-    BRIDGE_MISSING = "bridge-missing", "a bridge is missing, or has no address"
-    BRIDGE_FOREIGN = (
-        "bridge-foreign",
-        "a network device is not as this weave makes it",
-    )
-    STORE = "store", "the database of router or plugin cannot be read or written"
-    PROTOCOL = "protocol", "somebody broke the mesh protocol"
+    NOT_LINUX = "not-linux", "weave runs only on Linux"
+    PROGRAM_MISSING = "program-missing", "a required program is missing or cannot be run"
+    KERNEL = "kernel", "the kernel rejected a network change"
+    KERNEL_FEATURE = "kernel-feature", "the kernel lacks a required feature"
+    FIREWALL = "firewall", "the firewall rules cannot be read or changed"
+    PORT_IN_USE = "port-in-use", "a required port is in use by another program"
+    RANGE_OVERLAP = "range-overlap", "the allocation range overlaps with a route on the host"
+    BRIDGE_MISSING = "bridge-missing", "a bridge is missing or has no address"
+    BRIDGE_FOREIGN = "bridge-foreign", "a conflicting network device exists that this weave did not create"
+    STORE = "store", "the router's or plugin's database cannot be read or written"
+    PROTOCOL = "protocol", "mesh protocol violation"
 
-    # Ends
-    INTERRUPTED = "interrupted", "ended by a signal; the message says what became of what was begun"
-    DEFECT = "defect", "an error that nobody foresaw: please report it"
+    # Other
+    INTERRUPTED = "interrupted", "interrupted by a signal; the message says whether changes were rolled back"
+    DEFECT = "defect", "a bug in weave; report it in the issue tracker of the repository it came from"

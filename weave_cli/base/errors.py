@@ -1,8 +1,8 @@
-"""Everything that can go wrong, as seen by a person: what failed, then what to do. Knows no room above it.
+"""The errors that weave reports to users.
 
-A message names the value that was refused. The hint, when there is one, is the next line that the
-person reads. Words that a script may match stay as the original weave script had them. Programs compare the
-code: see error_codes.py.
+A message says what failed and includes the rejected value. The optional hint, shown on the next line, says
+what to do. Messages that scripts may match keep the wording of Weave Net's script. Programs should compare
+the code instead; see error_codes.py.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ REPORT_BUG_HINT = "Please report it in the issue tracker of the repository that 
 
 
 class WeaveError(Exception):
-    """Root of all errors that we raise on purpose; carries the exit status of the command line."""
+    """Base class of all expected errors. Carries the command's exit status."""
 
     exit_status: int = ExitStatus.FAILURE
     code: Code = Code.DEFECT
 
     def __init__(self, message: str, *, hint: str | None = None, code: Code | None = None) -> None:
-        """code: when there is a better one than that of the class."""
-        # Messages repeat what the user gave, and end up in logs and bug reports.
+        """`code` overrides the default code of the class."""
+        # Messages quote user input, and end up in logs and bug reports.
         self.message = redact_passwords(message)
         self.hint = hint and redact_passwords(hint)
         super().__init__(self.message)
@@ -30,58 +30,54 @@ class WeaveError(Exception):
 
 
 class UsageError(WeaveError):
-    """The caller's words are wrong: an unknown option, a value that does not parse."""
+    """Invalid input, such as an unknown option or a malformed value."""
 
     code = Code.USAGE
 
 
 class DockerError(WeaveError):
-    """Docker is absent, too old, refuses, or something of ours in it is not as it should be."""
+    """Docker is unreachable, too old or rejected a request, or one of our containers is in a bad state."""
 
     code = Code.DOCKER
 
 
 class RouterError(WeaveError):
-    """The router is absent, does not answer, or refused a call."""
+    """The router is not running, does not respond, or rejected a request."""
 
     code = Code.ROUTER
 
 
 class HostError(WeaveError):
-    """The kernel, its network or its firewall refused a change or lacks a feature."""
+    """The kernel or firewall rejected a change, or lacks a feature."""
 
     code = Code.HOST
 
 
 class StoreError(WeaveError):
-    """The database of the router or of the plugin cannot be read or written."""
+    """The router's or plugin's database cannot be read or written."""
 
     code = Code.STORE
 
 
 class ProtocolError(WeaveError):
-    """Somebody broke the mesh protocol; see the two children for whom."""
+    """A violation of the mesh protocol, by this peer or a remote one."""
 
     code = Code.PROTOCOL
 
 
 class LocalProtocolError(ProtocolError):
-    """We were about to break the protocol: a defect of ours."""
+    """This peer was about to violate the protocol, which is a bug."""
 
 
 class RemoteProtocolError(ProtocolError):
-    """A peer broke the protocol; ends its connection with this text as the logged reason."""
-
-
-class PasswordMismatch(RemoteProtocolError):
-    """The peer does not have our password."""
+    """A remote peer violated the protocol. Its connection is closed, and the message is logged."""
 
 
 def describe_error(error: BaseException) -> str:
-    """The reason for a log line or a message; never empty.
+    """Return a non-empty description of the error, for a log line or message.
 
-    `str()` is empty for the timeouts of asyncio and for many errors of libraries, and `error or "..."` does
-    not help, because every exception is true.
+    `str()` is empty for asyncio timeouts and many library errors, and `error or "..."` does not help, because
+    every exception is truthy.
     """
     if text := str(error).strip():
         return text

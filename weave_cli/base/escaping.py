@@ -1,8 +1,8 @@
-"""Texts of others where they are written: on a terminal, in a log, into a shell, as a completion. Pure.
+"""Escape untrusted text for terminals, logs, shells and completions. No I/O.
 
-A peer chooses its nickname, its containers' names and the reasons that it gives. On a terminal, control
-characters move the cursor or retitle the window; in a log, a line break forges a line; in a shell, `;` begins
-a command. Between routers these texts travel unchanged.
+A peer chooses its nickname, its container names and its error messages. On a terminal, control characters can
+move the cursor or retitle the window; in a log, a line break forges an entry; in a shell, `;` starts a
+command. Routers forward such text unchanged.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ import re
 import shlex
 from typing import Final
 
-#: Line breaks, tabs, and the colours that we write ourselves: names of others come without.
+#: Line breaks, tabs and our own colour codes. Untrusted names have already been stripped of these.
 _KEPT: Final = re.compile(r"(\n|\t|\x1b\[[0-9;]*m)")
-#: What every shell takes as it is, and no completion script splits.
+#: Text that needs no quoting in any shell, and that no completion script splits.
 _PLAIN_WORD: Final = re.compile(r"[\w@%+=:./-]+")
 #: `://USER:PASSWORD@`, where the password may contain `/` and `@`; not `://HOST:PORT/a@b`.
 _URL_PASSWORD: Final = re.compile(r"(://[^\s:/\[]{0,256}):(?!\d+/)\S{0,4096}@")
@@ -25,9 +25,9 @@ def redact_passwords(text: str) -> str:
 
 
 def escape_line(text: str) -> str:
-    """One line, for a log or a page: what is not printable is written as in Python, `\\n` or `\\x1b`.
+    """Escape non-printable characters as Python does (`\\n`, `\\x1b`), so that the result is one line.
 
-    Letters of all languages stay; a byte that was not UTF-8 becomes `?`.
+    Letters of all languages are kept. A byte that was not valid UTF-8 becomes `?`.
     """
     if text.isprintable():
         return text
@@ -35,25 +35,25 @@ def escape_line(text: str) -> str:
 
 
 def escape_terminal(text: str) -> str:
-    """Lines for a terminal, with their breaks and tabs, and our own colours."""
+    """Escape text for a terminal, keeping line breaks, tabs and our own colour codes."""
     if text.isprintable():
         return text
     return "".join(part if _KEPT.fullmatch(part) else escape_line(part) for part in _KEPT.split(text))
 
 
 def quote_word(text: str) -> str:
-    """One word of a POSIX shell, whatever is in it; a usual one as it is."""
+    """Quote text for a POSIX shell if necessary. Empty text stays empty."""
     return shlex.quote(text) if text else ""
 
 
 def quote_argument(text: str) -> str:
-    """The last argument of a command to paste, which must not be taken for an option."""
+    """Quote the last argument of a suggested command, so that it cannot be mistaken for an option."""
     quoted = shlex.quote(escape_line(text))
     return f"-- {quoted}" if text.startswith("-") else quoted
 
 
 def is_plain_word(text: str) -> bool:
-    """Does it mean the same in every shell without quotes?"""
+    """Whether the text is safe without quotes in every shell."""
     return _PLAIN_WORD.fullmatch(text) is not None and text[0] not in "-="
 
 

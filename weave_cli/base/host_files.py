@@ -1,7 +1,4 @@
-"""Files of the host by the host's own paths, also in a helper container, which sees them elsewhere.
-
-Knows no file in particular.
-"""
+"""Resolve host paths, including from containers that have the host's files mounted elsewhere."""
 
 from __future__ import annotations
 
@@ -10,19 +7,60 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.settings import host_root
-from weave_cli.base.symbolic_links import follow_links
 
-#: Where containers have files of the host, with their whole paths.
+#: Where our containers mount host files, under their full paths.
 HOST_FILES: Final = Path("/weave/host")
 
 
+_MAX_LINKS: Final = 40  # the kernel's limit
+
+
 def on_host(path: str | Path) -> Path:
-    """Where a file of the host is found from here."""
+    """Return the path at which this process can open a host file."""
     root = host_root()
     return Path(path) if root is None else Path(root, str(path).lstrip("/"))
 
 
 def real_host_path(path: str) -> str:
-    """The host's own path of what its links lead to; a link of the host must not lead into our files."""
+    """Resolve the symlinks in a host path, within the host's root directory rather than ours."""
     root = host_root()
     return os.path.realpath(path) if root is None else follow_links(path, root)
+
+
+def follow_links(path: str, root: str) -> str:
+    """Like `os.path.realpath` for a process whose root directory is `root`."""
+    pending = [part for part in path.split("/") if part]
+    resolved: list[str] = []
+    links = 0
+    while pending:
+        part = pending.pop(0)
+        if part in (".", ".."):
+            resolved = resolved[:-1] if part == ".." else resolved
+            continue
+        try:
+            target = os.readlink(os.path.join(root, *resolved, part))
+        except OSError:
+            resolved.append(part)
+            continue
+        links += 1
+        if links > _MAX_LINKS:
+            return path
+        resolved = [] if target.startswith("/") else resolved
+        pending = [*(name for name in target.split("/") if name), *pending]
+    return "/" + "/".join(resolved)
+
+
+def link_to(path: str, pid: str) -> str:
+    """Return the symlink target for a plugin socket at `path` in the container with this host PID.
+
+    The socket is visible only in the container, so the link in Docker's plugin directory goes through
+    `/proc/PID/root`. It breaks as soon as the plugin exits.
+    """
+    return f"/proc/{pid}/root{path}"
+
+
+def follow(path: str | os.PathLike[str], processes: str) -> str:
+    """Resolve a plugin socket's symlink. `processes` is where the host's /proc is mounted, if it is."""
+    if os.path.islink(path) and os.path.isdir(processes):
+        return processes + os.readlink(path).removeprefix("/proc")
+    return os.fspath(path)

@@ -1,10 +1,10 @@
-"""Interrupts of a command, and what becomes of what it has begun.
+"""Signal handling for commands, and rollback of interrupted operations.
 
-While a command looks or waits, SIGINT, SIGTERM or SIGHUP ends it at once, by raising Interrupted. Steps that
-must not be left half-way are `uninterruptible`: a signal waits for their end. What was begun is then either
-undone (`undoing`) or, where it cannot be, completed. Interrupted knows which, for the message.
+While a command is reading or waiting, SIGINT, SIGTERM or SIGHUP raises Interrupted immediately. Steps that
+must not be left half done are `uninterruptible`: the signal is deferred until they end. The operation is then
+rolled back (`undoing`) or, if that is impossible, completed. Interrupted records which, for the message.
 
-A second signal within a second is the same impatience; a later one breaks an uninterruptible step, too.
+A second signal within one second is ignored. A later one interrupts even an uninterruptible step.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from typing import Final
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 NOTHING: Final = "nothing was changed"
-UNDONE: Final = "what was begun is undone"
-FINISHED: Final = "what was begun was brought to its end first"
-HALF: Final = "half-way; run it again to finish"
+UNDONE: Final = "changes were rolled back"
+FINISHED: Final = "the operation was completed first"
+INCOMPLETE: Final = "the operation is incomplete; run the command again to finish it"
 
-_SAME_IMPATIENCE_S: Final = 1.0
+_DEBOUNCE_S: Final = 1.0
 
 
 class Interrupted(BaseException):
-    """A signal ends the command; `outcome` says what became of what it had begun."""
+    """The command was interrupted by a signal. `outcome` says what happened to its changes."""
 
     def __init__(self, number: int, outcome: str) -> None:
         super().__init__(number, outcome)
@@ -36,17 +36,17 @@ class Interrupted(BaseException):
 
     @property
     def status(self) -> int:
-        """How a shell sees the end of a process that this signal ends."""
+        """The exit status that a shell reports for a process killed by this signal."""
         return 128 + self.number
 
 
 class _State:
-    """Of this process: a signal knows no other."""
+    """Process-wide state, because signal handlers are process-wide."""
 
     def __init__(self) -> None:
         self.depth = 0
         self.pending: int | None = None
-        self.heard_at = float("-inf")
+        self.last_signal_at = float("-inf")
         self.outcome = NOTHING
 
 
@@ -54,7 +54,7 @@ _state = _State()
 
 
 def listen() -> None:
-    """From now on the signals are ours; those that are ignored, as by nohup, stay so."""
+    """Install the signal handlers. Signals that are ignored, for example by nohup, stay ignored."""
     global _state
     _state = _State()
     for number in SIGNALS:
@@ -63,21 +63,21 @@ def listen() -> None:
 
 
 def ignore_signals() -> None:
-    """The process is about to end."""
+    """Ignore further signals, because the process is about to exit."""
     for number in SIGNALS:
         signal.signal(number, signal.SIG_IGN)
 
 
 def finish() -> None:
-    """The command has done its work: who interrupts it now comes too late."""
+    """Mark the command as complete, so that a later signal reports it as such."""
     _state.outcome = FINISHED
 
 
 @contextmanager
 def uninterruptible(outcome: str = NOTHING) -> Iterator[None]:
-    """Let a signal wait until the step is over, and raise it then with this outcome.
+    """Defer signals until the block ends, then raise Interrupted with `outcome`.
 
-    A step that fails says why instead. Steps may be nested; the outermost counts.
+    If the block raises, its exception takes precedence. Blocks may be nested; the outermost one decides.
     """
     _state.depth += 1
     try:
@@ -95,13 +95,13 @@ def uninterruptible(outcome: str = NOTHING) -> Iterator[None]:
 
 
 @contextmanager
-def undoing(problem: BaseException) -> Iterator[None]:
-    """Take back what was begun, on the way out because of `problem`; a signal meanwhile is of no account."""
+def undoing(cause: BaseException) -> Iterator[None]:
+    """Run a rollback after the exception `cause`. A first signal during the rollback is discarded."""
     _state.depth += 1
     try:
         yield
-        if isinstance(problem, Interrupted):
-            problem.outcome = UNDONE
+        if isinstance(cause, Interrupted):
+            cause.outcome = UNDONE
     finally:
         _state.depth -= 1
         if _state.depth == 0:
@@ -110,7 +110,7 @@ def undoing(problem: BaseException) -> Iterator[None]:
 
 @contextmanager
 def undone_by(undo: Callable[[], object]) -> Iterator[None]:
-    """Take back what was begun if the block fails or is interrupted."""
+    """Call `undo` if the block fails or is interrupted."""
     try:
         yield
     except BaseException as error:
@@ -121,13 +121,13 @@ def undone_by(undo: Callable[[], object]) -> Iterator[None]:
 
 def _on_signal(number: int, _: FrameType | None) -> None:
     now = time.monotonic()
-    if now - _state.heard_at < _SAME_IMPATIENCE_S:
+    if now - _state.last_signal_at < _DEBOUNCE_S:
         return
-    is_first = _state.heard_at == float("-inf")
-    _state.heard_at = now
+    is_first = _state.last_signal_at == float("-inf")
+    _state.last_signal_at = now
     if _state.depth == 0:
         raise Interrupted(number, _state.outcome)
     if is_first:
         _state.pending = number
         return
-    raise Interrupted(number, HALF)
+    raise Interrupted(number, INCOMPLETE)

@@ -1,4 +1,4 @@
-"""What a command is going to do, as steps that are either listed for `--dry-run` or carried out."""
+"""A command's plan: steps that are either listed for `--dry-run` or executed."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ class PlannedAction(NamedTuple):
     kind: str
     name: str
     of: str = ""
-    """Owner or place with its preposition, such as `from container db`."""
+    """The owner or location, with its preposition, such as `from container db`."""
 
     def __str__(self) -> str:
-        return " ".join(word for word in (self.act, self.kind, self.name, self.of) if word)
+        return " ".join(part for part in (self.act, self.kind, self.name, self.of) if part)
 
 
 def removal(kind: str, name: str, of: str = "") -> PlannedAction:
@@ -26,7 +26,7 @@ def removal(kind: str, name: str, of: str = "") -> PlannedAction:
 
 
 def removals(kind: str, find: Callable[[], Iterable[object]]) -> Iterator[PlannedAction]:
-    """A removal of each thing that is found, once somebody iterates."""
+    """Yield a removal for each result of `find`, which is called only on iteration."""
     for name in find():
         yield removal(kind, str(name))
 
@@ -34,11 +34,11 @@ def removals(kind: str, find: Callable[[], Iterable[object]]) -> Iterator[Planne
 class Step(NamedTuple):
     run: Callable[[], object]
     actions: Iterable[PlannedAction] = ()
-    """What `run` does; a generator where it takes time to find out, because only a dry run asks."""
+    """What `run` does. Use a generator if that is slow to determine, since only a dry run needs it."""
 
 
 def carry_out(plan: Iterable[Step]) -> None:
-    """Make the whole plan, then run its steps; a signal waits until all are done."""
+    """Build the whole plan, then run its steps. Signals are deferred until all steps are done."""
     steps = list(plan)
     with uninterruptible(FINISHED):
         for step in steps:

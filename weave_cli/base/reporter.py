@@ -8,7 +8,7 @@ from weave_cli.base.error_codes import NoticeCode
 
 
 class Reporter(Protocol):
-    """Implemented by output/progress.py for terminals, and by fakes in tests."""
+    """Implemented by cli/output/progress.py, and by fakes in tests."""
 
     def progress(self, text: str) -> None:
         """Show the current step until the next one."""

@@ -1,7 +1,7 @@
-"""Every environment variable that we obey, read once. No I/O: it only turns words into values.
+"""All environment variables that weave reads. No other module uses `os.environ`.
 
-Names and defaults follow the original script A variable whose feature does not exist here is not read, but
-for those that would otherwise fail in silence: see `Settings.ignored`.
+Names and defaults follow Weave Net's script. Variables for features that do not exist here are not read,
+unless ignoring them silently would mislead; see `Settings.ignored`.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ from weave_cli.base.names import (
     ROUTER_CONTAINER,
 )
 
-#: The oldest Docker Engine that we are tried with.
+#: The oldest supported Docker Engine.
 LOWEST_ENGINE: Final = "20.10"
-#: The first Linux with VXLAN forwarding entries per destination. Isolated bridge ports are tried instead.
+#: The first Linux with per-destination VXLAN forwarding entries. Isolated bridge ports are probed instead.
 LOWEST_KERNEL: Final = "4.3"
 
 DOCKER_SOCKET: Final = "/var/run/docker.sock"
 
-#: In which the completion scripts say what they want.
+#: Set by the completion scripts to request completions.
 COMPLETION_VARIABLE: Final = "_WEAVE_COMPLETE"
 
 _IGNORED: Final = ("WEAVE_NO_BRIDGED_FASTDP",)
 
-#: Where the host's files are, in containers that see them elsewhere.
+#: Set in containers that have the host's root directory mounted elsewhere, to that path.
 HOST_ROOT: Final = "WEAVE_HELPER_ROOT"
-#: Set in containers of ours that Docker restarts after any exit status.
+#: Set in those of our containers that Docker restarts after any exit status.
 RESTARTED: Final = "WEAVE_RESTARTED"
 
-#: Beside all that begins with WEAVE: what commands, and those who write on terminals, look at.
+#: Variables that affect commands or terminal output, besides those that start with WEAVE.
 _FORWARDED: Final = frozenset(
     {
         "CHECKPOINT_DISABLE", "DOCKER_API_VERSION", "DOCKER_BRIDGE", "DOCKER_CLIENT_HOST", "ORIG_DOCKER_HOST",
@@ -61,164 +61,162 @@ _FORWARDED: Final = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What the environment asks for."""
+    """Settings from the environment."""
 
     endpoint: Endpoint
-    """The engine that DOCKER_HOST, DOCKER_CONTEXT, DOCKER_CLIENT_ARGS... lead to."""
+    """The engine selected by DOCKER_HOST, DOCKER_CONTEXT, DOCKER_CLIENT_ARGS and related variables."""
     client_arguments: tuple[str, ...]
-    """DOCKER_CLIENT_ARGS: options for the docker command where we run it."""
+    """DOCKER_CLIENT_ARGS: global options to pass when running the Docker CLI."""
     api_version: str | None
-    """DOCKER_API_VERSION; None: the highest that both sides know."""
+    """DOCKER_API_VERSION; None to negotiate the highest common version."""
     original_docker_host: str | None
-    """ORIG_DOCKER_HOST, which `env --restore` goes back to; empty is not the same as unset (None)."""
+    """ORIG_DOCKER_HOST, which `env --restore` restores. Empty differs from unset (None)."""
     client_host: str
-    """DOCKER_HOST as the user has it; where we run for a user elsewhere, DOCKER_CLIENT_HOST. Empty: unset."""
+    """The user's DOCKER_HOST, or DOCKER_CLIENT_HOST when running for a remote user. Empty if unset."""
     certificate_directory: str | None
-    """DOCKER_CERT_PATH, else that of docker in the user's home."""
+    """DOCKER_CERT_PATH, or `~/.docker`."""
     proxy_host: str
-    """PROXY_HOST: what stands for 0.0.0.0 in addresses of the proxy; empty: where Docker is."""
+    """PROXY_HOST: replaces 0.0.0.0 in the proxy's addresses. Empty to use Docker's host."""
     docker_bridge: str
-    """DOCKER_BRIDGE: the device of Docker's own bridge."""
+    """DOCKER_BRIDGE: the name of Docker's default bridge."""
     port: int
-    """WEAVE_PORT: TCP port of the mesh; data travels on the UDP port after it."""
+    """WEAVE_PORT: the mesh's TCP port. Data uses the next UDP port."""
     http_address: str
     """WEAVE_HTTP_ADDR: `ip:port` of the router's HTTP API."""
     http_changes: TcpChanges | None
-    """WEAVE_HTTP_CHANGES: who may change the router over TCP; None: nobody, its socket is for that."""
+    """WEAVE_HTTP_CHANGES: who may change the router over TCP. None allows only the control socket."""
     mtu_bytes: int | None
-    """WEAVE_MTU: MTU of the bridge and the containers; None = what the underlay allows."""
+    """WEAVE_MTU: MTU of the bridge and containers. None to derive it from the underlay."""
     router_container: str
-    """WEAVE_CONTAINER_NAME: what the router's container is called."""
+    """WEAVE_CONTAINER_NAME: the name of the router's container."""
     status_address: str | None
-    """WEAVE_STATUS_ADDR: `ip:port` where the router tells of itself, and takes no orders; None: nowhere."""
+    """WEAVE_STATUS_ADDR: `ip:port` of the router's read-only status API. None to disable it."""
     wants_fastdp: bool
-    """False when WEAVE_NO_FASTDP is not empty: no frame then goes through the kernel's VXLAN."""
+    """False if WEAVE_NO_FASTDP is set, which disables the kernel's VXLAN data path."""
     router_arguments: str
-    """WEAVE_DOCKER_ARGS: more options of `docker run` for the router's container."""
+    """WEAVE_DOCKER_ARGS: extra `docker run` options for the router's container."""
     plugin_arguments: str
-    """WEAVEPLUGIN_DOCKER_ARGS: the same for the plugin's."""
+    """WEAVEPLUGIN_DOCKER_ARGS: extra `docker run` options for the plugin's container."""
     proxy_arguments: str
-    """WEAVEPROXY_DOCKER_ARGS: the same for the proxy's."""
+    """WEAVEPROXY_DOCKER_ARGS: extra `docker run` options for the proxy's container."""
     helper_arguments: str
-    """WEAVEEXEC_DOCKER_ARGS: the same for helper containers."""
+    """WEAVEEXEC_DOCKER_ARGS: extra `docker run` options for helper containers."""
     wants_plugin: bool
-    """False when WEAVE_NO_PLUGIN is not empty: launch, stop and reset then leave the plugin alone."""
+    """False if WEAVE_NO_PLUGIN is set: launch, stop and reset then skip the plugin."""
     wants_proxy: bool
-    """False when WEAVE_NO_PROXY is not empty: launch then starts no proxy."""
+    """False if WEAVE_NO_PROXY is set: launch then skips the proxy."""
     password: str | None = field(repr=False)
     """WEAVE_PASSWORD; None when unset or empty."""
     ignored: tuple[str, ...]
-    """Variables that are set, that the original script obeys, and that have no effect here."""
+    """Variables of Weave Net's script that are set but have no effect."""
 
     @property
     def docker_socket(self) -> str:
-        """The path on the engine's host of Docker's unix socket, for binding it into a container."""
+        """The path of Docker's unix socket on the engine's host, for mounting into a container."""
         host = self.endpoint.host
         return host.removeprefix("unix://") if host and self.endpoint.is_socket else DOCKER_SOCKET
 
     @property
     def proxy_name(self) -> str:
-        """What stands for 0.0.0.0 in the proxy's addresses: PROXY_HOST, or where the user reaches Docker."""
+        """The host that replaces 0.0.0.0 in the proxy's addresses: PROXY_HOST, or the host of DOCKER_HOST."""
         scheme, _, rest = self.client_host.partition("://")
         host = rest.rpartition("@")[2].rpartition(":")[0]
         return self.proxy_host or (host if scheme == "tcp" else "") or "127.0.0.1"
 
     @property
     def state_volume(self) -> str:
-        """The volume that router and plugin write to is called after the router's container."""
+        """The state volume of the router and plugin, named after the router's container."""
         return f"{self.router_container}db"
 
     @property
     def docker_place(self) -> str:
-        """Where Docker is, for messages."""
+        """Docker's URL, for messages."""
         return self.endpoint.host or f"unix://{DOCKER_SOCKET}"
 
 
 def read_settings(environment: Mapping[str, str] | None = None) -> Settings:
-    """The settings in `environment` (default: that of this process).
-
-    Raises UsageError naming variable and value when a value does not parse.
-    """
-    words = _trim(os.environ if environment is None else environment)
+    """Parse `environment`, by default that of this process. Raises UsageError for an invalid value."""
+    variables = _trim(os.environ if environment is None else environment)
     return Settings(
-        endpoint=_find_endpoint(words),
-        client_arguments=tuple(split_client_arguments(words.get("DOCKER_CLIENT_ARGS", ""))),
-        api_version=_api_version(words),
-        original_docker_host=words.get("ORIG_DOCKER_HOST"),
-        client_host=words.get("DOCKER_CLIENT_HOST") or words.get("DOCKER_HOST", ""),
-        certificate_directory=words.get("DOCKER_CERT_PATH")
-        or (f"{words['HOME']}/.docker" if words.get("HOME") else None),
-        proxy_host=words.get("PROXY_HOST", ""),
-        docker_bridge=words.get("DOCKER_BRIDGE") or DOCKER_BRIDGE,
-        port=_number(words, "WEAVE_PORT", lowest=1, highest=65534) or MESH_PORT,
-        http_address=_endpoint(words, "WEAVE_HTTP_ADDR") or HTTP_ADDRESS,
-        http_changes=_changes(words),
-        mtu_bytes=_number(words, "WEAVE_MTU", lowest=576, highest=65535),
-        router_container=_container_name(words),
-        status_address=_endpoint(words, "WEAVE_STATUS_ADDR"),
-        wants_fastdp=not words.get("WEAVE_NO_FASTDP"),
-        router_arguments=words.get("WEAVE_DOCKER_ARGS", ""),
-        plugin_arguments=words.get("WEAVEPLUGIN_DOCKER_ARGS", ""),
-        proxy_arguments=words.get("WEAVEPROXY_DOCKER_ARGS", ""),
-        helper_arguments=words.get("WEAVEEXEC_DOCKER_ARGS", ""),
-        wants_plugin=not words.get("WEAVE_NO_PLUGIN"),
-        wants_proxy=not words.get("WEAVE_NO_PROXY"),
-        password=words.get("WEAVE_PASSWORD") or None,
-        ignored=tuple(name for name in _IGNORED if words.get(name)),
+        endpoint=_find_endpoint(variables),
+        client_arguments=tuple(split_client_arguments(variables.get("DOCKER_CLIENT_ARGS", ""))),
+        api_version=_read_api_version(variables),
+        original_docker_host=variables.get("ORIG_DOCKER_HOST"),
+        client_host=variables.get("DOCKER_CLIENT_HOST") or variables.get("DOCKER_HOST", ""),
+        certificate_directory=variables.get("DOCKER_CERT_PATH")
+        or (f"{variables['HOME']}/.docker" if variables.get("HOME") else None),
+        proxy_host=variables.get("PROXY_HOST", ""),
+        docker_bridge=variables.get("DOCKER_BRIDGE") or DOCKER_BRIDGE,
+        port=_read_number(variables, "WEAVE_PORT", lowest=1, highest=65534) or MESH_PORT,
+        http_address=_read_listen_address(variables, "WEAVE_HTTP_ADDR") or HTTP_ADDRESS,
+        http_changes=_read_tcp_changes(variables),
+        mtu_bytes=_read_number(variables, "WEAVE_MTU", lowest=576, highest=65535),
+        router_container=_read_container_name(variables),
+        status_address=_read_listen_address(variables, "WEAVE_STATUS_ADDR"),
+        wants_fastdp=not variables.get("WEAVE_NO_FASTDP"),
+        router_arguments=variables.get("WEAVE_DOCKER_ARGS", ""),
+        plugin_arguments=variables.get("WEAVEPLUGIN_DOCKER_ARGS", ""),
+        proxy_arguments=variables.get("WEAVEPROXY_DOCKER_ARGS", ""),
+        helper_arguments=variables.get("WEAVEEXEC_DOCKER_ARGS", ""),
+        wants_plugin=not variables.get("WEAVE_NO_PLUGIN"),
+        wants_proxy=not variables.get("WEAVE_NO_PROXY"),
+        password=variables.get("WEAVE_PASSWORD") or None,
+        ignored=tuple(name for name in _IGNORED if variables.get(name)),
     )
 
 
-def _trim(words: Mapping[str, str]) -> dict[str, str]:
-    """Without blanks and line breaks around the values of our variables: shells drop them, too."""
+def _trim(variables: Mapping[str, str]) -> dict[str, str]:
+    """Strip surrounding whitespace from the values of our variables, as a shell script would."""
     return {
         name: text if name == "WEAVE_PASSWORD" or not _is_forwarded(name) else text.strip()
-        for name, text in words.items()
+        for name, text in variables.items()
     }
 
 
-def _find_endpoint(words: Mapping[str, str]) -> Endpoint:
-    """Of Docker itself, also where `weave env` has put the proxy: it may be what we are to stop."""
-    host = words.get("DOCKER_HOST", "")
+def _find_endpoint(variables: Mapping[str, str]) -> Endpoint:
+    """Find Docker itself even if `weave env` points at the proxy, which the command may be stopping."""
+    host = variables.get("DOCKER_HOST", "")
     is_proxy = host == f"unix://{PROXY_SOCKET}"
-    if is_proxy or ("ORIG_DOCKER_HOST" in words and host.endswith(f":{PROXY_PORT}")):
-        words = {**words, "DOCKER_HOST": words.get("ORIG_DOCKER_HOST", "")}
-    return find_endpoint(words)
+    if is_proxy or ("ORIG_DOCKER_HOST" in variables and host.endswith(f":{PROXY_PORT}")):
+        variables = {**variables, "DOCKER_HOST": variables.get("ORIG_DOCKER_HOST", "")}
+    return find_endpoint(variables)
 
 
 def docker_config_warning() -> str | None:
-    """What is wrong with the docker command's configuration file, if anything."""
+    """Return a warning if Docker's config.json is invalid."""
     return find_config_warning(os.environ)
 
 
 def is_older(version: str, lowest: str) -> bool:
-    """Compare major and minor numbers; a version that does not begin with them is not older."""
-    found = re.match(r"(\d+)\.(\d+)", version, re.ASCII)
-    return found is not None and [*map(int, found.groups())] < [*map(int, lowest.split("."))]
+    """Compare major and minor numbers. A version that does not start with them is not older."""
+    match = re.match(r"(\d+)\.(\d+)", version, re.ASCII)
+    return match is not None and [*map(int, match.groups())] < [*map(int, lowest.split("."))]
 
 
 def host_root() -> str | None:
-    """Where the host's files are seen when not at their own paths: in a helper container."""
+    """Return where the host's root directory is mounted in a helper container; None on the host."""
     return os.environ.get(HOST_ROOT)
 
 
 def forwarded_environment(environment: Mapping[str, str] | None = None) -> dict[str, str]:
-    """The variables that a command obeys, for where Docker is; DOCKER_HOST only when it is a path there.
+    """Return the variables to pass to a command that runs on Docker's host.
 
-    Contexts and certificates are the way to there, and stay here.
+    DOCKER_HOST is included only if it is a socket path. Contexts and certificates only serve to reach that
+    host.
     """
-    words = os.environ if environment is None else environment
-    found = {name: words[name] for name in words if _is_forwarded(name)}
-    endpoint = _find_endpoint(words)
+    variables = os.environ if environment is None else environment
+    result = {name: variables[name] for name in variables if _is_forwarded(name)}
+    endpoint = _find_endpoint(variables)
     if endpoint.is_socket:
         if endpoint.host is not None:
-            found["DOCKER_HOST"] = endpoint.host
+            result["DOCKER_HOST"] = endpoint.host
     elif endpoint.host is not None:
-        found.setdefault("DOCKER_CLIENT_HOST", endpoint.host)
-    return found
+        result.setdefault("DOCKER_CLIENT_HOST", endpoint.host)
+    return result
 
 
 def adopt_environment(environment: Mapping[str, str], *, root: str) -> None:
-    """In a helper: have the user's variables, and no others of ours; the host's files are in `root`."""
+    """In a helper container, replace our variables with the user's. `root` is the host's root directory."""
     for name in [name for name in os.environ if _is_forwarded(name) or name == "DOCKER_HOST"]:
         del os.environ[name]
     os.environ.update(environment)
@@ -230,109 +228,100 @@ def _is_forwarded(name: str) -> bool:
 
 
 def count_handed_sockets() -> int:
-    """LISTEN_FDS: how many listening sockets systemd has handed to this process, from descriptor 3 on."""
-    words = os.environ
-    count = words.get("LISTEN_FDS", "")
-    return int(count) if words.get("LISTEN_PID") == str(os.getpid()) and count.isdecimal() else 0
+    """LISTEN_FDS: the number of listening sockets passed by systemd, starting at descriptor 3."""
+    variables = os.environ
+    count = variables.get("LISTEN_FDS", "")
+    return int(count) if variables.get("LISTEN_PID") == str(os.getpid()) and count.isdecimal() else 0
 
 
 def is_restarted() -> bool:
-    """Whether Docker starts this container of ours again, however it ends."""
+    """Whether Docker restarts this container after any exit."""
     return RESTARTED in os.environ
 
 
 def read_variable(name: str) -> str | None:
-    """A variable that the user passes on by name, as in `docker run -e NAME`."""
+    """Read a variable that the user passes by name, as in `docker run -e NAME`."""
     return os.environ.get(name)
 
 
 def wants_trace() -> bool:
-    """WEAVE_DEBUG: show the trace of an unexpected error. Answers even if other variables are wrong."""
+    """WEAVE_DEBUG: show tracebacks of unexpected errors. Works even if other variables are invalid."""
     return bool(os.environ.get("WEAVE_DEBUG"))
 
 
 def is_completing() -> bool:
-    """Does a shell ask what may come next, rather than anybody for something to be done?"""
+    """Whether this process was started for shell completion."""
     return bool(os.environ.get(COMPLETION_VARIABLE))
 
 
 def read_bash_line() -> tuple[str, str]:
-    """What is typed up to the cursor, as bash tells, and where it cuts words."""
+    """Return the bash command line up to the cursor, and bash's word-break characters."""
     line = os.environ.get("COMP_LINE", "")
     point = os.environ.get("COMP_POINT", "")
-    # Bytes: COMP_POINT counts them.
+    # COMP_POINT counts bytes.
     until = line.encode()[: int(point)].decode("utf-8", "replace") if point.isdigit() else line
     return until, os.environ.get("COMP_WORDBREAKS", "")
 
 
 def wants_colour() -> bool:
-    """False when NO_COLOR is not empty (no-color.org), or the terminal has none."""
+    """False if NO_COLOR is set (no-color.org) or the terminal has no colours."""
     return not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 
 def has_desktop() -> bool:
-    """Can programs open windows?"""
+    """Whether a graphical display is available."""
     return bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
 
 
 def wants_ascii() -> bool:
-    """Does the locale not say UTF-8? Python speaks it in the locale C, too, whose terminals may not."""
-    words = os.environ
-    locale = words.get("LC_ALL") or words.get("LC_CTYPE") or words.get("LANG") or ""
+    """Whether the locale is not UTF-8. Python uses UTF-8 in the C locale, but the terminal may not."""
+    variables = os.environ
+    locale = variables.get("LC_ALL") or variables.get("LC_CTYPE") or variables.get("LANG") or ""
     return "utf8" not in locale.lower().replace("-", "")
-
-
-def plugin_fault_file() -> str | None:
-    """WEAVE_PLUGIN_FAULTS, of the plugin's own process and for tests: see plugin/fault_injection.py."""
-    return os.environ.get("WEAVE_PLUGIN_FAULTS") or None
-
-
-def plugin_look_s() -> int | None:
-    """WEAVE_PLUGIN_LOOK_S, likewise: seconds between two looks for what was left behind."""
-    return _number(os.environ, "WEAVE_PLUGIN_LOOK_S", lowest=1, highest=3600)
 
 
 def _invalid(name: str, text: str, hint: str) -> UsageError:
     return UsageError(f"invalid value in {name}: {text!r}", hint=hint, code=Code.BAD_SETTING)
 
 
-def _container_name(words: Mapping[str, str]) -> str:
-    text = words.get("WEAVE_CONTAINER_NAME") or ROUTER_CONTAINER
+def _read_container_name(variables: Mapping[str, str]) -> str:
+    text = variables.get("WEAVE_CONTAINER_NAME") or ROUTER_CONTAINER
     taken = (PLUGIN_CONTAINER, PROXY_CONTAINER)
     if not re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+", text, re.ASCII) or text in taken:
-        hint = f"It takes a name that Docker takes, but not {' or '.join(taken)}."
+        hint = f"Expected a valid container name other than {' or '.join(taken)}."
         raise _invalid("WEAVE_CONTAINER_NAME", text, hint)
     return text
 
 
-def _api_version(words: Mapping[str, str]) -> str | None:
-    text = words.get("DOCKER_API_VERSION")
+def _read_api_version(variables: Mapping[str, str]) -> str | None:
+    text = variables.get("DOCKER_API_VERSION")
     if text and not re.fullmatch(r"v?\d+\.\d+", text, re.ASCII):
-        raise _invalid("DOCKER_API_VERSION", text, "It takes a version such as 1.41.")
+        raise _invalid("DOCKER_API_VERSION", text, "Expected a version such as 1.41.")
     return text.removeprefix("v") if text else None
 
 
-def _number(words: Mapping[str, str], name: str, *, lowest: int, highest: int) -> int | None:
-    text = words.get(name)
+def _read_number(variables: Mapping[str, str], name: str, *, lowest: int, highest: int) -> int | None:
+    text = variables.get(name)
     if not text:
         return None
     if not (text.isascii() and text.isdigit() and lowest <= int(text) <= highest):
-        raise _invalid(name, text, f"It takes a number from {lowest} to {highest}.")
+        raise _invalid(name, text, f"Expected a number from {lowest} to {highest}.")
     return int(text)
 
 
-def _changes(words: Mapping[str, str]) -> TcpChanges | None:
-    text = words.get("WEAVE_HTTP_CHANGES")
+def _read_tcp_changes(variables: Mapping[str, str]) -> TcpChanges | None:
+    text = variables.get("WEAVE_HTTP_CHANGES")
     if text and text not in list(TcpChanges):
-        raise _invalid("WEAVE_HTTP_CHANGES", text, f"It takes one of {', '.join(TcpChanges)}.")
+        raise _invalid("WEAVE_HTTP_CHANGES", text, f"Expected one of {', '.join(TcpChanges)}.")
     return TcpChanges(text) if text else None
 
 
-def _endpoint(words: Mapping[str, str], name: str) -> str | None:
-    text = words.get(name)
+def _read_listen_address(variables: Mapping[str, str], name: str) -> str | None:
+    text = variables.get(name)
     if not text:
         return None
+    # Not `parse_host_port`: a bare port is valid here, and the text is kept as written for socket names.
     host, _, port = text.rpartition(":")
     if not (port.isascii() and port.isdigit() and 0 < int(port) < 65536):
-        raise _invalid(name, text, f"It takes IP:PORT, as in {HTTP_ADDRESS}.")
+        raise _invalid(name, text, f"Expected IP:PORT, such as {HTTP_ADDRESS}.")
     return f"{host or '127.0.0.1'}:{port}"

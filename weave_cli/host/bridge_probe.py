@@ -1,4 +1,4 @@
-"""Tests in a temporary namespace whether the kernel has what weave needs."""
+"""Probe in a temporary network namespace whether the kernel has the features that weave needs."""
 
 from __future__ import annotations
 
@@ -23,32 +23,33 @@ _MTU: Final = 1400
 
 
 def try_kernel() -> dict[str, str | None]:
-    """bridge, veth, vxlan, tap, rules -> why it cannot be created, or None if it can."""
+    """Map bridge, veth, vxlan, tap and rules to the reason why each cannot be created, or None if it can."""
     backend, missing = _find_backend()
-    trials: dict[str, Callable[[], object]] = {
+    probes: dict[str, Callable[[], object]] = {
         "bridge": lambda: ensure_bridge(_MAC, _MTU),
-        "veth": lambda: create_endpoint_veth("trial-host", "trial-guest"),
+        "veth": lambda: create_endpoint_veth("probe-host", "probe-guest"),
         "vxlan": lambda: ensure_vxlan(_MAC, _MTU, MESH_PORT + 1),
-        "tap": lambda: os.close(open_tap(name="trial-tap", control=str(on_host(TUN_CONTROL)))),
+        "tap": lambda: os.close(open_tap(name="probe-tap", control=str(on_host(TUN_CONTROL)))),
         "rules": lambda: make_rules(backend, FirewallFacts()),
     }
     return call_in_new_namespace(
         lambda: {
-            name: missing if name == "rules" and missing else _try(trial) for name, trial in trials.items()
+            name: missing if name == "rules" and missing else _run_probe(probe)
+            for name, probe in probes.items()
         }
     )
 
 
 def _find_backend() -> tuple[str, str | None]:
-    """The iptables program, or why there is none."""
+    """Return the iptables program, and an error message if it is missing."""
     with suppress(HostError):
         return find_backend(), None
-    return "iptables", "no iptables is installed"
+    return "iptables", "iptables is not installed"
 
 
-def _try(trial: Callable[[], object]) -> str | None:
+def _run_probe(probe: Callable[[], object]) -> str | None:
     try:
-        trial()
+        probe()
     except HostError as error:
         return error.message
     return None

@@ -1,7 +1,7 @@
-"""Notices when others change the host's network, so that `ensure_network` may have something to repair.
+"""Detect outside changes to the host's network, which `ensure_network` may have to repair.
 
-The kernel announces changes of routing rules and of nftables, which iptables-nft makes too; of
-iptables-legacy it tells nothing. A cheap snapshot shows the rest.
+The kernel sends events for routing rules and for nftables, including iptables-nft, but not for
+iptables-legacy. A cheap snapshot covers the remaining changes.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ _TABLES: Final = Path("/proc/thread-self/net")
 _GETRULE: Final = 34
 _ATTRIBUTES: Final = ("flags", "mtu", "address")
 _RTNLGRP_IPV4_RULE: Final = 8
-#: Names in the kernel's messages, which end in a zero byte and follow a header that does. Docker has rules
-#: for each of its networks in one of the last, depending on its version and on its `firewall-backend`.
+#: Chain names in the kernel's messages, where a zero byte precedes and follows each name. Docker has
+#: per-network rules in one of the last three, depending on its version and `firewall-backend`.
 _CHAINS: Final = (
     b"\0FORWARD\0",
     b"\0INPUT\0",
@@ -40,17 +40,17 @@ _CHAINS: Final = (
 
 
 def open_firewall_events() -> AbstractContextManager[socket.socket]:
-    """A socket for `wait_for_change`. Raises OSError."""
+    """Open a socket for `wait_for_change`. Raises OSError."""
     return open_events(NFNLGRP_NFTABLES, NETLINK_NETFILTER)
 
 
 def open_routing_events() -> AbstractContextManager[socket.socket]:
-    """A socket that gets a message for each change of a routing rule. Raises OSError."""
+    """Open a socket that receives a message for each change to a routing rule. Raises OSError."""
     return open_events(_RTNLGRP_IPV4_RULE)
 
 
 async def receive_event(events: socket.socket) -> bytes:
-    """The next datagram; an empty one if there were more than the socket holds, and some were lost."""
+    """Return the next datagram, or an empty one if the socket overflowed and events were lost."""
     try:
         return await asyncio.get_running_loop().sock_recv(events, LARGEST_DATAGRAM)
     except OSError as error:
@@ -60,7 +60,7 @@ async def receive_event(events: socket.socket) -> bytes:
 
 
 def receive_waiting(events: socket.socket) -> list[bytes]:
-    """The datagrams that have come already; the last one is empty if some were lost."""
+    """Return the datagrams already queued. The last one is empty if events were lost."""
     received = []
     try:
         while True:
@@ -73,8 +73,8 @@ def receive_waiting(events: socket.socket) -> list[bytes]:
         return [*received, b""]
 
 
-async def wait_for_change(events: socket.socket, on_any: Callable[[], None] = lambda: None) -> None:
-    """Return once a chain that concerns us has changed, or may have. on_any: called after each change."""
+async def wait_for_change(events: socket.socket, on_any: Callable[[], None]) -> None:
+    """Return once a relevant chain has changed, or may have. Calls `on_any` after every firewall change."""
     while True:
         message = await receive_event(events)
         on_any()
@@ -83,7 +83,7 @@ async def wait_for_change(events: socket.socket, on_any: Callable[[], None] = la
 
 
 def take_snapshot() -> tuple[object, ...]:
-    """Differs from an earlier one if devices, their settings, addresses or routes have changed."""
+    """Return a value that changes whenever devices, their settings, addresses or routes change."""
     ours = (_DEVICES / name for name in (BRIDGE, *AUTOMATIC.uplinks, TUNNEL_DEVICE))
     return (
         socket.if_nameindex(),
@@ -97,7 +97,7 @@ def take_snapshot() -> tuple[object, ...]:
 
 
 def _default_devices(routes: str) -> list[str]:
-    """Devices that lead to other hosts; the second column is the destination in hexadecimal."""
+    """Return the devices of default routes. The second column is the destination in hexadecimal."""
     rows = (line.split() for line in routes.splitlines()[1:])
     return [row[0] for row in rows if len(row) > 1 and row[1] == "00000000"]
 
@@ -109,7 +109,7 @@ def _find_bridge(device: Path) -> str:
 
 
 def _read_routing_rules() -> list[bytes]:
-    """As the kernel encodes them; those of a VPN may take frames away from our tunnel."""
+    """Return the raw routing rules. A VPN's rules may divert frames from our tunnel."""
     with suppress(OSError):
         return list_objects(_GETRULE, bytes((socket.AF_INET, *bytes(11))))
     return []

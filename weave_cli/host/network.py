@@ -1,6 +1,6 @@
-"""Creates, repairs and removes everything that weave needs in the host's network.
+"""Create, repair and remove everything that weave needs in the host's network.
 
-Calls block for some milliseconds, so daemons use a thread.
+Calls block for several milliseconds, so daemons make them in a thread.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_br
 from weave_cli.host.devices.bridge_ports import find_port_mtu
 from weave_cli.host.devices.port_guard import release_docker_ports
 from weave_cli.host.devices.tap import ensure_tap_port
-from weave_cli.host.devices.underlay import read_underlay_mtu
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.devices.vxlan import ensure_vxlan, remove_vxlan_devices
 from weave_cli.host.devices.wireguard import (
     Tunnel,
     TunnelSettings,
+    WireGuardUnsupportedError,
     ensure_tunnel,
     read_tunnel_port,
     remove_tunnel,
@@ -40,6 +40,7 @@ from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.firewall.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.messages import Link, find_link, get_link, list_links, remove_link
+from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
@@ -57,7 +58,7 @@ from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVER
 
 log = logging.getLogger(__name__)
 
-#: Both ends of veth pairs of the plugin, `weave attach` and `attach-bridge`.
+#: Both ends of the veth pairs of the plugin, `weave attach` and `weave attach-bridge`.
 _OUR_PREFIXES: Final = ("vethwl", "vethwg", "vethwep", "vethweb")
 
 _OUR_DEVICES: Final = (
@@ -71,17 +72,19 @@ _OUR_DEVICES: Final = (
 _ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, VXLAN6_PREFIX, TAP_PREFIX)
 
 _LINK_LOCAL: Final = Cidr6(0xFE80 << 112, 64)
-_BRIDGE_WITHOUT_IPV6: Final = f"ipv6/conf/{BRIDGE}/disable_ipv6"
+_BRIDGE_DISABLE_IPV6: Final = f"ipv6/conf/{BRIDGE}/disable_ipv6"
 
-_LEAST_MTU: Final = 576
-_LARGEST_MTU: Final = 65535
+_MIN_MTU: Final = 576
+_MAX_MTU: Final = 65535
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostNetworkConfig:
-    """What the host should have; mtu: that of bridge and containers in bytes, None to derive it from the
-    underlay. tunnel: the WireGuard device for VXLAN to hosts with our password; without makes_tunnel it was
-    found to be impossible.
+    """The desired state of the host's network.
+
+    `mtu` is for the bridge and containers; None derives it from the underlay. `tunnel` is the WireGuard
+    device, if the network has a password. `makes_tunnel` is False once it is known that the device cannot be
+    created.
     """
 
     bridge_mac: str
@@ -89,11 +92,11 @@ class HostNetworkConfig:
     udp_port: int
     mtu: int | None
     firewall: FirewallFacts
-    """Its exposures are also the addresses of the bridge."""
+    """Its exposures are also the bridge's addresses."""
     tunnel: TunnelSettings | None = None
     makes_tunnel: bool = True
     uses_ipv6: bool = False
-    """Some hosts of the mesh are connected by IPv6, if not this one."""
+    """Whether any hosts in the mesh, not necessarily this one, are connected over IPv6."""
     has_ipv6_networks: bool = False
     """Containers get IPv6 addresses, so a derived MTU must not fall below IPv6's minimum."""
 
@@ -109,25 +112,25 @@ class HostNetworkConfig:
 
     @property
     def overhead(self) -> int:
-        """Bytes of headers that a packet of a container gets on its way to another host."""
+        """The header bytes added to a container's packet on its way to another host."""
         tunnel = 0 if self.tunnel is None else WIREGUARD_OVERHEAD
         return VXLAN_OVERHEAD + tunnel + IPV6_OVERHEAD * self.uses_ipv6
 
     @property
     def wants_vxlan6(self) -> bool:
-        """Whether frames may travel by IPv6 in clear."""
+        """Whether unencrypted frames may travel over IPv6."""
         if not is_ipv6(self.firewall.mesh_address or "::"):
             return False
         trusted = self.firewall.clear_sources
-        return self.uses_ipv6 and (trusted is None or any(isinstance(one, Cidr6) for one in trusted))
+        return self.uses_ipv6 and (trusted is None or any(isinstance(subnet, Cidr6) for subnet in trusted))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostNetwork:
-    """What the host has; indices change when a device is created again.
+    """The actual state of the host's network. An index changes when its device is recreated.
 
-    tap_index: None while nobody has the TAP device open. tunnel: None if it is not wanted, or if
-    tunnel_problem says why it cannot be.
+    `tap_index` is None while no process has the TAP device open. `tunnel` is None if it is not wanted, or if
+    it could not be created, in which case `tunnel_problem` says why.
     """
 
     mtu: int
@@ -139,30 +142,32 @@ class HostNetwork:
     rules_changed: bool
     tunnel: Tunnel | None = None
     tunnel_problem: str = ""
+    lacks_wireguard: bool = False
+    """Whether there is no tunnel because the kernel lacks WireGuard."""
     guard_problem: str = ""
-    """Why nothing but the firewall keeps unencrypted VXLAN out."""
+    """Why the IPsec policy is missing, so that only the firewall blocks unencrypted VXLAN."""
     vxlan6_index: int | None = None
     ipv6_problem: str = ""
     """Why this host must not use IPv6; empty if it may."""
 
 
 def ensure_network(config: HostNetworkConfig) -> HostNetwork:
-    """Create or repair bridge, VXLAN device, sysctls and firewall rules; raises HostError."""
+    """Create or repair the bridge, VXLAN devices, sysctls and firewall rules. Raises HostError."""
     underlay_mtu = read_underlay_mtu()
     mtu = _choose_mtu(config.mtu, underlay_mtu, config.overhead)
     if config.mtu is None:
         mtu = config.limit_mtu(mtu)
     old = read_bridge()
     if old is not None and old.mtu > mtu:
-        log.info("the bridge's MTU goes down from %d to %d", old.mtu, mtu)
+        log.info("lowering the bridge's MTU from %d to %d", old.mtu, mtu)
     bridge = ensure_bridge(config.bridge_mac, mtu)
     if config.tunnel is None and is_link_present(TUNNEL_DEVICE):
         remove_tunnel()
-    # Both guards before the VXLAN device: it accepts frames from anybody as soon as it is up.
+    # Set up both guards before the VXLAN device, which accepts frames from any sender once it is up.
     rules_changed = ensure_rules(config.firewall)
     ipv6_rules_changed, ipv6_problem = _try_ipv6_rules(config.firewall)
     tunnel_mtu = underlay_mtu - WIREGUARD_OVERHEAD - IPV6_OVERHEAD * config.uses_ipv6
-    tunnel, tunnel_problem = _try_tunnel(config.tunnel if config.makes_tunnel else None, tunnel_mtu)
+    tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, tunnel_mtu)
     guard_problem = _try_guard(config)
     has_vxlan6 = config.wants_vxlan6 and not ipv6_problem
     vxlan, tap, refused = ensure_ports(
@@ -175,7 +180,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         source=config.source,
     )
     exposed = _list_exposed(
-        config.firewall, with_ipv6=not ipv6_problem and read_sysctl(_BRIDGE_WITHOUT_IPV6) == "0"
+        config.firewall, with_ipv6=not ipv6_problem and read_sysctl(_BRIDGE_DISABLE_IPV6) == "0"
     )
     remove_other_ipv6(exposed)
     ensure_exposed(exposed)
@@ -191,13 +196,16 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         ipv6_problem=ipv6_problem,
         guard_problem=guard_problem,
         tunnel=tunnel,
-        tunnel_problem=tunnel_problem,
+        tunnel_problem="" if tunnel_failure is None else tunnel_failure.message,
+        lacks_wireguard=isinstance(tunnel_failure, WireGuardUnsupportedError),
     )
 
 
 def _list_exposed(facts: FirewallFacts, *, with_ipv6: bool) -> list[Cidr]:
-    """The addresses of the bridge. With IPv6 also a link-local one, from which it probes its neighbours."""
-    cidrs = [one.cidr for one in facts.exposures if with_ipv6 or not isinstance(one.cidr, Cidr6)]
+    """Return the bridge's addresses. With IPv6 they include a link-local one for neighbour probes."""
+    cidrs = [
+        exposure.cidr for exposure in facts.exposures if with_ipv6 or not isinstance(exposure.cidr, Cidr6)
+    ]
     derived = filter(None, (find_ipv4(cidr.address) for cidr in cidrs))
     return [*cidrs, *(derive_address6(_LINK_LOCAL, ipv4) for ipv4 in derived)]
 
@@ -212,7 +220,7 @@ def ensure_ports(
     has_vxlan6: bool = False,
     source: str | None = None,
 ) -> tuple[Link, Link | None, list[str]]:
-    """Connect a network's bridge with other hosts; returns VXLAN device, TAP device and refused sysctls."""
+    """Connect a network's bridge to other hosts. Returns the VXLAN and TAP devices and the failed sysctls."""
     port_mtu = find_port_mtu(network.bridge, mtu)
     vxlan = ensure_vxlan(vxlan_mac, port_mtu, udp_port, network, tunnel, source=source)
     if has_vxlan6:
@@ -223,7 +231,7 @@ def ensure_ports(
 
 
 def list_isolated_networks() -> dict[Network, bool]:
-    """Those of this host, and whether containers use them; without incomplete ones, which have no key yet."""
+    """Map this host's isolated networks to whether containers use them. Skips those without a key yet."""
     links = list_links()
     used = {link.master for link in links if link.kind == "veth"}
     return {
@@ -235,7 +243,7 @@ def list_isolated_networks() -> dict[Network, bool]:
 
 
 def remove_network(network: Network) -> bool:
-    """Remove the devices; returns False if containers use the bridge, or if there is none."""
+    """Remove a network's devices. Returns False if the bridge is in use or does not exist."""
     bridge = find_link(network.bridge)
     if bridge is None or any(link.master == bridge.index and link.kind == "veth" for link in list_links()):
         return False
@@ -245,10 +253,10 @@ def remove_network(network: Network) -> bool:
 
 
 def release_ports(config: HostNetworkConfig) -> None:
-    """Remove devices that an earlier run left on UDP ports which other devices get now, or nothing guards.
+    """Remove devices of an earlier run whose UDP ports are now needed by other devices, or are unguarded.
 
-    Whether VXLAN or WireGuard has a port depends on the password and on trusted subnets. VXLAN devices of
-    isolated networks are created again with their networks. Raises HostError.
+    Whether VXLAN or WireGuard gets a port depends on the password and the trusted subnets. The VXLAN devices
+    of isolated networks are recreated with their networks. Raises HostError.
     """
     if is_link_present(TUNNEL_DEVICE) and read_tunnel_port() == config.udp_port:
         remove_tunnel()
@@ -256,7 +264,7 @@ def release_ports(config: HostNetworkConfig) -> None:
 
 
 def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
-    """Whether rules were changed, and why there are none: no port is open without its guards."""
+    """Return whether rules changed, and an error if they are missing. No port is opened without them."""
     if not has_ipv6():
         return False, "its kernel has no IPv6"
     try:
@@ -266,7 +274,7 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
 
 
 def _try_guard(config: HostNetworkConfig) -> str:
-    """Why the VXLAN port has no guard beside the firewall, although there is a password."""
+    """Update the IPsec policy of the VXLAN port. Returns an error if it is needed but cannot be added."""
     trusted = config.firewall.clear_sources
     try:
         if trusted is None:
@@ -281,18 +289,18 @@ def _try_guard(config: HostNetworkConfig) -> str:
     return ""
 
 
-def _try_tunnel(wanted: TunnelSettings | None, mtu: int) -> tuple[Tunnel | None, str]:
-    """The tunnel, or why there is none: frames take another way then."""
+def _try_tunnel(wanted: TunnelSettings | None, mtu: int) -> tuple[Tunnel | None, HostError | None]:
+    """Return the tunnel, or the reason why there is none, in which case frames use another overlay."""
     if wanted is None:
-        return None, ""
+        return None, None
     try:
-        return ensure_tunnel(wanted, mtu), ""
+        return ensure_tunnel(wanted, mtu), None
     except HostError as error:
-        return None, error.message
+        return None, error
 
 
 def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
-    """Create a bridge to attach containers to before the first launch; the router completes it later."""
+    """Create a bridge for attaching containers before the first launch. The router completes it later."""
     if read_bridge() is None:
         name = choose_peer_name(random.SystemRandom())
         ensure_bridge(format_peer_name(name), _choose_mtu(mtu, read_underlay_mtu(), VXLAN_OVERHEAD))
@@ -301,30 +309,30 @@ def prepare_bridge(mtu: int | None, firewall: FirewallFacts) -> None:
 
 
 def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
-    mtu = wanted if wanted is not None else min(underlay_mtu, _LARGEST_MTU) - overhead
-    if not _LEAST_MTU <= mtu <= _LARGEST_MTU - VXLAN_OVERHEAD:
+    mtu = wanted if wanted is not None else min(underlay_mtu, _MAX_MTU) - overhead
+    if not _MIN_MTU <= mtu <= _MAX_MTU - VXLAN_OVERHEAD:
         raise HostError(
             f"an MTU of {mtu} bytes is out of range",
-            hint=f"Set WEAVE_MTU between {_LEAST_MTU} and {_LARGEST_MTU - VXLAN_OVERHEAD}.",
+            hint=f"Set WEAVE_MTU between {_MIN_MTU} and {_MAX_MTU - VXLAN_OVERHEAD}.",
             code=Code.BAD_SETTING,
         )
     return mtu
 
 
 def tear_down() -> list[str]:
-    """Remove everything, with the veth pairs of containers; returns the names of removed devices."""
+    """Remove everything, including containers' veth pairs. Returns the names of the removed devices."""
     tunnels = [TUNNEL_DEVICE] if remove_tunnel() else []
     ours = [link for link in list_links() if _is_ours(link)]
     removed = [link.name for link in ours if remove_link(link.name)]
     release_docker_ports()
-    remove_rules()  # only now: they guard the devices
+    remove_rules()  # last, because they guard the devices
     with suppress(OSError):  # a kernel without IPsec has no policies
         remove_guard()
     return tunnels + removed
 
 
 def list_our_devices() -> list[str]:
-    """Devices that `tear_down` would remove."""
+    """Return the devices that `tear_down` would remove."""
     return [link.name for link in list_links() if _is_ours(link)]
 
 

@@ -1,7 +1,7 @@
-"""IP addresses, CIDRs and half-open ranges as plain values. Knows no network, no ring, no command.
+"""IP addresses, CIDRs, half-open ranges and peer addresses: parsing and formatting. No I/O.
 
-An IPv4 address is an unsigned 32-bit integer: the ring of the allocator is arithmetic on such integers
-(docs/protocol/addresses.md). Text appears only at the edges.
+Addresses are unsigned integers, because the allocator's ring does arithmetic on them
+(docs/protocol/addresses.md). Text is used only for input and output.
 """
 
 from __future__ import annotations
@@ -19,21 +19,29 @@ from weave_cli.base.host_port import split_host_port as split_host_port
 
 Address = NewType("Address", int)
 
-# No leading zeros: some programs read 010 as eight, so nobody knows what is meant.
+# Leading zeros are ambiguous: some programs read 010 as octal.
 _BYTE = r"(0|[1-9]\d{0,2})"
 _DOTTED_QUAD = re.compile(rf"{_BYTE}\.{_BYTE}\.{_BYTE}\.{_BYTE}", re.ASCII)
 
-# Whether a word of a command line is meant as an address; whether it is one shows later.
+# These match arguments that look like addresses. Validation comes later.
 _LIKE_AN_ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
 _LIKE_ANY_ADDRESS = re.compile(rf"{_LIKE_AN_ADDRESS.pattern}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]*", re.ASCII)
 _ADDRESS_SPEC = re.compile(r"(ip:|net:)?\d{1,3}(\.\d{1,3}){3}/\d{1,2}|net:default", re.ASCII)
 
-# What Docker takes for a container's name or id; other words can only be meant as addresses.
+# A valid container name or ID. Any other argument must be meant as an address.
 _CONTAINER = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]*", re.ASCII)
 
 
+_TARGET: Final = re.compile(r"(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]*)(?::(?P<port>[A-Za-z0-9-]+))?", re.ASCII)
+_IPV6_TARGET: Final = re.compile(
+    r"(?P<bracket>\[)?(?P<host>[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*(?:%[\w.-]{1,15})?)"
+    r"(?(bracket)\](?::(?P<port>[A-Za-z0-9-]+))?)",
+    re.ASCII,
+)
+
+
 def parse_address(text: str) -> Address:
-    """A dotted quad as an integer; raises UsageError naming the text otherwise."""
+    """Parse an IPv4 address in dotted-quad form. Raises UsageError."""
     match = _DOTTED_QUAD.fullmatch(text)
     data = [int(group) for group in match.groups()] if match else []
     if not data or max(data) > 255:
@@ -42,7 +50,7 @@ def parse_address(text: str) -> Address:
 
 
 def format_address(address: int) -> str:
-    """The text of an address of either family."""
+    """Format an IPv4 or IPv6 address."""
     if is_address6(address):
         return format_address6(address)
     return f"{address >> 24 & 255}.{address >> 16 & 255}.{address >> 8 & 255}.{address & 255}"
@@ -71,7 +79,7 @@ class Range:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Cidr:
-    """An address with a prefix length: a network when its host bits are zero, else an address in one."""
+    """An address with a prefix length. It denotes a network if its host bits are zero."""
 
     BITS: ClassVar[int] = 32
 
@@ -80,20 +88,20 @@ class Cidr:
 
     @property
     def network(self) -> Range:
-        """All addresses of the network this CIDR lies in."""
+        """All addresses of this CIDR's network."""
         size = 1 << (self.BITS - self.prefix_len)
         start = self.address & ~(size - 1)
         return Range(start, start + size)
 
     @property
     def usable(self) -> Range:
-        """The network's addresses without its first and last one (docs/protocol/addresses.md)."""
-        whole = self.network
-        return Range(whole.start + 1, whole.end - 1)
+        """The network's addresses except the first and last (docs/protocol/addresses.md)."""
+        network = self.network
+        return Range(network.start + 1, network.end - 1)
 
     @property
     def subnet(self) -> Cidr:
-        """The same without host bits."""
+        """This CIDR with its host bits cleared."""
         return type(self)(self.network.start, self.prefix_len)
 
     @property
@@ -105,7 +113,7 @@ class Cidr:
 
 
 class Cidr6(Cidr):
-    """The same in IPv6."""
+    """An IPv6 address with a prefix length."""
 
     __slots__ = ()
     BITS: ClassVar[int] = 128
@@ -115,17 +123,17 @@ class Cidr6(Cidr):
 
 
 def is_ipv6(ip: str) -> bool:
-    """Of an IP address or a CIDR, without a port."""
+    """Whether an IP address or CIDR is IPv6. It must not have a port."""
     return ":" in ip
 
 
 def is_address6(address: int) -> bool:
-    """Where numbers stand for addresses of both families. No host has one of the lowest 2**32 in IPv6."""
+    """Whether an integer address is IPv6. No IPv6 host has one of the lowest 2**32 addresses."""
     return address > 1 << 32
 
 
 def parse_any_address(text: str) -> Address:
-    """An address of either family, for `is_address6`; raises UsageError naming the text otherwise."""
+    """Parse an IPv4 or IPv6 address; `is_address6` tells them apart. Raises UsageError."""
     if not is_ipv6(text):
         return parse_address(text)
     if "%" in text or not is_address6(address := parse_address6(text)):
@@ -134,8 +142,8 @@ def parse_any_address(text: str) -> Address:
 
 
 def parse_address6(text: str) -> int:
-    """An IPv6 address as an integer, without its `%device`; raises UsageError naming the text otherwise."""
-    from ipaddress import IPv6Address  # most commands do without it
+    """Parse an IPv6 address, ignoring any `%device`. Raises UsageError."""
+    from ipaddress import IPv6Address  # imported late because most commands do not need it
 
     try:
         return int(IPv6Address(text))
@@ -150,7 +158,7 @@ def format_address6(address: int) -> str:
 
 
 def normalize_ip(text: str) -> str:
-    """An address of either family as the kernel writes it. Raises UsageError."""
+    """Return an IPv4 or IPv6 address in the kernel's canonical form. Raises UsageError."""
     if not is_ipv6(text):
         return format_address(parse_address(text))
     address, device = parse_address6(text), text.partition("%")[2]
@@ -160,25 +168,25 @@ def normalize_ip(text: str) -> str:
         return format_address6(address)
     if not device:
         raise UsageError(
-            f"{text} is a link-local address, and needs the interface of this host that leads there",
-            hint=f"Give it like {text}%eth0; 'ip -6 address' lists the interfaces.",
+            f"{text} is a link-local address and needs an interface name",
+            hint=f"Specify it as {text}%eth0; 'ip -6 address' lists the interfaces.",
             code=Code.BAD_ADDRESS,
         )
     return f"{format_address6(address)}%{device}"
 
 
 def parse_any_cidr(text: str) -> Cidr:
-    """A CIDR of either family; raises UsageError naming the text otherwise."""
+    """Parse an IPv4 or IPv6 CIDR. Raises UsageError."""
     if not is_ipv6(text):
         return parse_cidr(text)
-    if (found := re.fullmatch(r"([0-9A-Fa-f:.]+)/([0-9]{1,3})", text)) and int(found[2]) <= Cidr6.BITS:
+    if (match := re.fullmatch(r"([0-9A-Fa-f:.]+)/([0-9]{1,3})", text)) and int(match[2]) <= Cidr6.BITS:
         with suppress(UsageError):
-            return Cidr6(parse_address6(found[1]), int(found[2]))
+            return Cidr6(parse_address6(match[1]), int(match[2]))
     raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
 
 
 def parse_cidr(text: str) -> Cidr:
-    """`a.b.c.d/n` as a value; raises UsageError naming the text otherwise."""
+    """Parse `a.b.c.d/n`. Raises UsageError."""
     address_text, slash, prefix_text = text.partition("/")
     if not slash or not re.fullmatch(r"\d{1,2}", prefix_text, re.ASCII) or int(prefix_text) > 32:
         raise UsageError(f"invalid CIDR address: {text}", code=Code.BAD_ADDRESS)
@@ -189,7 +197,7 @@ def parse_cidr(text: str) -> Cidr:
 
 
 def parse_subnet(text: str) -> Cidr:
-    """A CIDR with zero host bits and at least four addresses (docs/protocol/addresses.md)."""
+    """Parse a CIDR with zero host bits and at least four addresses (docs/protocol/addresses.md)."""
     cidr = parse_cidr(text)
     if not cidr.is_network:
         raise UsageError(
@@ -201,22 +209,19 @@ def parse_subnet(text: str) -> Cidr:
 
 
 def parse_trusted_subnets(text: str) -> tuple[Cidr, ...]:
-    """Networks separated by commas, none for an empty text; host bits are cut off, as the Go routers do.
-
-    Raises UsageError naming the part that is no CIDR.
-    """
+    """Parse comma-separated subnets, if any. Host bits are cleared, as in Weave Net. Raises UsageError."""
     try:
-        found = [parse_any_cidr(part.strip()) for part in text.split(",")] if text.strip() else []
+        cidrs = [parse_any_cidr(part.strip()) for part in text.split(",")] if text.strip() else []
     except UsageError as error:
         raise UsageError(
             error.message, hint="Subnets look like 10.0.0.0/8,2001:db8::/48.", code=Code.BAD_ADDRESS
         ) from None
-    return tuple(one.subnet for one in found)
+    return tuple(cidr.subnet for cidr in cidrs)
 
 
 @dataclass(frozen=True, slots=True)
 class Fixed:
-    """This address: `a.b.c.d/n` or `ip:a.b.c.d/n`."""
+    """A specific address: `a.b.c.d/n` or `ip:a.b.c.d/n`."""
 
     cidr: Cidr
 
@@ -230,18 +235,18 @@ class FromSubnet:
 
 AddressSpec = Fixed | FromSubnet
 
-#: Ranges whose addresses no interface on the network can have, and what they are.
+#: Ranges that cannot be assigned to an interface, with descriptions.
 _SPECIAL: Final = (
-    (Range(0, 1 << 24), "an address that means no host"),
+    (Range(0, 1 << 24), "a reserved address"),
     (Range(127 << 24, 128 << 24), "a loopback address"),
     (Range(224 << 24, 240 << 24), "a multicast address"),
 )
 
 
 def check_assignable(specs: Iterable[AddressSpec]) -> None:
-    """Raise UsageError for a fixed address that neither a container nor a host can have.
+    """Raise UsageError for a fixed address that cannot be assigned to a container or host.
 
-    Not for commands that remove addresses: earlier versions accepted these.
+    Commands that remove addresses must skip this check, because 0.1.0 and 0.2.0 could assign such addresses.
     """
     for spec in specs:
         if isinstance(spec, Fixed) and (kind := _find_special(spec.cidr)) is not None:
@@ -253,68 +258,82 @@ def check_assignable(specs: Iterable[AddressSpec]) -> None:
 
 
 def _find_special(cidr: Cidr) -> str | None:
-    """What the address is, if nobody can have it."""
-    for part, kind in _SPECIAL:
-        if cidr.address in part:
+    """Describe the address if it cannot be assigned."""
+    for special, kind in _SPECIAL:
+        if cidr.address in special:
             return kind
-    # Subnets with one address or two (RFC 3021) have no such addresses.
+    # /31 and /32 subnets have no network or broadcast address (RFC 3021).
     if cidr.prefix_len <= 30 and cidr.address not in cidr.usable:
         return f"the {'network' if cidr.is_network else 'broadcast'} address of {cidr.subnet}"
     return None
 
 
-def split_address_specs(words: Sequence[str]) -> tuple[tuple[AddressSpec, ...], tuple[str, ...]]:
-    """Split a command line into the address specs that it begins with, and the other arguments.
+def split_address_specs(arguments: Sequence[str]) -> tuple[tuple[AddressSpec, ...], tuple[str, ...]]:
+    """Split arguments into the leading address specs, by default `net:default`, and the rest.
 
-    Without any, the first part is `net:default`. Blanks and line breaks around them do not count. Raises
-    UsageError for an invalid address.
+    Whitespace around a spec is ignored. Raises UsageError for an invalid address.
     """
-    trimmed = [word.strip() for word in words]
+    trimmed = [argument.strip() for argument in arguments]
     count = _count_leading(_ADDRESS_SPEC, trimmed)
     specs = tuple(map(_parse_address_spec, trimmed[:count]))
-    return specs or (FromSubnet(None),), tuple(words[count:])
+    return specs or (FromSubnet(None),), tuple(arguments[count:])
 
 
-def is_address_spec(word: str) -> bool:
-    """Whether it looks like one; its numbers may be wrong."""
-    return bool(_ADDRESS_SPEC.fullmatch(word))
+def is_address_spec(argument: str) -> bool:
+    """Whether the argument has the form of an address spec. Its numbers may be out of range."""
+    return bool(_ADDRESS_SPEC.fullmatch(argument))
 
 
-def explain_invalid_address(word: str) -> str | None:
-    """What is wrong with an argument that was probably meant as an address spec; None for others."""
-    kind, colon, rest = word.rpartition(":")
+def explain_invalid_address(argument: str) -> str | None:
+    """Return a hint for an argument that looks like a malformed address spec; None for others."""
+    kind, colon, rest = argument.rpartition(":")
     if kind in ("", "ip", "net") and _LIKE_AN_ADDRESS.fullmatch(rest):
-        return f"It has no prefix length: {kind}{colon}{rest}/24 has one."
-    if not _CONTAINER.fullmatch(word):
-        return "There are 10.2.1.1/24, net:10.2.1.0/24 and net:default."
+        return f"Add a prefix length, as in {kind}{colon}{rest}/24."
+    if not _CONTAINER.fullmatch(argument):
+        return "Valid forms are 10.2.1.1/24, net:10.2.1.0/24 and net:default."
     return None
 
 
-def split_addresses(words: Sequence[str]) -> tuple[tuple[Address, ...], tuple[str, ...]]:
-    """The plain addresses that a command line begins with, and the other words."""
-    count = _count_leading(_LIKE_ANY_ADDRESS, words)
-    return tuple(parse_any_address(word) for word in words[:count]), tuple(words[count:])
+def split_addresses(arguments: Sequence[str]) -> tuple[tuple[Address, ...], tuple[str, ...]]:
+    """Split arguments into the leading IP addresses and the rest."""
+    count = _count_leading(_LIKE_ANY_ADDRESS, arguments)
+    return tuple(parse_any_address(argument) for argument in arguments[:count]), tuple(arguments[count:])
 
 
-def _count_leading(pattern: re.Pattern[str], words: Sequence[str]) -> int:
-    return next((index for index, word in enumerate(words) if not pattern.fullmatch(word)), len(words))
+def _count_leading(pattern: re.Pattern[str], arguments: Sequence[str]) -> int:
+    return next(
+        (index for index, argument in enumerate(arguments) if not pattern.fullmatch(argument)), len(arguments)
+    )
 
 
-def _parse_address_spec(word: str) -> AddressSpec:
-    if word == "net:default":
+def _parse_address_spec(argument: str) -> AddressSpec:
+    if argument == "net:default":
         return FromSubnet(None)
-    if word.startswith("net:"):
-        return FromSubnet(parse_subnet(word.removeprefix("net:")))
-    return Fixed(parse_cidr(word.removeprefix("ip:")))
+    if argument.startswith("net:"):
+        return FromSubnet(parse_subnet(argument.removeprefix("net:")))
+    return Fixed(parse_cidr(argument.removeprefix("ip:")))
 
 
 def is_in_subnets(address: str, subnets: Iterable[Cidr]) -> bool:
-    """Whether one of the networks has this IP address."""
+    """Whether the IP address is in one of the subnets."""
     ipv6 = is_ipv6(address)
     number = parse_address6(address) if ipv6 else parse_address(address)
     return any(number in subnet.network for subnet in subnets if isinstance(subnet, Cidr6) == ipv6)
 
 
 def is_loopback(address: str) -> bool:
-    """Whether an address to listen on is reachable from this host only."""
+    """Whether a listen address is reachable only from this host."""
     return re.fullmatch(r"localhost|127(\.[0-9]+){1,3}|[0:]*:0*1", address) is not None
+
+
+def split_target(text: str) -> tuple[str, str | None]:
+    """Split a peer address, `host[:port]`. The port may be a service name. Raises UsageError."""
+    if match := _IPV6_TARGET.fullmatch(text):
+        return normalize_ip(match["host"]), match["port"]
+    match = _TARGET.fullmatch(text)
+    if not match:
+        raise UsageError(
+            f'invalid peer name "{text}", should be host[:port]',
+            hint="Specify an address or a hostname, such as 192.168.1.2, host2:7000 or [2001:db8::2]:7000.",
+        )
+    return match["host"], match["port"]

@@ -1,7 +1,7 @@
-"""How the first division of the address range comes to be, as an operator asks for it. Pure.
+"""The `--ipalloc-init` option: how the address range is first divided among peers. No I/O.
 
-The command line checks the words before anything is started, the router acts on them
-(docs/protocol/addresses.md). What an earlier life has stored goes before all of this.
+The CLI validates the option before it starts anything, and the router applies it
+(docs/protocol/addresses.md). Persisted state takes precedence over it.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from typing import Final
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
-_HINT: Final = "Give consensus, consensus=NUMBER_OF_HOSTS, seed=PEER_NAME,... or observer."
+_HINT: Final = "Use consensus, consensus=NUMBER_OF_HOSTS, seed=PEER_NAME,... or observer."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IpamInit:
-    """What `--ipalloc-init` says; all of it left out is `consensus`.
+    """A value of `--ipalloc-init`. The default is `consensus`.
 
-    peer_count: hosts that there will be at first; 0: as many as there are targets, and us. seeds: peers that
-    divide the range without asking each other. is_observer: wait for the division that others make.
+    peer_count: the initial number of hosts; 0 for the peers given at launch plus this one. seeds: peers that
+    divide the range without consensus. is_observer: wait for other peers to divide it.
     """
 
     peer_count: int = 0
@@ -36,28 +36,28 @@ class IpamInit:
 
 
 def parse_ipam_init(text: str) -> IpamInit:
-    """The value of `--ipalloc-init`; raises UsageError with the Go routers' words for what is wrong."""
+    """Parse the value of `--ipalloc-init`. Raises UsageError with Weave Net's messages."""
     mode, has_parameter, parameter = text.partition("=")
     match mode:
         case "consensus":
             return IpamInit(peer_count=_parse_count(parameter) if has_parameter else 0)
         case "seed":
             if not has_parameter:
-                raise _problem("seed mode requires peer name list")
+                raise _invalid("seed mode requires peer name list")
             return IpamInit(seeds=_parse_seeds(parameter))
         case "observer":
             if has_parameter:
-                raise _problem("observer mode takes no parameter")
+                raise _invalid("observer mode takes no parameter")
             return IpamInit(is_observer=True)
-    raise _problem(f"unknown mode: {mode}")
+    raise _invalid(f"unknown mode: {mode}")
 
 
 def choose_ipam_init(init: str | None, init_peer_count: int | None) -> IpamInit:
-    """Of the newer option and the one that only counts; raises UsageError when both are given."""
+    """Combine `--ipalloc-init` and the older `--init-peer-count`. Raises UsageError if both are given."""
     if init is not None and init_peer_count is not None:
         raise UsageError(
-            "--ipalloc-init and --init-peer-count exclude each other",
-            hint=f"Give only --ipalloc-init; consensus={init_peer_count} is what the other one says.",
+            "--ipalloc-init and --init-peer-count are mutually exclusive",
+            hint=f"Use only --ipalloc-init; consensus={init_peer_count} is the equivalent value.",
         )
     if init is not None:
         return parse_ipam_init(init)
@@ -66,22 +66,22 @@ def choose_ipam_init(init: str | None, init_peer_count: int | None) -> IpamInit:
 
 def _parse_count(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
-        raise _problem(f"bad consensus parameter: {text!r} is not a number of hosts")
+        raise _invalid(f"bad consensus parameter: {text!r} is not a number of hosts")
     return int(text)
 
 
 def _parse_seeds(text: str) -> tuple[PeerName, ...]:
-    """Ascending, each once: every seed must divide the range alike, however its operator sorts them."""
+    """Sort and deduplicate, so that every seed divides the range identically whatever the given order."""
     seeds = set()
-    for word in text.split(",") if text else ():
+    for name in text.split(",") if text else ():
         try:
-            seeds.add(parse_peer_name(word))
+            seeds.add(parse_peer_name(name))
         except UsageError as error:
-            raise _problem(f"bad seed parameter: {error.message}") from error
+            raise _invalid(f"bad seed parameter: {error.message}") from error
     if UNKNOWN_PEER in seeds:
-        raise _problem(f"bad seed parameter: {format_peer_name(UNKNOWN_PEER)} means nobody")
+        raise _invalid(f"bad seed parameter: {format_peer_name(UNKNOWN_PEER)} is reserved")
     return tuple(sorted(seeds))
 
 
-def _problem(reason: str) -> UsageError:
+def _invalid(reason: str) -> UsageError:
     return UsageError(f"Unable to parse --ipalloc-init: {reason}", hint=_HINT)

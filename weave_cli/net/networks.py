@@ -1,24 +1,33 @@
-"""The networks that containers are in: the automatic one, and isolated ones. Values and names only.
+"""The automatic network, isolated networks, and the scope of Docker networks. No I/O.
 
-Each is a bridge on every host that has containers in it, with a VXLAN device and a TAP device as its ports to
-other hosts. The VXLAN network identifier (VNI) of an isolated network follows from its key, which all hosts
-know: so they agree on it without asking each other. Two keys may lead to one number, once in 16 million
-pairs; a host that has both refuses the second.
+A network is a bridge on every host that has containers in it, with a VXLAN device and a TAP device as uplinks
+to other hosts. The VXLAN network identifier (VNI) of an isolated network is a hash of its key, so hosts agree
+on it without coordination. One pair of keys in 16 million collides; a host that has both rejects the second.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import BRIDGE, TAP_DEVICE, VXLAN6_DEVICE, VXLAN_DEVICE
-from weave_cli.net.addresses import is_ipv6
+from weave_cli.base.names import (
+    BRIDGE,
+    GLOBAL_DRIVER,
+    ISOLATED_OPTION,
+    MESH_DRIVER,
+    SHARED_KEY_OPTION,
+    TAP_DEVICE,
+    VXLAN6_DEVICE,
+    VXLAN_DEVICE,
+)
+from weave_cli.net.addresses import Cidr, is_ipv6, parse_any_cidr
 
-#: Of the automatic network: "wev" in ASCII.
+#: The VNI of the automatic network: "wev" in ASCII.
 SHARED_VNI: Final = 0x776576
 
-#: What the devices of an isolated network are called, the number in hexadecimal behind.
+#: Device names of an isolated network are these prefixes followed by the VNI in hexadecimal.
 BRIDGE_PREFIX: Final = "weavebr-"
 VXLAN_PREFIX: Final = "weavevx-"
 VXLAN6_PREFIX: Final = "weavevx6-"
@@ -28,20 +37,24 @@ _KEY = re.compile(r"[\x21-\x7e]{1,128}", re.ASCII)
 _BRIDGE = re.compile(BRIDGE_PREFIX + "([0-9a-f]{6})")
 
 
+#: Values of a boolean driver option that mean false, as in Go's strconv.ParseBool.
+FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+
+
 class Network(NamedTuple):
-    """`key`, of an isolated one: the id of the Docker network, or a word that several hosts were given."""
+    """A network. The `key` of an isolated one is its Docker network ID, or a name shared by its hosts."""
 
     vni: int
     key: str = ""
 
     @property
     def is_automatic(self) -> bool:
-        """Every host has it, and may have an address of its own there."""
+        """Whether this is the network that every host has, and on which a host may have an address."""
         return self.vni == SHARED_VNI
 
     @property
     def relays(self) -> bool:
-        """Whether hosts pass broadcasts on to others. That needs the network on all of them."""
+        """Whether hosts relay broadcasts to other hosts, which requires the network on all of them."""
         return self.is_automatic
 
     @property
@@ -57,12 +70,12 @@ class Network(NamedTuple):
         return VXLAN6_DEVICE if self.is_automatic else f"{VXLAN6_PREFIX}{self.vni:06x}"
 
     def vxlan_to(self, ip: str) -> str:
-        """The device that sends to the host with this address."""
+        """Return the VXLAN device that sends to the host with this address."""
         return self.vxlan6 if is_ipv6(ip) else self.vxlan
 
     @property
     def uplinks(self) -> tuple[str, ...]:
-        """The ports of the bridge that lead to other hosts; not all of them need exist."""
+        """The bridge ports that lead to other hosts. Some may not exist."""
         return self.vxlan, self.vxlan6, self.tap
 
     @property
@@ -74,14 +87,12 @@ AUTOMATIC: Final = Network(SHARED_VNI)
 
 
 def derive_isolated_network(key: str) -> Network:
-    """Raises UsageError for a key with blanks in it, a long or an empty one."""
+    """Raises UsageError if the key is empty, too long, or not printable ASCII without spaces."""
     if not _KEY.fullmatch(key):
-        raise UsageError(
-            f"{key!r:.80} does not name a network", hint="Use up to 128 visible ASCII characters."
-        )
-    import hashlib  # three megabytes, which the sleeve process has no use for
+        raise UsageError(f"invalid network key {key!r:.80}", hint="Use up to 128 visible ASCII characters.")
+    import hashlib  # imported late: it costs 3 MB, and the forwarder does not need it
 
-    # Hosts of all versions must hash the same words.
+    # This prefix must not change: all releases must derive the same VNI.
     vni = int.from_bytes(hashlib.sha256(b"weave realm " + key.encode()).digest()[:3], "big")
     while vni in (0, SHARED_VNI):
         vni += 1
@@ -89,7 +100,39 @@ def derive_isolated_network(key: str) -> Network:
 
 
 def find_network(bridge: str) -> Network | None:
-    """The network, without its key, whose bridge has that name; None if the bridge is not ours."""
-    if found := _BRIDGE.fullmatch(bridge):
-        return Network(int(found[1], 16))
+    """Return the network, without its key, that has this bridge; None if the bridge is not ours."""
+    if match := _BRIDGE.fullmatch(bridge):
+        return Network(int(match[1], 16))
     return AUTOMATIC if bridge == BRIDGE else None
+
+
+def is_host_only(network: Mapping[str, Any]) -> bool:
+    """Whether a Docker network, as Docker lists it, uses the driver `weave` and exists only on this host.
+
+    Such a network spans hosts if Docker shares it through a cluster store, if an option joins it with
+    networks on other hosts, or if it is part of the automatic network.
+    """
+    options = network.get("Options") or {}
+    return (
+        network["Driver"] == GLOBAL_DRIVER
+        and network.get("Scope") == "local"
+        and not options.get(SHARED_KEY_OPTION)
+        and options.get(ISOLATED_OPTION) not in FALSE_VALUES
+    )
+
+
+def list_uncoordinated_subnets(network: Mapping[str, Any]) -> tuple[Cidr, ...]:
+    """Return the subnets of a Docker network that span hosts although each host assigns from all of them.
+
+    With `--ip-range`, the user has divided the subnet among the hosts.
+    """
+    ipam = network.get("IPAM") or {}
+    if (
+        network["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER)
+        or network.get("Scope") != "local"
+        or ipam.get("Driver") != "default"
+        or is_host_only(network)
+    ):
+        return ()
+    pools = (pool for pool in ipam.get("Config") or () if pool.get("Subnet") and not pool.get("IPRange"))
+    return tuple(parse_any_cidr(pool["Subnet"]).subnet for pool in pools)

@@ -1,4 +1,4 @@
-"""Makes the image in Docker, or finds that it is there. Nothing is pulled."""
+"""Build the image in Docker, or check that it is current. Nothing is pulled."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ from weave_cli.deploy.image.recipe import (
     find_changed_libraries,
     read_own_content,
 )
-from weave_cli.deploy.image.tarball import tar_pieces
+from weave_cli.deploy.image.tarball import tar_chunks
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.lookup import find_image_id
 
-#: stale: made from another installation; aged: from this one, but the system's libraries were updated since.
+#: stale: built from a different installation. aged: system libraries have been updated since the build.
 ImageState = Literal["missing", "stale", "aged", "current"]
 
 
 def find_image(client: Docker) -> ImageState:
-    """Whether Docker has our image, and whether it is of this very installation.
+    """Return whether Docker has our image, and whether it was built from this installation.
 
-    Raises DockerError, and HostError where no image can be made.
+    Raises DockerError, or HostError if no image can be built on this host.
     """
-    with docker_errors("look for the image"):
+    with docker_errors("look up the image"):
         try:
             image = client.images.get(image_name())
         except ImageNotFound:
@@ -46,67 +46,67 @@ def find_image(client: Docker) -> ImageState:
 
 
 def restore_image(client: Docker) -> bool:
-    """Give our name back to the image of this installation, if Docker still has it under another one.
+    """Re-tag this installation's image if Docker still has it; return whether it does.
 
-    Several machines may use one engine, each with an installation of its own.
+    Several machines, each with its own installation, may share one engine.
     """
-    with docker_errors("look for the image"):
+    with docker_errors("look up the image"):
         images = client.images.list(filters={"label": f"{CONTENT_LABEL}={content_id()}"})
-        found = [image for image in images if not _has_old_libraries(image.labels)]
-        if found:
-            found[0].tag(*image_name().split(":"))
-    return bool(found)
+        current = [image for image in images if not _has_old_libraries(image.labels)]
+        if current:
+            current[0].tag(*image_name().split(":"))
+    return bool(current)
 
 
 def _has_old_libraries(labels: Mapping[str, str]) -> bool:
-    """In a container of the image, nobody can tell."""
+    """Always False inside the image, where the host's libraries cannot be checked."""
     return read_own_content() is None and bool(find_changed_libraries(labels.get(LIBRARIES_LABEL, "")))
 
 
 def build_image(client: Docker, on_progress: Callable[[str], None]) -> str:
-    """Make the image from the running installation; its id. The one of that name before goes, unless used.
+    """Build the image from the running installation, and return its ID.
 
-    Raises HostError or DockerError.
+    The previous image of that name is removed unless it is in use. Raises HostError or DockerError.
     """
     name, content = image_name(), content_id()
     if read_own_content() is not None:
         raise DockerError(
-            f"the image {name} was removed while a helper container of it was at work", hint="Try again."
+            f"the image {name} was removed while a helper container was using it", hint="Try again."
         )
-    on_progress(f"Making the image {name}: looking for files")
+    on_progress(f"Building the image {name}: collecting files")
     tree = collect_tree()
     tree.texts[CONTENT_FILE] = f"{content}\n"
-    before = find_image_id(client, name)
+    previous_id = find_image_id(client, name)
     repository, _, tag = name.partition(":")
-    # Docker reads while we write: the SDK sends what an iterator gives in chunks.
+    # The SDK sends an iterator in chunks, so Docker reads the archive while we write it.
     with docker_errors(f"import the image {name}"):
-        answer = client.api.import_image_from_stream(
+        response = client.api.import_image_from_stream(
             _with_progress(tree, name, on_progress),
             repository=repository,
             tag=tag,
-            changes=_changes(tree, content),
+            changes=_dockerfile_changes(tree, content),
         )
-    image_id = parse_import_answer(answer)
-    if before is not None and before != image_id:
-        _remove_unless_used(client, before)
+    image_id = parse_import_response(response)
+    if previous_id is not None and previous_id != image_id:
+        _remove_unless_used(client, previous_id)
     return image_id
 
 
-def parse_import_answer(answer: str) -> str:
-    """The image's id, in the last line of Docker's progress. Raises DockerError with what went wrong."""
-    lines = [json.loads(line) for line in answer.splitlines() if line.strip()]
+def parse_import_response(response: str) -> str:
+    """Return the image ID from the last line of Docker's progress output. Raises DockerError on failure."""
+    lines = [json.loads(line) for line in response.splitlines() if line.strip()]
     for line in lines:
-        # Newer engines give the detail alone; older ones say the same twice.
-        problem = line.get("error") or (line.get("errorDetail") or {}).get("message")
-        if problem or "errorDetail" in line:
-            raise DockerError(f"cannot import the image: {problem or line}", code=Code.IMAGE)
+        # Newer engines set only errorDetail; older ones set both.
+        message = line.get("error") or (line.get("errorDetail") or {}).get("message")
+        if message or "errorDetail" in line:
+            raise DockerError(f"cannot import the image: {message or line}", code=Code.IMAGE)
     if not lines:
-        raise DockerError("cannot import the image: Docker answered nothing", code=Code.IMAGE)
+        raise DockerError("cannot import the image: empty response from Docker", code=Code.IMAGE)
     return str(lines[-1]["status"])
 
 
 def _remove_unless_used(client: Docker, image_id: str) -> None:
-    """Containers made of it go on, and then it stays; so it does under another name."""
+    """Remove the image unless a container uses it or it has another tag."""
     with contextlib.suppress(APIError):
         if not client.images.get(image_id).tags:
             client.api.remove_image(image_id)
@@ -119,13 +119,13 @@ def _with_progress(tree: FileTree, name: str, on_progress: Callable[[str], None]
         nonlocal shown
         if done * 100 // total > shown:
             shown = done * 100 // total
-            on_progress(f"Making the image {name}: {shown}%")
+            on_progress(f"Building the image {name}: {shown}%")
 
-    return tar_pieces(tree, show)
+    return tar_chunks(tree, show)
 
 
-def _changes(tree: FileTree, content: str) -> list[str]:
-    """What a Dockerfile would say after its files."""
+def _dockerfile_changes(tree: FileTree, content: str) -> list[str]:
+    """Return the Dockerfile instructions to apply on import."""
     return [
         *(f"ENV {variable}={quote(value)}" for variable, value in tree.environment.items()),
         "WORKDIR /",
@@ -135,5 +135,5 @@ def _changes(tree: FileTree, content: str) -> list[str]:
 
 
 def quote(value: str) -> str:
-    """A value for ENV that Docker takes literally, whatever an installation's path may hold."""
+    """Quote a value for ENV so that Docker takes it literally."""
     return '"' + re.sub(r'([\\"$])', r"\\\1", value) + '"'

@@ -1,7 +1,7 @@
-"""Gathers what the image holds: files of this host, each at its own place there. Reads the disk.
+"""Collect the host files that go into the image.
 
-Since everything keeps its place, whatever names a file finds it: the paths that shared objects carry,
-Python's own, and those in a traceback, which are the host's.
+Every file keeps its host path, so search paths in shared objects and in Python stay valid, and tracebacks
+show host paths.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import installation
 from weave_cli.deploy.image.libraries import find_libraries, system_directories
 
-#: First in PATH, so that `python` is our interpreter whatever it is called on the host.
+#: First in PATH, so that `python` is our interpreter whatever its name on the host.
 PROGRAMS: Final = Path("/weave/bin")
 
 _LOADER_CACHE: Final = Path("/etc/ld.so.cache")
@@ -25,33 +25,33 @@ _LOADER_CACHE: Final = Path("/etc/ld.so.cache")
 
 @dataclass(slots=True)
 class FileTree:
-    """Absolute paths: files, none of which lies behind a link, and links with what they say."""
+    """The image's content by absolute path: real files, and symlinks with their targets."""
 
     files: set[Path] = field(default_factory=set)
     links: dict[Path, str] = field(default_factory=dict)
     environment: dict[str, str] = field(default_factory=dict)
     texts: dict[str, str] = field(default_factory=dict)
-    """Files that the host has not, by their paths in the image."""
+    """Generated files, by their paths in the image."""
     libraries: set[Path] = field(default_factory=set)
-    """Those of the files that are shared libraries of the system."""
-    _places: dict[Path, Path] = field(default_factory=dict)
+    """The files that are shared system libraries."""
+    _resolved: dict[Path, Path] = field(default_factory=dict)
 
     def add(self, path: Path) -> Path:
-        """A file of the host and every link on the way to it; where it really lies."""
-        real = self._place(path)
+        """Add a host file and every symlink on the way to it, and return its real path."""
+        real = self._resolve(path)
         self.files.add(real)
         return real
 
-    def _place(self, path: Path) -> Path:
-        """The real path. Its links become ours; each directory is looked at once."""
-        if path not in self._places:
-            self._places[path] = self._find_place(path)
-        return self._places[path]
+    def _resolve(self, path: Path) -> Path:
+        """Return the real path and record its symlinks. Each directory is resolved only once."""
+        if path not in self._resolved:
+            self._resolved[path] = self._resolve_uncached(path)
+        return self._resolved[path]
 
-    def _find_place(self, path: Path) -> Path:
+    def _resolve_uncached(self, path: Path) -> Path:
         if path == path.parent:
             return path
-        parent = self._place(path.parent)
+        parent = self._resolve(path.parent)
         if path.name == "..":
             return parent.parent
         real = parent / path.name
@@ -60,11 +60,11 @@ class FileTree:
         except OSError:
             return real
         self.links[real] = link
-        return self._place(parent / link)
+        return self._resolve(parent / link)
 
 
 def collect_tree() -> FileTree:
-    """Everything; raises HostError when this host or Python cannot be made an image of."""
+    """Collect all files. Raises HostError if no image can be built from this host or Python."""
     tree = FileTree()
     interpreter = tree.add(installation.find_interpreter())
     tree.links[PROGRAMS / "python"] = str(interpreter)
@@ -92,21 +92,21 @@ def collect_tree() -> FileTree:
 
 
 def _iptables_extensions() -> Iterator[Path]:
-    """The modules for matches and targets, which iptables opens by name."""
+    """Yield the match and target modules, which iptables loads by name."""
     for directory in system_directories():
         yield from sorted((directory / "xtables").glob("*.so"))
 
 
 def _add_libraries(tree: FileTree, interpreter: Path, programs: list[Path], extensions: list[Path]) -> None:
-    """What an extension module lacks, it lacks on the host too; interpreter and iptables must be whole."""
-    found = find_libraries([*programs, *extensions], interpreter)
-    for name, needed_by in found.missing.items():
+    """Only the interpreter and programs must have all libraries. A broken extension is broken here, too."""
+    libraries = find_libraries([*programs, *extensions], interpreter)
+    for name, needed_by in libraries.missing.items():
         if needed_by == interpreter or needed_by in programs:
             raise HostError(
-                f"cannot make the image: {needed_by} needs the shared library {name}, which is not found",
-                hint="If it is in a directory of its own, name that in /etc/ld.so.conf and run ldconfig.",
+                f"cannot build the image: {needed_by} needs the shared library {name}, which was not found",
+                hint="If it is in a non-standard directory, add that to /etc/ld.so.conf and run ldconfig.",
                 code=Code.IMAGE,
             )
-    tree.libraries = {tree.add(path) for path in sorted(found.paths)}
+    tree.libraries = {tree.add(path) for path in sorted(libraries.paths)}
     if _LOADER_CACHE.exists():
         tree.add(_LOADER_CACHE)

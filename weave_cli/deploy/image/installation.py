@@ -1,7 +1,6 @@
-"""What of this host goes into the image: the running Python, packages, ourselves, iptables. Changes nothing.
+"""Find what goes into the image: the running Python, its packages, weave itself and iptables.
 
-Virtual environments and pipx are seen through to the interpreter behind them; the system's Python and pyenv's
-are that already.
+For a virtual environment, including pipx's, the base interpreter is used.
 """
 
 from __future__ import annotations
@@ -23,25 +22,25 @@ from weave_cli.base.errors import HostError
 
 Distribution = metadata.Distribution
 
-_OURSELVES: Final = "weave-cli"
+_OWN_DISTRIBUTION: Final = "weave-cli"
 _PACKAGE: Final = Path(__file__).resolve().parents[2]
 
 #: Parts of the standard library that no daemon needs.
-_LEFT_OUT: Final = frozenset(
+_EXCLUDED: Final = frozenset(
     {
         "__pycache__", "dist-packages", "ensurepip", "idlelib", "lib2to3", "pydoc_data", "site-packages",
         "test", "tests", "tkinter", "turtledemo", "turtle.py", "venv",
     }
 )  # fmt: skip
 
-#: Beginnings of names of parts that no daemon needs: some would bring libraries along, Tcl/Tk all of X11.
-_LEFT_OUT_PREFIXES: Final = (
+#: Name prefixes of further unneeded parts. Some would pull in libraries; Tcl/Tk pulls in all of X11.
+_EXCLUDED_PREFIXES: Final = (
     "_tkinter.", "_test", "_ctypes_test", "xxlimited", "xxsubtype", "readline.", "_curses", "_gdbm.", "_dbm.",
     "config-",
 )  # fmt: skip
 
-#: What packages carry along for compilers and type checkers only.
-_LEFT_OUT_SUFFIXES: Final = frozenset({".pyc", ".pyi", ".pyx", ".pxd", ".h", ".c", ".a"})
+#: Files that only compilers and type checkers need.
+_EXCLUDED_SUFFIXES: Final = frozenset({".pyc", ".pyi", ".pyx", ".pxd", ".h", ".c", ".a"})
 
 _IPTABLES: Final = (
     "iptables", "iptables-restore", "iptables-nft", "iptables-nft-restore", "iptables-legacy",
@@ -49,38 +48,38 @@ _IPTABLES: Final = (
     "ip6tables", "ip6tables-restore", "ip6tables-nft", "ip6tables-nft-restore", "ip6tables-legacy",
     "ip6tables-legacy-restore",
 )  # fmt: skip
-#: `weave doctor` copies the host's tables with it, to try them; a host without such tables may lack it.
+#: `weave doctor` uses it to copy the host's tables for probing. A host without nftables may lack it.
 _NFT: Final = "nft"
 _PROGRAM_PATH: Final = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin"
 
 
 def find_interpreter() -> Path:
-    """The real program behind virtual environments; raises HostError when it is none that we can pack."""
+    """Return the base interpreter. Raises HostError if it cannot be put into an image."""
     if sys.platform != "linux" or sys.implementation.name != "cpython":
         raise HostError(
-            f"cannot make the image from {sys.implementation.name} on {sys.platform}",
+            f"cannot build the image from {sys.implementation.name} on {sys.platform}",
             hint="Run weave with CPython on Linux.",
             code=Code.IMAGE,
         )
     path = Path(getattr(sys, "_base_executable", None) or sys.executable)
     if not path.is_file():
         raise HostError(
-            f"cannot make the image: the Python interpreter {path} is gone",
-            hint="Install weave again: pipx reinstall weave-cli, or pip in a new virtual environment.",
+            f"cannot build the image: the Python interpreter {path} no longer exists",
+            hint="Reinstall weave: run 'pipx reinstall weave-cli', or use pip in a new virtual environment.",
             code=Code.IMAGE,
         )
     return path
 
 
 def python_home() -> str:
-    """The value of PYTHONHOME with which the interpreter finds its library."""
+    """Return the PYTHONHOME with which the interpreter finds its standard library."""
     if sys.base_prefix == sys.base_exec_prefix:
         return sys.base_prefix
     return f"{sys.base_prefix}:{sys.base_exec_prefix}"
 
 
 def find_standard_library() -> Iterator[Path]:
-    """Its files, the extension modules included."""
+    """Yield the files of the standard library, including extension modules."""
     roots = [sysconfig.get_path("stdlib")]
     roots += [entry for entry in sys.path if entry.endswith("lib-dynload")]
     for root in dict.fromkeys(roots):
@@ -90,27 +89,27 @@ def find_standard_library() -> Iterator[Path]:
 
 
 def find_distributions() -> list[Distribution]:
-    """What our metadata requires, directly or not, as far as it is installed; ourselves not included.
+    """Return the installed direct and indirect dependencies of weave.
 
-    A requirement that is not installed was not meant for this Python or platform, else pip had installed it.
-    Raises HostError when we have no metadata.
+    A requirement that is not installed does not apply to this Python or platform, or pip would have installed
+    it. Raises HostError if weave has no package metadata.
     """
-    found: dict[str, Distribution] = {}
-    waiting = _requirements_of_ourselves()
-    while waiting:
-        name = waiting.pop()
-        if name not in found and name != _OURSELVES:
+    distributions: dict[str, Distribution] = {}
+    pending = _own_requirements()
+    while pending:
+        name = pending.pop()
+        if name not in distributions and name != _OWN_DISTRIBUTION:
             try:
-                found[name] = metadata.distribution(name)
+                distributions[name] = metadata.distribution(name)
             except metadata.PackageNotFoundError:
                 continue
-            waiting += parse_requirements(read_facts(found[name]).requirements)
-    return [found[name] for name in sorted(found)]
+            pending += parse_requirements(read_facts(distributions[name]).requirements)
+    return [distributions[name] for name in sorted(distributions)]
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What a distribution says of itself."""
+    """The metadata of a distribution."""
 
     name: str
     version: str
@@ -118,7 +117,7 @@ class Facts:
 
 
 def read_facts(distribution: Distribution) -> Facts:
-    """The same as its attributes say, each of which would parse all its metadata anew."""
+    """Parse the metadata once. Each attribute of Distribution would parse all of it again."""
     text = distribution.read_text("METADATA") or distribution.read_text("PKG-INFO") or ""
     pairs = [line.partition(": ") for line in text.partition("\n\n")[0].splitlines()]
     values = {key: value for key, _, value in reversed(pairs)}
@@ -129,74 +128,74 @@ def read_facts(distribution: Distribution) -> Facts:
 
 
 def find_record(distribution: Distribution, facts: Facts) -> Path | None:
-    """The file that pip writes last; Debian's packages have none."""
+    """Return the RECORD file, which pip writes last. Debian's packages have none."""
     root = Path(str(distribution.locate_file("")))
-    plain = re.sub(r"[-_.]+", "_", facts.name)
-    for name in dict.fromkeys((plain.lower(), plain, facts.name)):
+    normalized = re.sub(r"[-_.]+", "_", facts.name)
+    for name in dict.fromkeys((normalized.lower(), normalized, facts.name)):
         record = root / f"{name}-{facts.version}.dist-info" / "RECORD"
         if record.is_file():
             return record
-    return next((root / one for one in distribution.files or () if one.name == "RECORD"), None)
+    return next((root / file for file in distribution.files or () if file.name == "RECORD"), None)
 
 
 def find_files(distribution: Distribution) -> Iterator[Path]:
-    """The installed files of a distribution that a daemon may need."""
+    """Yield the installed files of a distribution that a daemon may need."""
     root = Path(str(distribution.locate_file("")))
-    listed = [one for one in distribution.files or () if ".." not in one.parts and not one.is_absolute()]
-    if sum((root / one).exists() for one in listed) * 2 > len(listed):
-        relative = [Path(one) for one in listed]
-    else:  # Debian's packages list nothing, or what their sources had
+    listed = [file for file in distribution.files or () if ".." not in file.parts and not file.is_absolute()]
+    if sum((root / file).exists() for file in listed) * 2 > len(listed):
+        relative = [Path(file) for file in listed]
+    else:  # Debian's packages list no files, or those of their source tree
         relative = [path.relative_to(root) for path in _find_by_module(distribution, root)]
     yield from (root / path for path in relative if _is_wanted_file(path) and (root / path).is_file())
 
 
 def find_sources() -> list[Path]:
-    """Our own files, wherever we are installed, in editable form too. Raises HostError when in a zip."""
+    """Return weave's own files, also for an editable install. Raises HostError if they are in a zip file."""
     if not _PACKAGE.is_dir():
         raise HostError(
-            f"cannot make the image: {_PACKAGE} is no directory",
+            f"cannot build the image: {_PACKAGE} is not a directory",
             hint="Install weave with pip or pipx rather than as an archive.",
             code=Code.IMAGE,
         )
-    found = []
+    paths = []
     for directory, subdirectories, names in os.walk(_PACKAGE):  # rglob takes four times as long
         subdirectories[:] = sorted(set(subdirectories) - {"__pycache__"})
         parent = Path(directory)
-        found += [parent / name for name in sorted(names)]
-    return [path for path in found if path.is_file()]
+        paths += [parent / name for name in sorted(names)]
+    return [path for path in paths if path.is_file()]
 
 
-def has_changed_since(moment: float) -> bool:
-    """Whether one of our own files was installed after that Unix time.
+def has_changed_since(timestamp: float) -> bool:
+    """Whether any of weave's own files was installed after this Unix time.
 
-    Uses ctime, because dpkg preserves mtime. A file from the future only shows that the clock was set back.
+    Uses ctime, because dpkg preserves mtime. Times in the future are ignored: the clock was set back.
     """
     now = time.time()
-    return any(moment < path.stat().st_ctime <= now for path in find_sources())
+    return any(timestamp < path.stat().st_ctime <= now for path in find_sources())
 
 
 def python_path(distributions: list[Distribution]) -> list[Path]:
-    """The directories for PYTHONPATH: ours, then those of the distributions in their order of precedence."""
-    roots = {Path(str(one.locate_file(""))) for one in distributions}
+    """Return the directories for PYTHONPATH: weave's, then those of the distributions in `sys.path` order."""
+    roots = {Path(str(distribution.locate_file(""))) for distribution in distributions}
     ordered = [Path(entry) for entry in sys.path if Path(entry) in roots]
     return list(dict.fromkeys([_PACKAGE.parent, *ordered, *sorted(roots)]))
 
 
 def find_host_programs() -> list[Path]:
-    """The host's iptables in all its forms, and nft if it is there; raises HostError without iptables."""
+    """Return all variants of the host's iptables, and nft if installed. Raises HostError without iptables."""
     names = (*_IPTABLES, _NFT)
-    found = [Path(path) for name in names if (path := shutil.which(name, path=_PROGRAM_PATH))]
-    if not found or found[0].name == _NFT:
+    programs = [Path(path) for name in names if (path := shutil.which(name, path=_PROGRAM_PATH))]
+    if not programs or programs[0].name == _NFT:
         raise HostError(
-            "cannot make the image: iptables is not installed",
+            "cannot build the image: iptables is not installed",
             hint="The router needs it for its firewall rules: apt-get install iptables",
             code=Code.IMAGE,
         )
-    return found
+    return programs
 
 
 def parse_requirements(lines: list[str]) -> list[str]:
-    """Normalised names of what a distribution requires without extras."""
+    """Return the normalized names of the requirements, excluding those of extras."""
     names = []
     for line in lines:
         requirement, _, marker = line.partition(";")
@@ -206,19 +205,19 @@ def parse_requirements(lines: list[str]) -> list[str]:
     return names
 
 
-def _requirements_of_ourselves() -> list[str]:
+def _own_requirements() -> list[str]:
     try:
-        return parse_requirements(metadata.requires(_OURSELVES) or [])
+        return parse_requirements(metadata.requires(_OWN_DISTRIBUTION) or [])
     except metadata.PackageNotFoundError:
         raise HostError(
-            f"cannot make the image: {_OURSELVES} is not installed as a package",
+            f"cannot build the image: {_OWN_DISTRIBUTION} is not installed as a package",
             hint="Install it with pip or pipx: pip install .",
             code=Code.IMAGE,
         ) from None
 
 
 def _find_by_module(distribution: Distribution, root: Path) -> Iterator[Path]:
-    """The files of the modules that a distribution without a list of files says it has, else of its name."""
+    """For a distribution without a file list, yield the files of its top-level modules, or of its name."""
     modules = (distribution.read_text("top_level.txt") or distribution.name.replace("-", "_")).split()
     for module in modules:
         yield from sorted((root / module).rglob("*"))
@@ -228,10 +227,10 @@ def _find_by_module(distribution: Distribution, root: Path) -> Iterator[Path]:
 
 
 def _is_wanted_name(name: str) -> bool:
-    return name not in _LEFT_OUT and not name.startswith(_LEFT_OUT_PREFIXES)
+    return name not in _EXCLUDED and not name.startswith(_EXCLUDED_PREFIXES)
 
 
 def _is_wanted_file(path: Path) -> bool:
-    """Judges a path below a directory of packages; that directory itself may be called anything."""
+    """`path` must be relative to site-packages, whose own path may contain any name."""
     unwanted = {"__pycache__", "tests", "test"}
-    return not unwanted.intersection(path.parts) and path.suffix not in _LEFT_OUT_SUFFIXES
+    return not unwanted.intersection(path.parts) and path.suffix not in _EXCLUDED_SUFFIXES

@@ -1,4 +1,4 @@
-"""Finds the shared objects that programs and extension modules need, as the loader would. Reads the disk."""
+"""Find the shared objects that programs and extension modules need, as the dynamic loader would."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ from weave_cli.deploy.image.elf import Elf, parse_elf
 
 _CONFIGURATION: Final = Path("/etc/ld.so.conf")
 _DEFAULT: Final = ("/lib", "/usr/lib", "/lib64", "/usr/lib64", "/usr/local/lib")
-#: Debian keeps its libraries one floor further down, by architecture.
+#: Debian keeps its libraries in a subdirectory for each architecture.
 _BY_ARCHITECTURE: Final = ("/lib/*-linux-*", "/usr/lib/*-linux-*", "/usr/local/lib/*-linux-*")
 
-#: Opened by name at run time, so that no file says it needs them: the end of a thread, name look-ups.
+#: Loaded with dlopen, so no file lists them as dependencies: for thread exit and for name resolution.
 _OPENED_AT_RUN_TIME: Final = ("libgcc_s.so.1", "libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Found:
-    """The answer of `find_libraries`."""
+class Libraries:
+    """The result of `find_libraries`."""
 
     paths: frozenset[Path]
     """Where the loader finds them."""
     missing: dict[str, Path]
-    """Names that it would not find, each with a file that needs it."""
+    """Names that cannot be found, each with a file that needs it."""
 
 
 def system_directories() -> list[Path]:
-    """Where the loader looks for what names no place of its own; each once, links resolved."""
+    """Return the loader's default search directories, with symlinks resolved and without duplicates."""
     names = list(_read_configuration(_CONFIGURATION))
     for pattern in _BY_ARCHITECTURE:
         names += sorted(glob.glob(pattern))
@@ -39,16 +39,16 @@ def system_directories() -> list[Path]:
     return [Path(name) for name in real if os.path.isdir(name)]
 
 
-def find_libraries(objects: Iterable[Path], interpreter: Path) -> Found:
-    """All that these and the interpreter need, and what that needs in turn, the loader itself included."""
+def find_libraries(objects: Iterable[Path], interpreter: Path) -> Libraries:
+    """Find all direct and indirect dependencies of the objects and the interpreter, including the loader."""
     search = _Search(interpreter, system_directories())
-    waiting = [interpreter, *objects]
-    found = set(search.find_opened_at_run_time())
-    waiting += found
+    pending = [interpreter, *objects]
+    paths = set(search.find_opened_at_run_time())
+    pending += paths
     missing: dict[str, Path] = {}
     seen: set[Path] = set()
-    while waiting:
-        path = waiting.pop()
+    while pending:
+        path = pending.pop()
         real = path.resolve()
         elf = None if real in seen else read_elf(real)
         seen.add(real)
@@ -58,10 +58,10 @@ def find_libraries(objects: Iterable[Path], interpreter: Path) -> Found:
             library = search.find(name, elf, real.parent)
             if library is None:
                 missing.setdefault(name, path)
-            elif library not in found:
-                found.add(library)
-                waiting.append(library)
-    return Found(paths=frozenset(found), missing=missing)
+            elif library not in paths:
+                paths.add(library)
+                pending.append(library)
+    return Libraries(paths=frozenset(paths), missing=missing)
 
 
 def read_elf(path: Path) -> Elf | None:
@@ -72,22 +72,22 @@ def read_elf(path: Path) -> Elf | None:
 
 @dataclass(slots=True)
 class _Search:
-    """The loader's rules, with memory."""
+    """The loader's search rules, with a cache."""
 
     interpreter: Path
     system: list[Path]
     kinds: dict[Path, tuple[int, int] | None] = field(default_factory=dict)
 
-    def find(self, name: str, wanted_by: Elf, origin: Path) -> Path | None:
-        """Where the loader finds `name` for a file that lies in `origin`."""
+    def find(self, name: str, needed_by: Elf, origin: Path) -> Path | None:
+        """Return where the loader finds `name` for a file in the directory `origin`."""
         if "/" in name:
             return Path(name) if os.path.exists(name) else None
-        own = expand_search_path(wanted_by, origin)
-        # What the interpreter has loaded serves its extension modules, wherever they are.
-        beside = self.interpreter.resolve().parent.parent / "lib"
-        for directory in (*own, *self.system, beside):
+        own = expand_search_path(needed_by, origin)
+        # Extension modules can use the libraries that the interpreter has loaded, wherever they are.
+        interpreter_lib = self.interpreter.resolve().parent.parent / "lib"
+        for directory in (*own, *self.system, interpreter_lib):
             path = directory / name
-            if self._kind(path) == wanted_by.kind:
+            if self._kind(path) == needed_by.kind:
                 return path
         return None
 
@@ -99,7 +99,7 @@ class _Search:
                 yield path
 
     def _kind(self, path: Path) -> tuple[int, int] | None:
-        """Of what class and machine a file is; another architecture's libraries may be installed, too."""
+        """Return a file's class and machine. Libraries of other architectures may also be installed."""
         if path not in self.kinds:
             elf = read_elf(path) if path.is_file() else None
             self.kinds[path] = None if elf is None else elf.kind
@@ -107,7 +107,7 @@ class _Search:
 
 
 def expand_search_path(elf: Elf, origin: Path) -> list[Path]:
-    """The directories that a file in `origin` names itself."""
+    """Return the directories in the RPATH or RUNPATH of a file in the directory `origin`."""
     texts = (
         text.replace("${ORIGIN}", str(origin)).replace("$ORIGIN", str(origin)) for text in elf.search_path
     )
@@ -115,16 +115,16 @@ def expand_search_path(elf: Elf, origin: Path) -> list[Path]:
 
 
 def _read_configuration(path: Path) -> Iterator[str]:
-    """The directories of ld.so.conf and of the files that it includes."""
+    """Yield the directories in ld.so.conf and the files that it includes."""
     try:
         lines = path.read_text().splitlines()
     except OSError:
         return
     for line in lines:
-        words = line.partition("#")[0].split()
-        if words[:1] == ["include"]:
-            for pattern in words[1:]:
+        fields = line.partition("#")[0].split()
+        if fields[:1] == ["include"]:
+            for pattern in fields[1:]:
                 for included in sorted(glob.glob(os.path.join(path.parent, pattern))):
                     yield from _read_configuration(Path(included))
         else:
-            yield from words
+            yield from fields

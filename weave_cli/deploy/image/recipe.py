@@ -1,7 +1,6 @@
-"""What the image is called, and how to tell that an image is of this very installation. Knows no Docker.
+"""Fingerprint the running installation, to detect whether an image was built from it.
 
-The image is the running Python, the distributions that our metadata requires, and the host's iptables, each
-file at its own place.
+The image contains the running Python, weave with its dependencies, and the host's iptables.
 """
 
 from __future__ import annotations
@@ -16,39 +15,39 @@ from typing import Final
 from weave_cli import __version__
 from weave_cli.deploy.image import installation
 
-#: Label of an image: the shared libraries of the system that were copied into it.
+#: Image label that lists the shared system libraries in the image.
 LIBRARIES_LABEL: Final = "works.weave.libraries"
 _SEPARATOR: Final = "|"
-#: Raised when the image is made in another way, so that older ones are stale.
+#: Increment this when the way of building changes, so that existing images become stale.
 RECIPE_VERSION: Final = 5
-#: In the image, holds what the label says: a command in a container of it is of the same installation.
+#: Holds the content digest inside the image, for commands that run in a helper container.
 CONTENT_FILE: Final = "/weave/content"
 
 
 def content_id() -> str:
-    """A digest that changes with all that the image is made from, but for libraries of the system.
+    """Return a digest of everything that the image is built from, except system libraries.
 
-    Takes some tens of milliseconds; to find those libraries takes a second, so the image lists them itself.
-    Raises HostError when no image can be made here.
+    This takes tens of milliseconds. Finding the libraries would take a second, so the image lists them in a
+    label instead. Raises HostError if no image can be built on this host.
     """
     packed = read_own_content()
     if packed is not None:
         return packed
     interpreter = installation.find_interpreter()
     facts = [str(RECIPE_VERSION), __version__, platform.python_version(), _fingerprint(interpreter)]
-    facts += [_describe(one) for one in installation.find_distributions()]
+    facts += [_describe(distribution) for distribution in installation.find_distributions()]
     facts += [_fingerprint(path) for path in installation.find_sources()]
     facts += [_fingerprint(path) for path in installation.find_host_programs()]
     return hashlib.sha256("\0".join(facts).encode()).hexdigest()
 
 
 def describe_libraries(paths: Iterable[Path]) -> str:
-    """The value of LIBRARIES_LABEL for an image with these."""
+    """Return the value of LIBRARIES_LABEL for these libraries."""
     return _SEPARATOR.join(_fingerprint(path) for path in sorted(paths))
 
 
 def find_changed_libraries(described: str) -> list[str]:
-    """Those of `describe_libraries` that the system has replaced or removed since."""
+    """Return the libraries in a LIBRARIES_LABEL value that have since been replaced or removed."""
     changed = []
     for line in filter(None, described.split(_SEPARATOR)):
         path = line.rsplit(" ", 2)[0]
@@ -61,7 +60,7 @@ def find_changed_libraries(described: str) -> list[str]:
 
 
 def read_own_content() -> str | None:
-    """The digest of the image that we run in; None when we run on a host."""
+    """Return the digest of the image that this process runs in; None on a host."""
     try:
         return Path(CONTENT_FILE).read_text().strip()
     except FileNotFoundError:
@@ -69,7 +68,7 @@ def read_own_content() -> str | None:
 
 
 def _describe(distribution: installation.Distribution) -> str:
-    """Name and version, and when and where it was installed."""
+    """Return the name, version, and time and location of installation."""
     facts = installation.read_facts(distribution)
     path = installation.find_record(distribution, facts) or Path(str(distribution.locate_file("")))
     return f"{facts.name} {facts.version} {_fingerprint(path)}"

@@ -1,4 +1,4 @@
-"""The image as one tar: the same files give the same bytes. Knows no Docker."""
+"""Write the image as a reproducible tar archive: the same files give the same bytes."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ _TEXTS: Final = {
 }
 _LINKS: Final = {Path(IPTABLES_LOCK): os.path.relpath(SHARED_LOCK, os.path.dirname(IPTABLES_LOCK))}
 _PYC_HEADER_SIZE: Final = 16
-#: Flag of a .pyc that is never compared with its source (PEP 552), as image files have no meaningful times.
+#: Marks a .pyc as never checked against its source (PEP 552), since image files have no meaningful mtime.
 _UNCHECKED_HASH: Final = (1).to_bytes(4, "little")
-_PIECE_SIZE: Final = 1 << 20
+_CHUNK_SIZE: Final = 1 << 20
 
 
-def tar_pieces(tree: FileTree, on_progress: Callable[[int, int], None]) -> Iterator[bytes]:
-    """The tar in pieces of about a mebibyte; on_progress(files done, files in all).
+def tar_chunks(tree: FileTree, on_progress: Callable[[int, int], None]) -> Iterator[bytes]:
+    """Yield the archive in chunks of about 1 MiB, calling `on_progress(files done, total files)`.
 
-    Raises HostError when a file cannot be read.
+    Raises HostError if a file cannot be read.
     """
-    written = io.BytesIO()
-    with tarfile.open(fileobj=written, mode="w|", format=tarfile.PAX_FORMAT) as tar:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w|", format=tarfile.PAX_FORMAT) as tar:
         for name, mode in sorted(_DIRECTORIES.items()):
             _add(tar, name, tarfile.DIRTYPE, mode)
         for name, text in sorted({**_TEXTS, **tree.texts}.items()):
@@ -52,16 +52,16 @@ def tar_pieces(tree: FileTree, on_progress: Callable[[int, int], None]) -> Itera
         for number, path in enumerate(sorted(tree.files), 1):
             _add_file(tar, path)
             on_progress(number, len(tree.files))
-            if written.tell() >= _PIECE_SIZE:
-                yield _take(written)
-    yield _take(written)
+            if buffer.tell() >= _CHUNK_SIZE:
+                yield _drain(buffer)
+    yield _drain(buffer)
 
 
-def _take(written: io.BytesIO) -> bytes:
-    taken = written.getvalue()
-    written.seek(0)
-    written.truncate()
-    return taken
+def _drain(buffer: io.BytesIO) -> bytes:
+    chunk = buffer.getvalue()
+    buffer.seek(0)
+    buffer.truncate()
+    return chunk
 
 
 def _add_file(tar: tarfile.TarFile, path: Path) -> None:
@@ -70,8 +70,8 @@ def _add_file(tar: tarfile.TarFile, path: Path) -> None:
         status = path.stat()
     except OSError as error:
         raise HostError(
-            f"cannot make the image: {path}: {error.strerror}",
-            hint="Was the installation changed just now? Run 'weave setup' again.",
+            f"cannot build the image: {path}: {error.strerror}",
+            hint="The installation may have changed during the build. Run 'weave setup' again.",
             code=Code.IMAGE,
         ) from error
     _add(tar, str(path), tarfile.REGTYPE, 0o755 if status.st_mode & 0o111 else 0o644, trim_elf(data))
@@ -92,9 +92,9 @@ def _add(
 
 
 def find_cached_code(source: Path, status: os.stat_result) -> bytes | None:
-    """The code of the host's .pyc when it is of this very source (PEP 552: magic, flags, time, size).
+    """Return the code in the host's .pyc if it matches this source (PEP 552: magic, flags, mtime, size).
 
-    None if there is no such file, as after an installation without compiling.
+    Returns None otherwise, for example after an installation without compilation.
     """
     try:
         cached = Path(importlib.util.cache_from_source(str(source))).read_bytes()
@@ -110,7 +110,7 @@ def find_cached_code(source: Path, status: os.stat_result) -> bytes | None:
 
 
 def _compile(path: Path, text: bytes) -> bytes | None:
-    """None for templates and test data that only look like Python."""
+    """Return None for templates and test data that are not valid Python."""
     try:
         return marshal.dumps(compile(text, str(path), "exec", dont_inherit=True))
     except (SyntaxError, ValueError):

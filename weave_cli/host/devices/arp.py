@@ -1,6 +1,6 @@
-"""Announces which MAC address an IP address has now: by gratuitous ARP, or a neighbour advertisement.
+"""Announce the MAC address of an IP address, by gratuitous ARP or neighbour advertisement.
 
-Works in the caller's network namespace.
+All functions work in the caller's network namespace.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from weave_cli.host.netlink.netlink_socket import (
     request,
 )
 from weave_cli.net.addresses import format_address, is_address6
-from weave_cli.net.icmpv6 import ETHERTYPE_IPV6, advertise_neighbour
+from weave_cli.net.packets import ETHERTYPE_IPV6, advertise_neighbour
 
 _ETHERTYPE_ARP: Final = 0x0806
 _BROADCAST: Final = b"\xff" * 6
@@ -37,36 +37,28 @@ _ARP_CACHE: Final = "/proc/thread-self/net/arp"
 
 
 def announce(device: str, mac: str, addresses: Iterable[int]) -> None:
-    """Send the frames through a device, which must be up."""
+    """Send the announcements through a device, which must be up."""
     source = pack_mac(mac)
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as opened:
-        opened.bind((device, 0))  # the kernel reads the type from each frame
-        for one in addresses:
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sock:
+        sock.bind((device, 0))  # the kernel reads the type from each frame
+        for address in addresses:
             with suppress(OSError):
-                opened.send(_make_announcement(source, one))
+                sock.send(_make_announcement(source, address))
 
 
 def _make_announcement(mac: bytes, address: int) -> bytes:
     if is_address6(address):
         return _ALL_NODES + mac + ETHERTYPE_IPV6 + advertise_neighbour(address, mac)
     packed = address.to_bytes(4, "big")
-    return (
-        _BROADCAST
-        + mac
-        + struct.pack(">H", _ETHERTYPE_ARP)
-        + _ARP_REQUEST
-        + mac
-        + packed
-        + _BROADCAST
-        + packed
-    )
+    header = _BROADCAST + mac + struct.pack(">H", _ETHERTYPE_ARP)
+    return header + _ARP_REQUEST + mac + packed + _BROADCAST + packed
 
 
 def is_neighbour_known(ip: str) -> bool:
-    """Whether ARP or neighbour discovery has found the address. Raises OSError."""
+    """Whether ARP or neighbour discovery has resolved the address. Raises OSError."""
     for body in list_objects(GETNEIGH, NEIGHBOUR.pack(family_of(ip), 0, 0, 0, 0)):
-        found = read_attributes(body[NEIGHBOUR.size :])
-        if found.get(NDA_DST) == pack_ip(ip) and NDA_LLADDR in found:
+        attributes = read_attributes(body[NEIGHBOUR.size :])
+        if attributes.get(NDA_DST) == pack_ip(ip) and NDA_LLADDR in attributes:
             return True
     return False
 
@@ -74,12 +66,13 @@ def is_neighbour_known(ip: str) -> bool:
 def announce_endpoint(mac: str, addresses: Sequence[int], *, bridge: str, uplinks: Iterable[str]) -> None:
     """Announce a container that is about to start on this bridge, to all hosts and local containers.
 
-    uplinks: bridge ports that lead to other hosts, where the container may have been before. The bridge
-    learns nothing from frames that the host itself sends, so its forwarding entries are corrected here.
-    Raises HostError or OSError.
+    `uplinks` are the bridge ports to other hosts, where the container may have run before. The bridge does
+    not learn from frames that the host itself sends, so its forwarding entries are corrected here. Raises
+    HostError or OSError.
     """
     for name in uplinks:
-        # There is no TAP device without a router, and while that starts it is not in the bridge yet.
+        # The TAP device does not exist without a router, and is not yet in the bridge while the router
+        # starts.
         with suppress(OSError, HostError), closing(TapEntries(socket.if_nametoindex(name))) as entries:
             entries.drop([pack_mac(mac)])
     for address in addresses:
@@ -93,5 +86,5 @@ def _forget_neighbour(device: str, address: int, mac: str) -> None:
     rows = (line.split() for line in Path(_ARP_CACHE).read_text().splitlines()[1:])
     if is_address6(address) or any(row[0] == text and row[5] == device and row[3] != mac for row in rows):
         entry = NEIGHBOUR.pack(family_of(text), socket.if_nametoindex(device), 0, 0, 0)
-        with explained(f"forget the neighbour {text}"), suppress(FileNotFoundError):
+        with explained(f"remove the neighbour entry for {text}"), suppress(FileNotFoundError):
             request(DELNEIGH, entry + encode_attributes({NDA_DST: pack_ip(text)}))

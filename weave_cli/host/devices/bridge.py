@@ -1,4 +1,4 @@
-"""Our bridges, and this host's own addresses on `weave`. Recognizes devices of a Weave Net router."""
+"""Weave's bridges, and the host's own addresses on the bridge `weave`. Detects Weave Net's devices."""
 
 from __future__ import annotations
 
@@ -10,15 +10,14 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.firewall.iptables import find_backend, list_rules
-from weave_cli.host.firewall.rules import NAT, Exposure, is_masqueraded
+from weave_cli.host.firewall.iptables import read_exposures as read_exposures
 from weave_cli.host.netlink.messages import (
     Link,
     add_address,
-    changing,
     find_link,
     get_link,
     list_addresses,
+    netlink_call,
     remove_address,
     set_link,
 )
@@ -32,7 +31,7 @@ _GO_DATAPATH = "datapath"
 _GO_PREFIX = "vethwe-"
 
 _RESET_HINT = (
-    "Another system's network is in the way: take it down with its own `weave reset`, then launch again."
+    "It conflicts with this weave. Remove it with that installation's `weave reset`, then launch again."
 )
 
 
@@ -40,46 +39,46 @@ def ensure_bridge(mac: str, mtu: int, network: Network = AUTOMATIC) -> Link:
     """Create the bridge if necessary, with this MAC address and MTU, and bring it up.
 
     The alias of an isolated network's bridge holds its key, so that a restarted router recognizes it. Raises
-    HostError if another device or network has its name, or if devices of Weave Net exist.
+    HostError if another device or network has the bridge's name, or if Weave Net's devices exist.
     """
     name, key = network.bridge, network.key
-    present = find_link(name)
-    if key and present is not None and present.alias not in ("", key):
+    existing = find_link(name)
+    if key and existing is not None and existing.alias not in ("", key):
         raise HostError(
-            f"network {key} would have the same number {network.vni:06x} as network {present.alias}",
-            hint="Remove one of them and make it again: it gets another id, and so another number.",
+            f"network {key} would have the same VNI {network.vni:06x} as network {existing.alias}",
+            hint="Remove and recreate one of them; its new ID gives it a different VNI.",
         )
-    if present is not None and present.kind != "bridge":
-        raise _in_the_way(f"{name} is there, but it is no bridge ({present.kind or 'physical'})")
+    if existing is not None and existing.kind != "bridge":
+        raise _conflict(f"{name} exists but is not a bridge ({existing.kind or 'physical'})")
     for _, other in socket.if_nameindex():
         if other == _GO_DATAPATH or other.startswith(_GO_PREFIX):
-            raise _in_the_way(f"{other} belongs to another weave router")
-    if present is None:
-        # With MAC address and MTU at once: a container that starts now takes its MTU from it. The MTU is one
-        # byte less than wanted, which harms nobody, so that setting it afterwards is a change: only then does
-        # the kernel keep it. Otherwise it follows the ports, and is 1500 without any.
-        with changing(f"create the bridge {name}") as netlink:
+            raise _conflict(f"{other} belongs to another weave router")
+    if existing is None:
+        # Set the MAC address and MTU at creation, because a container that starts now takes its MTU from the
+        # bridge. The kernel keeps a bridge's MTU only if it is changed afterwards; otherwise it follows the
+        # ports, and is 1500 without any. So start one byte lower, which is harmless.
+        with netlink_call(f"create the bridge {name}") as netlink:
             netlink.link("add", ifname=name, kind="bridge", address=mac, mtu=mtu - 1)
     link = get_link(name)
     set_link(link, f"set up the bridge {name}", address=mac, mtu=mtu, state="up", ifalias=key or link.alias)
     return get_link(name)
 
 
-def _in_the_way(what: str) -> HostError:
-    return HostError(f"network device {what}", hint=_RESET_HINT, code=Code.BRIDGE_FOREIGN)
+def _conflict(description: str) -> HostError:
+    return HostError(f"network device {description}", hint=_RESET_HINT, code=Code.BRIDGE_FOREIGN)
 
 
 def remove_other_ipv6(exposed: Collection[Cidr]) -> None:
-    """Remove IPv6 addresses that the kernel or we gave the bridge, but these; an operator's own ones stay."""
-    for one in list_ipv6_addresses():
-        is_ours = one.is_link_local or find_ipv4(one.cidr.address) is not None
-        if one.device == BRIDGE and is_ours and one.cidr not in exposed:
-            with suppress(HostError):  # somebody else removed it
-                remove_address(get_link(BRIDGE), one.cidr)
+    """Remove the bridge's IPv6 addresses from the kernel or weave, except `exposed`. Keep the operator's."""
+    for address in list_ipv6_addresses():
+        is_ours = address.is_link_local or find_ipv4(address.cidr.address) is not None
+        if address.device == BRIDGE and is_ours and address.cidr not in exposed:
+            with suppress(HostError):  # already removed
+                remove_address(get_link(BRIDGE), address.cidr)
 
 
 def get_bridge(name: str) -> Link:
-    """Raises BridgeAbsent if it does not exist."""
+    """Return the bridge. Raises BridgeNotFoundError if it does not exist."""
     bridge = read_bridge(name)
     if bridge is None:
         raise absence(name)
@@ -91,31 +90,22 @@ class BridgeAbsent(HostError):
 
 
 def absence(name: str) -> BridgeAbsent:
-    """The error for a missing bridge."""
+    """Return the error for a missing bridge."""
     return BridgeAbsent(
         f"{name} bridge not present. Did you launch weave?", hint="Start it with `weave launch`."
     )
 
 
 def read_bridge(name: str = BRIDGE) -> Link | None:
-    """The bridge, or None."""
+    """Return the bridge, or None if it does not exist."""
     bridge = find_link(name)
     return bridge if bridge is not None and bridge.kind == "bridge" else None
 
 
 def read_exposed() -> tuple[Cidr, ...] | None:
-    """Addresses on the bridge; None without a bridge."""
+    """Return the IPv4 addresses on the bridge `weave`; None if it does not exist."""
     link = find_link(BRIDGE)
     return None if link is None else tuple(list_addresses(link))
-
-
-def read_exposures() -> tuple[Exposure, ...]:
-    """The same, with their masquerading rules."""
-    cidrs = read_exposed()
-    if not cidrs:
-        return ()
-    rules = list_rules(find_backend(), NAT)
-    return tuple(Exposure(cidr, is_masqueraded(Exposure(cidr).subnet, rules)) for cidr in cidrs)
 
 
 def ensure_exposed(cidrs: Iterable[Cidr]) -> None:
@@ -126,10 +116,11 @@ def ensure_exposed(cidrs: Iterable[Cidr]) -> None:
 
 
 def remove_exposed(cidr: Cidr) -> bool:
-    """Remove an IPv4 address with its IPv6 addresses; returns False if the bridge does not have it."""
+    """Remove an IPv4 address and its derived IPv6 addresses. Returns False if the bridge does not have it."""
     link = find_link(BRIDGE)
     if link is None:
         return False
-    for one in list_derived((one.cidr for one in list_ipv6_addresses() if one.device == BRIDGE), (cidr,)):
-        remove_address(link, one)
+    cidrs6 = (address.cidr for address in list_ipv6_addresses() if address.device == BRIDGE)
+    for derived in list_derived(cidrs6, (cidr,)):
+        remove_address(link, derived)
     return remove_address(link, cidr)

@@ -1,6 +1,6 @@
-"""The addresses that are in use on weave's bridges, as the kernel reports them.
+"""The addresses in use on weave's bridges, as reported by the kernel.
 
-Unlike the databases of router and plugin, this cannot be lost or out of date while containers run.
+Unlike the router's and plugin's databases, this cannot be lost or become stale while containers run.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ class BridgeAddress(NamedTuple):
     cidr: Cidr
     bridge: str
     port: str
-    """The host's end of the container's veth pair; empty for an address of the bridge itself."""
+    """The host end of the container's veth pair; empty for an address of the bridge itself."""
 
     def is_on_container(self) -> bool:
-        """Whether the container behind the port still has the address."""
+        """Whether the container on this port still has the address."""
         return any(cidr.address == self.cidr.address for cidr in read_addresses_behind(self.port))
 
 
 def list_bridge_addresses() -> list[BridgeAddress]:
-    """Addresses on the automatic network and on isolated ones. Raises OSError."""
+    """Return the addresses on the automatic and isolated networks. Raises OSError."""
     return list(_read())
 
 
 def list_addresses_or_warn() -> list[BridgeAddress]:
-    """Like `list_bridge_addresses`, for daemons that must keep running: logs an error and returns none."""
+    """Like `list_bridge_addresses`, but log a failure and return an empty list. For daemons."""
     try:
         return list_bridge_addresses()
     except OSError as error:

@@ -1,7 +1,7 @@
-"""Interfaces and addresses of containers, read from the host's network namespace.
+"""Read containers' interfaces and addresses from the host's network namespace.
 
-That takes no right to enter theirs. For a veth pair the kernel tells in which namespace the other end is, by
-a number that is valid in ours, and it lists the addresses there (Linux 5.0 and later).
+This needs no privilege to enter their namespaces. For a veth pair, the kernel reports the ID of the other
+end's namespace, and can list the addresses in it (Linux 5.0 and later).
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ class ContainerLink:
     """A veth pair into another namespace."""
 
     index: int
-    """Of the end on the host. The kernel gives no number twice before it has given out all."""
+    """The index of the host end. The kernel reuses no index until all have been used."""
     namespace: int
     inner_index: int
-    """Of the end in the namespace."""
+    """The index of the end in the namespace."""
 
 
 def list_container_links() -> list[ContainerLink]:
-    """The latest first. Raises OSError."""
+    """Return the links, newest first. Raises OSError."""
     return [
         ContainerLink(index=link.index, namespace=link.namespace, inner_index=link.peer)
         for link in reversed(dump_links())
@@ -36,12 +36,12 @@ def list_container_links() -> list[ContainerLink]:
 
 
 def read_container_addresses(namespace: int) -> dict[int, list[Cidr]]:
-    """All addresses in a namespace, by the index of the interface there. Raises OSError."""
+    """Return all addresses in a namespace, by interface index. Raises OSError."""
     return dump_addresses(namespace, with_ipv6=True)
 
 
 def read_addresses_behind(device: str) -> list[Cidr]:
-    """Those of the other end of a veth pair; none if the kernel does not tell."""
+    """Return the addresses of the other end of a veth pair; empty if they cannot be read."""
     with suppress(HostError, OSError):
         if (link := find_link(device)) and link.namespace is not None:
             return read_container_addresses(link.namespace).get(link.peer, [])
@@ -49,19 +49,19 @@ def read_addresses_behind(device: str) -> list[Cidr]:
 
 
 def map_container_addresses() -> dict[int, list[int]]:
-    """For each address of a container, the host's ends of the links that lead to it. Raises OSError."""
-    found: dict[int, list[int]] = {}
-    inner: dict[int, dict[int, list[Cidr]]] = {}
+    """Map each container address to the host-side indices of the links that lead to it. Raises OSError."""
+    indices: dict[int, list[int]] = {}
+    by_namespace: dict[int, dict[int, list[Cidr]]] = {}
     for link in list_container_links():
-        if link.namespace not in inner:
-            inner[link.namespace] = read_container_addresses(link.namespace)
-        for cidr in inner[link.namespace].get(link.inner_index, ()):
-            found.setdefault(cidr.address, []).append(link.index)
-    return found
+        if link.namespace not in by_namespace:
+            by_namespace[link.namespace] = read_container_addresses(link.namespace)
+        for cidr in by_namespace[link.namespace].get(link.inner_index, ()):
+            indices.setdefault(cidr.address, []).append(link.index)
+    return indices
 
 
 def is_index_present(index: int) -> bool:
-    """Does this host have an interface with that index? Takes a microsecond or two."""
+    """Whether an interface with this index exists. Takes a microsecond or two."""
     try:
         socket.if_indextoname(index)
     except OSError:

@@ -5,7 +5,7 @@
     bridge fdb replace MAC dev weave-tap master extern_learn          TapEntries
     bridge monitor fdb                                                read_removed
 
-A device may have learned tens of thousands, so pyroute2 is not used.
+A device may have learned tens of thousands of entries, which is too many for pyroute2.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Final, Literal, NamedTuple
 
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
-from weave_cli.host.netlink.messages import changing, explained, find_link, get_link, pack_mac, refusal
+from weave_cli.host.netlink.messages import explained, find_link, get_link, netlink_call, pack_mac, refusal
 from weave_cli.host.netlink.netlink_socket import (
     APPEND,
     CREATE,
@@ -52,20 +52,20 @@ _NTF_SELF, _NTF_MASTER, _NTF_EXT_LEARNED = 0x02, 0x04, 0x10
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
 _RTNLGRP_NEIGH: Final = 3
 
-#: How many learned entries go when the device has as many as it may have, and how often that is tried.
-_ROOM: Final = 1024
+#: How many learned entries to evict when a device's table is full, and how often to try.
+_EVICTION_COUNT: Final = 1024
 _MAX_TRIES: Final = 3
-#: Messages per send; even if all fail, the errors fit into the socket's buffer.
+#: Messages per send. Even if all of them fail, the errors fit into the socket buffer.
 _BATCH: Final = 100
 
 
 class PresentEntry(NamedTuple):
-    """An entry of the kernel's; one that is not ours was learned from a frame's source."""
+    """An entry in the kernel. Entries that are not ours were learned from a frame's source address."""
 
     entry: FdbEntry
     is_ours: bool
     idle: int = 0
-    """Ticks since a frame was sent there."""
+    """Clock ticks since the entry was last used."""
 
 
 class FdbChange(NamedTuple):
@@ -76,7 +76,7 @@ class FdbChange(NamedTuple):
 
 
 class RemovedEntry(NamedTuple):
-    """The bridge with index `bridge` no longer has the MAC address behind that port."""
+    """A MAC address that the bridge with index `bridge` no longer has on `port`."""
 
     bridge: int
     port: int
@@ -84,11 +84,11 @@ class RemovedEntry(NamedTuple):
 
 
 def reconcile_fdb(wanted: Forwarding, device: str) -> None:
-    """Bring the device's entries to the ones wanted.
+    """Make the device's entries match `wanted`.
 
-    Leftovers of an earlier run go, and so does whatever was learned about hosts to which the device does not
-    carry (any more); the bridge then forgets what it learned through the device, lest it sends frames there
-    that have to go another way now. Raises HostError.
+    Removes leftovers of an earlier run, and entries learned from hosts that the device no longer serves. The
+    bridge's entries for the device are then flushed, because those frames now need another path. Raises
+    HostError.
     """
     index = get_link(device).index
     changes = plan_changes(_read_entries(index), wanted)
@@ -98,93 +98,97 @@ def reconcile_fdb(wanted: Forwarding, device: str) -> None:
         else:
             _add(index, change)
     if any(change.verb == "del" for change in changes):
-        with changing(f"make the bridge forget what it learned through {device}") as netlink:
+        with netlink_call(f"flush the bridge's entries for {device}") as netlink:
             netlink.brport("set", index=index, flush=True)
 
 
 def extend_fdb(entries: frozenset[FdbEntry], device: str) -> None:
-    """Add entries without reading those that are there. Raises HostError."""
+    """Add entries without reading the existing ones. Raises HostError."""
     index = get_link(device).index
     for change in plan_changes((), Forwarding(entries)):
         _add(index, change)
 
 
 def plan_changes(present: Iterable[PresentEntry], wanted: Forwarding) -> list[FdbChange]:
-    """The changes from what is present to what is wanted, removals first; none when all is well."""
-    listed = list(present)
-    ours = {one.entry for one in listed if one.is_ours}
-    learned = {one.entry for one in listed if not one.is_ours and one.entry.mac not in wanted.heard}
-    stale = (ours - wanted.entries) | {one for one in learned if one.address not in wanted.carried}
+    """Return the changes that turn `present` into `wanted`, removals first."""
+    items = list(present)
+    ours = {item.entry for item in items if item.is_ours}
+    learned = {item.entry for item in items if not item.is_ours and item.entry.mac not in wanted.heard}
+    stale = (ours - wanted.entries) | {entry for entry in learned if entry.address not in wanted.carried}
     missing = wanted.entries - ours
-    replaced = {entry.mac for entry in missing if not _may_lead_to_many(entry)}
+    replaced = {entry.mac for entry in missing if not _is_multi_destination(entry)}
     return [
         *(FdbChange("del", entry) for entry in sorted(stale) if entry.mac not in replaced),
-        *(FdbChange("append" if _may_lead_to_many(entry) else "replace", entry) for entry in sorted(missing)),
+        *(
+            FdbChange("append" if _is_multi_destination(entry) else "replace", entry)
+            for entry in sorted(missing)
+        ),
     ]
 
 
-def _may_lead_to_many(entry: FdbEntry) -> bool:
-    """The all-zeros address and group addresses."""
+def _is_multi_destination(entry: FdbEntry) -> bool:
+    """Whether the MAC address may have several destinations: the all-zeros address or a group address."""
     return entry.mac == FLOOD_MAC or bool(int(entry.mac[:2], 16) & 1)
 
 
 def read_fdb(device: str = VXLAN_DEVICE) -> list[PresentEntry]:
-    """The device's entries as the kernel has them."""
+    """Return the device's entries in the kernel."""
     return _read_entries(get_link(device).index)
 
 
 def forget_hosts(addresses: Collection[str], device: str) -> None:
-    """Remove what the device and its bridge learned about MAC addresses behind these hosts.
+    """Remove the entries that the device and its bridge learned for MAC addresses on these hosts.
 
     Raises HostError or OSError.
     """
-    learned = (one.entry for one in read_fdb(device) if not one.is_ours)
+    learned = (item.entry for item in read_fdb(device) if not item.is_ours)
     macs = [pack_mac(entry.mac) for entry in learned if entry.address in addresses]
     forget_learned(macs, addresses, device)
 
 
 def forget_learned(macs: Collection[bytes], addresses: Collection[str], device: str) -> None:
-    """Remove these MAC addresses if the device reaches them at one of these IP addresses.
+    """Remove the entries for these MAC addresses that point to one of these IP addresses.
 
-    Nothing is listed, as each host of a large mesh hears of all containers that end. Raises HostError; a
-    device that is gone is no error.
+    The table is not dumped, because every host in a large mesh does this for every container that exits. A
+    missing device is ignored. Raises HostError.
     """
     if link := find_link(device):
         for mac, address in itertools.product(macs, addresses):
             if _remove(link.index, _NTF_SELF, mac, address):
-                # The kernel does not say whether the device reaches it elsewhere by now. Then the bridge
-                # floods frames to it, until it sends one.
+                # The device may have relearned the address from another host by now; the kernel does not say.
+                # In that case the bridge floods frames for it until it sends one.
                 _remove(link.index, _NTF_MASTER, mac)
 
 
 def _read_entries(index: int) -> list[PresentEntry]:
     with explained("read the forwarding entries"):
-        # The device is named as one of links, also in a request for entries.
+        # A dump of entries selects its device with an ifinfomsg, as a request for links does.
         bodies = list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
     return [
         PresentEntry(
             FdbEntry(
-                found[NDA_LLADDR].hex(":"), unpack_ip(found[NDA_DST], read_number(found.get(_NDA_IFINDEX)))
+                attributes[NDA_LLADDR].hex(":"),
+                unpack_ip(attributes[NDA_DST], read_number(attributes.get(_NDA_IFINDEX))),
             ),
             is_ours=bool(state & (_NUD_NOARP | _NUD_PERMANENT)),
-            idle=read_number(found.get(_NDA_CACHEINFO, b"")[4:]),
+            idle=read_number(attributes.get(_NDA_CACHEINFO, b"")[4:]),
         )
-        for device, state, found in map(_decode, bodies)
-        # Entries without a destination are the bridge's own about its port.
-        if device == index and NDA_DST in found
+        for device, state, attributes in map(_decode, bodies)
+        # Entries without a destination belong to the bridge.
+        if device == index and NDA_DST in attributes
     ]
 
 
 def _remove(index: int, flags: int, mac: bytes, address: str = "") -> bool:
-    """From a device or its bridge, as the flags say; False if it is unknown there, or has expired."""
-    with explained(f"forget where {mac.hex(':')} is"), suppress(FileNotFoundError):
+    """Remove an entry from the device or its bridge, depending on `flags`. Returns False if there is none."""
+    with explained(f"remove the forwarding entry for {mac.hex(':')}"), suppress(FileNotFoundError):
         request(DELNEIGH, _encode(index, 0, flags, mac, address))
         return True
     return False
 
 
 def _add(index: int, change: FdbChange) -> None:
-    """If the device has as many entries as it may have, the learned ones that are idle for longest go."""
+    """Add an entry. If the table is full, evict the learned entries that have been idle longest."""
     mac, address = change.entry
     with explained(f"add forwarding entry {mac} at {address}"):
         body = _encode(index, _NUD_NOARP | _NUD_PERMANENT, _NTF_SELF, pack_mac(mac), address)
@@ -195,71 +199,73 @@ def _add(index: int, change: FdbChange) -> None:
             except OSError as error:
                 if error.errno != errno.ENOSPC or not tries_left:
                     raise
-                _make_room(index, _read_entries(index))
+                _evict(index, _read_entries(index))
 
 
-def _make_room(index: int, present: Iterable[PresentEntry]) -> None:
-    learned = sorted((one for one in present if not one.is_ours), key=lambda one: one.idle, reverse=True)
+def _evict(index: int, present: Iterable[PresentEntry]) -> None:
+    learned = sorted((item for item in present if not item.is_ours), key=lambda item: item.idle, reverse=True)
     log.warning(
-        "a VXLAN device has learned %d MAC addresses, which is all it can: removing some for a new host. "
-        "A container on the network may be forging them.",
+        "the forwarding table of a VXLAN device is full (%d learned MAC addresses); evicting some for a new "
+        "host. A container on the network may be forging MAC addresses.",
         len(learned),
     )
-    for one in learned[:_ROOM]:
-        _remove(index, _NTF_SELF, pack_mac(one.entry.mac), one.entry.address)
+    for item in learned[:_EVICTION_COUNT]:
+        _remove(index, _NTF_SELF, pack_mac(item.entry.mac), item.entry.address)
 
 
 class TapEntries:
-    """The bridge's entries for MAC addresses behind a TAP device, in the creator's namespace.
+    """The bridge's entries for MAC addresses reached through a TAP device, in the creator's namespace.
 
-    They are marked as learned externally: they do not expire, and the bridge replaces one as soon as a frame
-    from that address arrives at another port. So a container that moves is reachable at once. A thousand
-    take milliseconds, so an event loop may change them.
+    They are marked as externally learned: they do not expire, and the bridge replaces one as soon as a frame
+    from that address arrives on another port. So a container that moves is reachable immediately. Changing a
+    thousand entries takes milliseconds, so it is safe in an event loop.
     """
 
     def __init__(self, index: int) -> None:
-        """index: of the TAP device."""
+        """`index` is the TAP device's interface index."""
         self._index = index
         self._socket = open_socket()
         self._socket.setblocking(False)
 
     def put(self, macs: Iterable[bytes]) -> None:
-        """Add entries for MAC addresses, also if another port has them; raises HostError."""
-        self._change(macs, NEWNEIGH, CREATE | REPLACE, harmless=0)
+        """Add entries, replacing those on other ports. Raises HostError."""
+        self._change(macs, NEWNEIGH, CREATE | REPLACE, ignored_errno=0)
 
     def drop(self, macs: Iterable[bytes]) -> None:
-        """Remove entries, except those that another port has taken over; raises HostError."""
-        self._change(macs, DELNEIGH, 0, harmless=errno.ENOENT)
+        """Remove entries, except those that have moved to another port. Raises HostError."""
+        self._change(macs, DELNEIGH, 0, ignored_errno=errno.ENOENT)
 
     def close(self) -> None:
         self._socket.close()
 
-    def _change(self, macs: Iterable[bytes], kind: int, flags: int, *, harmless: int) -> None:
+    def _change(self, macs: Iterable[bytes], kind: int, flags: int, *, ignored_errno: int) -> None:
         bodies = [_encode(self._index, _NUD_REACHABLE, _NTF_MASTER | _NTF_EXT_LEARNED, mac) for mac in macs]
-        for at in range(0, len(bodies), _BATCH):
-            self._socket.send(b"".join(encode_request(kind, one, flags) for one in bodies[at : at + _BATCH]))
-            # The kernel has handled all when `send` returns, and answers only those that it refused.
+        for start in range(0, len(bodies), _BATCH):
+            self._socket.send(
+                b"".join(encode_request(kind, body, flags) for body in bodies[start : start + _BATCH])
+            )
+            # The kernel has processed all requests when `send` returns, and responds only to failed ones.
             codes = set()
             with suppress(BlockingIOError):
                 while True:
                     codes.add(-read_number(self._socket.recv(LARGEST_DATAGRAM)[HEADER.size :]))
-            if refused := codes - {harmless}:
-                raise refusal("change the bridge's entries of its TAP port", min(refused))
+            if errors := codes - {ignored_errno}:
+                raise refusal("change the bridge's entries for its TAP port", min(errors))
 
 
 def open_fdb_events() -> AbstractContextManager[socket.socket]:
-    """A socket for `read_removed`. Raises OSError."""
+    """Open a socket whose datagrams `read_removed` parses. Raises OSError."""
     return open_events(_RTNLGRP_NEIGH)
 
 
 def read_removed(datagram: bytes) -> list[RemovedEntry]:
-    """The learned entries that bridges removed: all of a port when its container ends, in whatever way."""
+    """Return the learned entries that bridges removed. A port loses all of them when its container exits."""
     messages = split_messages(datagram)
     bodies = (body for kind, _, body in messages if kind == DELNEIGH and body[0] == socket.AF_BRIDGE)
     return [
-        RemovedEntry(read_number(found[_NDA_MASTER]), port, found[NDA_LLADDR])
-        for port, state, found in map(_decode, bodies)
-        if not state & _NUD_PERMANENT and _NDA_MASTER in found and NDA_LLADDR in found
+        RemovedEntry(read_number(attributes[_NDA_MASTER]), port, attributes[NDA_LLADDR])
+        for port, state, attributes in map(_decode, bodies)
+        if not state & _NUD_PERMANENT and _NDA_MASTER in attributes and NDA_LLADDR in attributes
     ]
 
 
@@ -273,6 +279,6 @@ def _encode(index: int, state: int, flags: int, mac: bytes, address: str = "") -
 
 
 def _decode(body: bytes) -> tuple[int, int, dict[int, bytes]]:
-    """Device, state and attributes."""
+    """Return the device index, state and attributes."""
     _, index, state, _, _ = NEIGHBOUR.unpack_from(body)
     return index, state, read_attributes(body[NEIGHBOUR.size :])

@@ -1,6 +1,6 @@
-"""The container's side of `weave attach`: interface `ethwe` in the namespace of a process.
+"""The container side of `weave attach`: the interface `ethwe` in a process's network namespace.
 
-Names and settings are those of Weave Net. Does not use Docker or the router.
+Names and settings match Weave Net. Uses neither Docker nor the router.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import GO_SYSCTL, GUEST_LINK, HOST_LINK_PREFIX, MOVING_LINK_PREFIX
+from weave_cli.base.names import GUEST_LINK, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, READY_SYSCTL
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.messages import (
     add_address,
-    changing,
     dump,
     explained,
     find_link,
     get_link,
     list_addresses,
     list_addresses6,
+    netlink_call,
     open_netlink,
     remove_address,
     remove_link,
@@ -43,30 +43,33 @@ _MULTICAST: Final = "224.0.0.0/4"
 
 
 def read_guest(pid: int, *, with_ipv6: bool = False) -> tuple[Cidr, ...] | None:
-    """Addresses of `ethwe`; None without that interface."""
-    for one in read_interfaces(pid):
-        if one.name == GUEST_LINK:
-            return (*one.addresses, *list_derived(one.addresses6 if with_ipv6 else (), one.addresses))
+    """Return the addresses of `ethwe`; None if the interface does not exist."""
+    for interface in read_interfaces(pid):
+        if interface.name == GUEST_LINK:
+            return (
+                *interface.addresses,
+                *list_derived(interface.addresses6 if with_ipv6 else (), interface.addresses),
+            )
     return None
 
 
 def read_guest_of_docker(pid: int) -> tuple[Cidr, ...]:
-    """Addresses that the container has from Docker networks of weave, on `ethwe0` or other names."""
+    """Return the container's addresses on Docker networks of weave, whatever their interfaces are called."""
     return tuple(
         cidr
-        for one in read_interfaces(pid)
-        if one.is_guest and one.name != GUEST_LINK
-        for cidr in one.addresses
+        for interface in read_interfaces(pid)
+        if interface.is_guest and interface.name != GUEST_LINK
+        for cidr in interface.addresses
     )
 
 
 def attach_guest(
     pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, mac: str | None = None
 ) -> None:
-    """Add addresses of both families to the container, and create its interface if necessary.
+    """Add IPv4 and IPv6 addresses to the container, creating its interface if necessary.
 
-    mac: of a new interface; None for a random one. Raises HostError, or ProcessLookupError if the container
-    has died; `restore_guest` then undoes the rest.
+    `mac` is for a new interface; None chooses a random one. Raises HostError, or ProcessLookupError if the
+    container has died; call `restore_guest` to roll back.
     """
     if read_guest(pid) is None:
         _connect(pid, mac)
@@ -83,20 +86,20 @@ def attach_guest(
 
 
 def release_entrypoint(pid: int) -> bool:
-    """Let the entrypoint that waits for the network go on; returns False if none waits.
+    """Release the entrypoint that is waiting for the network. Returns False if that fails.
 
     Raises ProcessLookupError if the container has died.
     """
-    return not call_in_namespace(pid, lambda: set_sysctls({GO_SYSCTL: "1"}))
+    return not call_in_namespace(pid, lambda: set_sysctls({READY_SYSCTL: "1"}))
 
 
 def is_entrypoint_released(pid: int) -> bool:
-    """Since the container started; raises ProcessLookupError if it has died."""
-    return call_in_namespace(pid, lambda: read_sysctl(GO_SYSCTL)) not in (None, "0")
+    """Whether the entrypoint was released since the container started. Raises ProcessLookupError."""
+    return call_in_namespace(pid, lambda: read_sysctl(READY_SYSCTL)) not in (None, "0")
 
 
 def detach_guest(pid: int, cidrs: Collection[Cidr]) -> None:
-    """Remove IPv4 addresses with their IPv6 addresses, and the interface with the last one."""
+    """Remove IPv4 addresses and their derived IPv6 addresses. The interface is removed with the last one."""
     call_in_namespace(pid, lambda: _remove(cidrs))
 
 
@@ -125,7 +128,7 @@ def _connect(pid: int, mac: str | None) -> None:
 
 
 def _set_up(cidrs: Sequence[Cidr]) -> list[Cidr]:
-    """Add addresses and bring the interface up; returns the new addresses."""
+    """Add addresses, bring the interface up, and return the addresses that were new."""
     ensure_interface_sysctls(GUEST_LINK, ipv6=any(isinstance(cidr, Cidr6) for cidr in cidrs))
     link = get_link(GUEST_LINK)
     added = [cidr for cidr in cidrs if add_address(link, cidr)]
@@ -140,7 +143,7 @@ def _announce(cidrs: Sequence[Cidr]) -> None:
 
 
 def _wait_for_carrier(name: str) -> None:
-    """The kernel drops frames until it has noticed that both ends are up."""
+    """Wait until the kernel has noticed that both ends are up. It drops frames until then."""
     deadline = time.monotonic() + _CARRIER_LIMIT_S
     while (link := find_link(name)) is not None and time.monotonic() < deadline:
         port_state = read_attributes(link.port_options).get(_IFLA_BRPORT_STATE)
@@ -151,10 +154,11 @@ def _wait_for_carrier(name: str) -> None:
 
 def _ensure_multicast_route() -> None:
     """Add the route unless another device has one."""
-    with changing(f"add the multicast route through {GUEST_LINK}", {errno.EEXIST: None}) as netlink:
+    with netlink_call(f"add the multicast route through {GUEST_LINK}", {errno.EEXIST: None}) as netlink:
         routes = dump(lambda: netlink.route("dump", family=socket.AF_INET))
         if all(f"{route.get_attr('RTA_DST')}/{route['dst_len']}" != _MULTICAST for route in routes):
-            # `ip route` hides the protocol `boot`: scripts expect the line that Weave Net's route has.
+            # `ip route` omits the protocol `boot`, so the line matches the one that scripts expect from Weave
+            # Net.
             netlink.route("add", dst=_MULTICAST, oif=get_link(GUEST_LINK).index, scope="link", proto="boot")
 
 

@@ -1,7 +1,7 @@
-"""Finds and lowers MTUs of containers that are larger than that of their bridge.
+"""Find and lower container MTUs that exceed the MTU of their bridge.
 
-Between ports of a bridge the kernel drops what is too large, and tells nobody. Containers that run since
-before the MTU went down have such interfaces, and those that others plug into our bridges.
+The kernel silently drops oversized packets between bridge ports. This affects containers started before the
+MTU was lowered, and those that other software attaches to our bridges.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _GETNSID, _NETNSA_NSID, _NETNSA_PID = 90, 1, 2
 
 
 class LargerMtu(NamedTuple):
-    """An interface of a container, and its port of the bridge; process: any in the container's namespace."""
+    """A container interface and its bridge port. `process` is any PID in the container's namespace."""
 
     process: int
     interface: str
@@ -31,7 +31,7 @@ class LargerMtu(NamedTuple):
     bridge_mtu: int
 
     def is_of(self, pid: int) -> bool:
-        """Whether the process with this id is in the same namespace."""
+        """Whether the process is in this interface's namespace."""
         try:
             return os.path.samestat(os.stat(f"/proc/{self.process}/ns/net"), os.stat(f"/proc/{pid}/ns/net"))
         except FileNotFoundError:
@@ -39,36 +39,39 @@ class LargerMtu(NamedTuple):
 
 
 def find_larger_mtus() -> list[LargerMtu]:
-    """Those of all containers, not only of our own. Raises HostError without root, and OSError."""
+    """Check all containers, including those not managed by weave.
+
+    Raises OSError, or HostError if not root.
+    """
     larger = list_larger_guests()
     processes = _map_namespaces() if larger else {}
-    found = []
+    results = []
     for port, bridge in larger:
         process = None if port.namespace is None else processes.get(port.namespace)
         if process is not None:
-            with suppress(OSError):  # the container has ended
+            with suppress(OSError):  # the container has exited
                 name = call_in_namespace(process, partial(socket.if_indextoname, port.peer))
-                found.append(LargerMtu(process, name, port.name, port.mtu, bridge.mtu))
-    return found
+                results.append(LargerMtu(process, name, port.name, port.mtu, bridge.mtu))
+    return results
 
 
-def lower_mtu(found: LargerMtu) -> None:
-    """Set that of both ends to the bridge's. Raises the same, and ProcessLookupError."""
-    call_in_namespace(found.process, lambda: set_mtu(found.interface, found.bridge_mtu))
-    set_mtu(found.port, found.bridge_mtu)
+def lower_mtu(larger: LargerMtu) -> None:
+    """Set both ends to the bridge's MTU. Raises HostError, OSError or ProcessLookupError."""
+    call_in_namespace(larger.process, lambda: set_mtu(larger.interface, larger.bridge_mtu))
+    set_mtu(larger.port, larger.bridge_mtu)
 
 
 def _map_namespaces() -> dict[int, int]:
-    """A process in each namespace, by the number that `ip netns list-id` shows."""
-    found: dict[int, int] = {}
+    """Map each namespace ID, as shown by `ip netns list-id`, to a PID in that namespace."""
+    pids: dict[int, int] = {}
     seen: set[int] = set()
     for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
-        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is hidden
+        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # exited or hidden
             inode = os.stat(f"/proc/{pid}/ns/net").st_ino
             if inode not in seen:
                 # Attributes follow a struct rtgenmsg of 4 bytes.
-                answer = request(_GETNSID, bytes(4) + encode_attributes({_NETNSA_PID: pid}))
-                found[read_number(read_attributes(answer[4:])[_NETNSA_NSID])] = pid
+                response = request(_GETNSID, bytes(4) + encode_attributes({_NETNSA_PID: pid}))
+                pids[read_number(read_attributes(response[4:])[_NETNSA_NSID])] = pid
                 seen.add(inode)
-    found.pop(-1, None)  # has no number
-    return found
+    pids.pop(-1, None)  # namespaces without an ID
+    return pids

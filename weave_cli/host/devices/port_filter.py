@@ -1,4 +1,4 @@
-"""Drops frames that must not leave by a bridge port, with a classic BPF program:
+"""A classic BPF filter that drops frames which must not leave through a bridge port:
 
     tc qdisc add dev PORT clsact
     tc filter add dev PORT egress pref 30565 bpf direct-action bytecode ...
@@ -32,7 +32,7 @@ _LOAD_WORD, _LOAD_HALF, _LOAD_BYTE, _IF_EQUAL, _IF_GREATER, _IF_ANY_BIT, _RETURN
 
 
 class _Instruction(NamedTuple):
-    """then, otherwise: labels to jump to; empty for the next instruction."""
+    """`then` and `otherwise` are jump labels; empty means the next instruction."""
 
     code: int
     value: int
@@ -40,10 +40,10 @@ class _Instruction(NamedTuple):
     otherwise: str = ""
 
 
-#: Instructions, and labels before them.
+#: Instructions, and labels for the instruction that follows.
 _Program = Sequence[_Instruction | str]
 
-#: To 01:80:c2:00:00:01 through 0f. Spanning tree (00) passes, so that switches can detect loops.
+#: Frames to 01:80:c2:00:00:01 through 0f. Spanning tree (00) passes, so that switches can detect loops.
 _LINK_LOCAL: Final[_Program] = (
     _Instruction(_LOAD_WORD, 0),
     _Instruction(_IF_EQUAL, 0x0180C200, otherwise="not link-local"),
@@ -54,11 +54,11 @@ _LINK_LOCAL: Final[_Program] = (
 )
 
 #: Router advertisements, and packets that could hide one (RFC 7113). A valid one has hop limit 255 and a
-#: link-local source (RFC 4861, section 6.1.2), which spares almost all other packets the remaining checks.
+#: link-local source (RFC 4861, section 6.1.2), so almost all other packets skip the remaining checks.
 _ADVERTISEMENTS: Final[_Program] = (
     _Instruction(_LOAD_HALF, 12),
     _Instruction(_IF_EQUAL, 0x86DD, then="ipv6"),
-    # The kernel has taken the first VLAN tag out. Receivers skip any further ones of VLAN 0.
+    # The kernel has removed the first VLAN tag. Receivers skip any further tags with VLAN ID 0.
     _Instruction(_IF_EQUAL, 0x8100, then="tagged"),
     _Instruction(_IF_EQUAL, 0x88A8, otherwise="pass"),
     "tagged",
@@ -91,9 +91,9 @@ _VERDICTS: Final[_Program] = (
 
 
 def add_filter(index: int, *, drops_advertisements: bool) -> None:
-    """Drop link-local frames that leave by this interface, and optionally router advertisements.
+    """Drop outgoing link-local frames on this interface, and optionally router advertisements.
 
-    Does nothing if it has the filter already. Raises OSError.
+    Does nothing if the filter already exists. Raises OSError.
     """
     code = _assemble((*_LINK_LOCAL, *(_ADVERTISEMENTS if drops_advertisements else ()), *_VERDICTS))
     options = encode_attributes(
@@ -113,7 +113,7 @@ def add_filter(index: int, *, drops_advertisements: bool) -> None:
 
 
 def _assemble(program: _Program) -> list[bytes]:
-    """A struct sock_filter for each instruction."""
+    """Return a struct sock_filter for each instruction."""
     instructions: list[_Instruction] = []
     labels: dict[str, int] = {}
     for item in program:

@@ -1,7 +1,7 @@
-"""Keeps frames from entering the host through a bridge port, and containers apart on docker_gwbridge.
+"""Keep frames from entering the host through a bridge port, and isolate ports of docker_gwbridge.
 
-A bridge passes frames for link-local MAC addresses (01:80:c2:00:00:0x) to the IP stack of the port where they
-arrive, so no firewall rule or sysctl of the bridge applies. With the port's `group_fwd_mask`, it treats them
+A bridge delivers frames for link-local MAC addresses (01:80:c2:00:00:0x) to the IP stack of the ingress port,
+which bypasses the bridge's firewall rules and sysctls. With `group_fwd_mask` set on the port, it treats them
 as ordinary multicast. The mask also marks a port as guarded. See docs/design/data-path.md.
 """
 
@@ -29,21 +29,21 @@ from weave_cli.host.netlink.netlink_socket import (
 
 log = logging.getLogger(__name__)
 
-#: Docker's bridges on which containers of our networks have their other interface.
+#: The Docker bridges on which containers of our networks have their other interface.
 DOCKER_BRIDGES: Final = (DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE)
 
 # From linux/if_link.h.
 _IFLA_INFO_SLAVE_DATA: Final = 5
 HAIRPIN, _GROUP_FWD_MASK, ISOLATED = 4, 31, 33
-#: All but pause frames, which a bridge always drops.
+#: Everything except pause frames, which a bridge always drops.
 _FORWARD_ALL: Final = struct.pack("=H", 0xFFFD)
 
 
 def guard_port(port: Link) -> None:
-    """Guard a port of one of our bridges, unless it is guarded. Raises HostError."""
+    """Guard a port of one of our bridges, unless it already is. Raises HostError."""
     if is_guarded(port):
         return
-    # Virtual machines and physical interfaces keep their traffic control, and their routers.
+    # Virtual machines and physical interfaces keep their own tc configuration and router advertisements.
     if port.kind == "veth" or not port.is_guest:
         try:
             add_filter(port.index, drops_advertisements=port.kind == "veth")
@@ -54,7 +54,7 @@ def guard_port(port: Link) -> None:
 
 
 def guard_foreign_port(port: Link) -> None:
-    """For a port of another bridge: only keep link-local frames out of its IP stack. Raises HostError."""
+    """For a port of another bridge, only keep link-local frames out of its IP stack. Raises HostError."""
     if not is_guarded(port):
         _set_options(port, {_GROUP_FWD_MASK: _FORWARD_ALL})
 
@@ -73,17 +73,17 @@ def is_guarded(port: Link) -> bool:
 
 
 def has_flag(port: Link, flag: int) -> bool:
-    """flag: HAIRPIN or ISOLATED."""
+    """`flag` is HAIRPIN or ISOLATED."""
     return bool(read_number(read_attributes(port.port_options).get(flag)))
 
 
 def set_flag(port: Link, flag: int, value: bool) -> None:
-    """flag: HAIRPIN or ISOLATED. Raises HostError."""
+    """`flag` is HAIRPIN or ISOLATED. Raises HostError."""
     _set_options(port, {flag: bytes((value,))})
 
 
 def _set_options(port: Link, options: Mapping[int, bytes]) -> None:
-    """Ignores a port that was removed meanwhile, or has left its bridge."""
+    """Set bridge port options. Ignores a port that has been removed or has left its bridge."""
     info = encode_attributes({_IFLA_INFO_SLAVE_DATA | NESTED: encode_attributes(options)})
     with explained(f"configure the bridge port {port.name}", {errno.ENODEV: None, errno.EOPNOTSUPP: None}):
         request(

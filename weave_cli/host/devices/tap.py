@@ -1,7 +1,7 @@
-"""The TAP device `weave-tap`: a port of the weave bridge whose frames the sleeve process reads and writes.
+"""The TAP device `weave-tap`: a bridge port whose frames the forwarder reads and writes.
 
 It exists only while a process has it open. The bridge must not learn from it, because frames from all peers
-arrive there; fdb.py maintains its forwarding entries. The bridge floods frames for unknown addresses
+arrive there; fdb.py maintains its forwarding entries instead. The bridge floods frames for unknown addresses
 to it.
 """
 
@@ -30,29 +30,31 @@ _IFF_VNET_HDR: Final = 0x4000
 _REQUEST: Final = struct.Struct("16sH22x")
 
 #: How long a child of a killed router may keep the device open.
-_PATIENCE_S: Final = 3.0
+_BUSY_TIMEOUT_S: Final = 3.0
 _POLL_S: Final = 0.05
 
 
 def open_tap(*, name: str = TAP_DEVICE, control: str = TUN_CONTROL) -> int:
-    """Create the device; returns a non-blocking descriptor that reads and writes one frame at a time.
+    """Create the device, and return a non-blocking descriptor that reads and writes one frame at a time.
 
-    Each frame begins with a virtio header, so that several TCP segments can be written as one frame. Frames
+    Each frame starts with a virtio header, so that several TCP segments can be written as one frame. Frames
     that are read have complete checksums, unless the reader enables offloads. Raises HostError.
     """
     try:
         descriptor = os.open(control, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError as error:
         raise HostError(
-            f"cannot open {control}: {error.strerror}", hint=_hint(control, error), code=Code.KERNEL_FEATURE
+            f"cannot open {control}: {error.strerror}",
+            hint=_open_hint(control, error),
+            code=Code.KERNEL_FEATURE,
         ) from error
     try:
-        _claim(descriptor, _REQUEST.pack(name.encode(), _IFF_TAP | _IFF_NO_PI | _IFF_VNET_HDR))
+        _attach(descriptor, _REQUEST.pack(name.encode(), _IFF_TAP | _IFF_NO_PI | _IFF_VNET_HDR))
     except OSError as error:
         os.close(descriptor)
         raise HostError(
-            f"cannot make the TAP device {name}: {error.strerror}",
-            hint=_claim_hint(name, error),
+            f"cannot create the TAP device {name}: {error.strerror}",
+            hint=_attach_hint(name, error),
             code=Code.KERNEL_FEATURE,
         ) from error
     return descriptor
@@ -61,9 +63,9 @@ def open_tap(*, name: str = TAP_DEVICE, control: str = TUN_CONTROL) -> int:
 def ensure_tap_port(
     mtu: int, *, name: str = TAP_DEVICE, bridge: str = BRIDGE, leads_to_peers: bool = True
 ) -> Link | None:
-    """Set MTU and bridge port options, and bring the device up; returns None while nobody has it open.
+    """Set the MTU and port options, and bring the device up. Returns None if no process has it open.
 
-    leads_to_peers: otherwise it is a normal port, like that of a container.
+    Without `leads_to_peers`, it is an ordinary port, like a container's.
     """
     device = find_link(name)
     if device is None:
@@ -74,15 +76,15 @@ def ensure_tap_port(
             isolate_port(device, learning=0, unicast_flood=1)
         set_link(device, f"set up the TAP device {name}", state="up")
     except HostError:
-        # The sleeve process closes the device of a network a moment after that was removed.
+        # The forwarder closes a network's device shortly after the network is removed.
         if find_link(name) is not None:
             raise
     return find_link(name)
 
 
-def _claim(descriptor: int, request: bytes) -> None:
+def _attach(descriptor: int, request: bytes) -> None:
     """Attach to the device, and wait if a dying process still has it open."""
-    deadline = time.monotonic() + _PATIENCE_S
+    deadline = time.monotonic() + _BUSY_TIMEOUT_S
     while True:
         try:
             fcntl.ioctl(descriptor, _TUNSETIFF, request)
@@ -94,19 +96,19 @@ def _claim(descriptor: int, request: bytes) -> None:
             return
 
 
-def _hint(control: str, error: OSError) -> str | None:
+def _open_hint(control: str, error: OSError) -> str | None:
     if error.errno in (errno.ENOENT, errno.ENXIO, errno.ENODEV):
-        return f"Load the kernel's module tun (`modprobe tun`), so that {control} is there."
+        return f"Load the tun kernel module (`modprobe tun`) to create {control}."
     if error.errno in (errno.EPERM, errno.EACCES):
-        return f"The router's container needs the device {control}: `weave launch` gives it."
+        return f"The router's container needs the device {control}, which `weave launch` provides."
     return None
 
 
-def _claim_hint(name: str, error: OSError) -> str | None:
+def _attach_hint(name: str, error: OSError) -> str | None:
     if error.errno == errno.EBUSY:
-        return "Another program has it open: is a second router running?"
+        return "Another program has it open. Is a second router running?"
     if error.errno == errno.EINVAL:
-        return f"Something else has that name: remove it with `ip link del {name}`."
+        return f"Another device has that name. Remove it with `ip link del {name}`."
     if error.errno == errno.EPERM:
         return NEEDS_ROOT
     return None

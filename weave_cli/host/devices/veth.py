@@ -1,7 +1,7 @@
-"""Veth pairs between the weave bridge and a container; the caller moves the guest end into the container.
+"""Veth pairs between a weave bridge and a container. The caller moves the guest end into the container.
 
-A container's start waits for its pair, so that takes a few requests without pyroute2. `join_bridges` needs a
-thread without a running event loop.
+A container's start waits for its pair, so it is created with a few raw netlink requests instead of pyroute2.
+`join_bridges` needs a thread without a running event loop.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ from weave_cli.host.netlink.netlink_socket import (
 )
 
 _VETH_INFO_PEER: Final = 1  # from linux/veth.h
-#: The router may be making the bridge, or changing its MTU, while a pair is created.
+#: The router may recreate the bridge or change its MTU while a pair is being created.
 _MAX_ATTEMPTS: Final = 5
 
 
 class VethInfo(NamedTuple):
-    """Guest end of a new pair: MAC address, and MTU in bytes."""
+    """The MAC address and MTU of a new pair's guest end."""
 
     mac: str
     mtu: int
@@ -64,16 +64,16 @@ def create_endpoint_veth(
     mac: str | None = None,
     most_mtu: int | None = None,
 ) -> VethInfo:
-    """Create a pair: the host end is a guarded port of the bridge, the guest end is down in this namespace.
+    """Create a pair whose host end is a guarded bridge port. The guest end stays down in this namespace.
 
-    Replaces existing pairs of these names. mac: of the guest end, None for a random one. most_mtu: limits the
-    MTU if the bridge's is larger. Raises HostError, and then leaves nothing behind.
+    Replaces existing pairs with these names. `mac` is for the guest end; None chooses a random one. `max_mtu`
+    caps the MTU. Raises HostError, and then leaves nothing behind.
     """
-    data = _random_mac() if mac is None else pack_mac(mac)
+    packed_mac = _random_mac() if mac is None else pack_mac(mac)
     for _ in range(_MAX_ATTEMPTS):
-        found = master, bridge_mtu = _read_bridge(bridge)
+        bridge_state = master, bridge_mtu = _read_bridge(bridge)
         mtu = min(bridge_mtu, most_mtu or bridge_mtu)
-        pair = encode_pair(host_name, guest_name, master=master, mtu=mtu, mac=data)
+        pair = encode_pair(host_name, guest_name, master=master, mtu=mtu, mac=packed_mac)
         with explained(f"create the veth pair {host_name} and {guest_name}"):
             try:
                 request(NEWLINK, pair, CREATE | EXCLUSIVE)
@@ -83,12 +83,12 @@ def create_endpoint_veth(
                 request(NEWLINK, pair, CREATE | EXCLUSIVE)
         try:
             guard_port(get_link(host_name))
-            if _read_bridge(bridge) == found:
+            if _read_bridge(bridge) == bridge_state:
                 break
         except HostError:
             remove_link(host_name)
             raise
-    return VethInfo(mac=data.hex(":"), mtu=mtu)
+    return VethInfo(mac=packed_mac.hex(":"), mtu=mtu)
 
 
 def encode_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: bytes) -> bytes:
@@ -102,14 +102,14 @@ def encode_pair(host_name: str, guest_name: str, *, master: int, mtu: int, mac: 
 
 
 def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
-    """Connect another bridge to ours; returns False if they are already connected. Raises HostError.
+    """Connect another bridge to ours. Returns False if they are already connected. Raises HostError.
 
-    The pair takes what its containers send: see bridge_ports.py.
+    The pair gets the larger of the two MTUs; see bridge_ports.py.
     """
-    there = find_link(other)
-    if there is None or there.kind != "bridge":
+    other_bridge = find_link(other)
+    if other_bridge is None or other_bridge.kind != "bridge":
         raise HostError(
-            f"there is no bridge {other}",
+            f"bridge {other} not found",
             hint="'ip link show type bridge' lists them.",
             code=Code.BRIDGE_MISSING,
         )
@@ -118,9 +118,9 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
     try:
         create_endpoint_veth(host_name, guest_name)
         host, guest = get_link(host_name), get_link(guest_name)
-        mtu = max(guest.mtu, there.mtu)
+        mtu = max(guest.mtu, other_bridge.mtu)
         set_link(host, f"set up {host_name}", mtu=mtu)
-        set_link(guest, f"put {guest_name} into {other}", mtu=mtu, master=there.index)
+        set_link(guest, f"add {guest_name} to {other}", mtu=mtu, master=other_bridge.index)
         guard_foreign_port(guest)
         set_link(guest, f"bring up {guest_name}", state="up")
     except BaseException:
@@ -130,19 +130,18 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
 
 
 def mark_guest(name: str) -> None:
-    """Mark the guest end as ours, for containers where it gets a name that the user chose."""
+    """Mark the guest end as ours, so that it is recognized under a user-chosen name."""
     with explained(f"set the alias of {name}"):
         request(NEWLINK, encode_link({IFLA_IFNAME: name, IFLA_IFALIAS: GUEST_LINK}))
 
 
-def delete_link(name: str) -> bool:
-    """Delete a pair by the name of one end; returns False if there is none."""
-    return remove_link(name)
-
-
-def list_links(prefix: str) -> list[str]:
-    """Sorted names of devices that begin with `prefix`."""
+def list_link_names(prefix: str) -> list[str]:
+    """Return the sorted names of the devices that start with `prefix`."""
     return sorted(link.name for link in links.list_links() if link.name.startswith(prefix))
+
+
+delete_link = remove_link
+list_links = list_link_names
 
 
 def is_link_present(name: str) -> bool:
@@ -155,7 +154,7 @@ def is_link_present(name: str) -> bool:
 
 
 def _read_bridge(name: str) -> tuple[int, int]:
-    """Index and MTU of the bridge; raises HostError if it does not exist."""
+    """Return the bridge's index and MTU. Raises HostError if it does not exist."""
     try:
         return socket.if_nametoindex(name), read_mtu(name)
     except OSError as error:
@@ -163,6 +162,6 @@ def _read_bridge(name: str) -> tuple[int, int]:
 
 
 def _random_mac() -> bytes:
-    """A locally administered unicast address."""
+    """Return a random locally administered unicast address."""
     first, *rest = os.urandom(6)
     return bytes(((first & 0xFC) | 0x02, *rest))

@@ -1,13 +1,13 @@
-"""The VXLAN device of each network. Peers are forwarding entries: see router/overlay/vxlan.py.
+"""The VXLAN device of each network. Peers are forwarding entries: see router/datapath/vxlan/.
 
     ip link add weave-vxlan type vxlan id 0x776576 dstport 6784 learning maxaddress 65536
     ip link set weave-vxlan address MAC mtu MTU master weave
     bridge link set dev weave-vxlan isolated on
     ip link set weave-vxlan up
 
-With a password and no trusted subnets it sends from the tunnel's address (`local`), and from no other.
-Without a tunnel it sends from the address of `--host`: peers learn the source, and reply to it.
-A device sends to one family, so hosts that are reached by IPv6 take a second one, with `local ::`.
+With a password and no trusted subnets, it sends only from the tunnel's address (`local`). Without a tunnel,
+it sends from the `--host` address, because peers learn the source and reply to it. A device sends to one
+address family, so hosts that are reached over IPv6 need a second one, with `local ::`.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.netlink.messages import (
     Link,
     bring_up_on_port,
-    changing,
     find_link,
     get_link,
     list_links,
+    netlink_call,
     remove_link,
     set_link,
 )
@@ -32,18 +32,19 @@ from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.networks import AUTOMATIC, VXLAN6_PREFIX, VXLAN_PREFIX, Network
 from weave_cli.net.overlays import WIREGUARD_OVERHEAD
 
-#: Limits what the kernel learns from packets of anybody. Frames for addresses beyond the limit go to all
-#: peers, like those for unknown addresses.
+#: Limits how many entries untrusted packets can make the kernel learn. Frames for addresses beyond the limit
+#: are flooded to all peers, like those for unknown addresses.
 _MAX_ENTRIES: Final = 65_536
-#: Source ports that only root can bind. They tell the kernel's packets from forged ones (firewall/rules.py),
-#: which their owner does not: after `weave expose`, that is the user who sent the packet inside.
+#: Source ports that only root can bind. They distinguish the kernel's packets from forged ones
+#: (firewall/rules.py). The packet's owner cannot: after `weave expose`, it is the user who sent the inner
+#: packet.
 _PRIVILEGED_PORTS: Final = (768, 1024)
 #: The kernel chooses.
 _ANY_PORTS: Final = (0, 0)
 
 
 class _Config(NamedTuple):
-    """What a device is created with."""
+    """The settings that are fixed when a device is created."""
 
     vni: int
     udp_port: int
@@ -64,9 +65,9 @@ def ensure_vxlan(
 ) -> Link:
     """Create or repair the device as an isolated port of the bridge.
 
-    tunnel: the WireGuard device for hosts with our password, if there is one. source: the address to send
-    from, if it is of this family. Replaces a device with another UDP port, number or address.
-    Raises HostError if the kernel lacks VXLAN, or if the UDP port is in use.
+    `tunnel` is the WireGuard device, if the network has a password. `source` is the address to send from, if
+    it is in this family. A device with a different UDP port, VNI or address is replaced. Raises HostError if
+    the kernel lacks VXLAN or the UDP port is in use.
     """
     name = network.vxlan6 if ipv6 else network.vxlan
     local = source if source is not None and is_ipv6(source) == ipv6 else None
@@ -75,8 +76,8 @@ def ensure_vxlan(
     source_ports = _PRIVILEGED_PORTS if tunnel is not None and network.is_automatic else _ANY_PORTS
     wanted = _Config(vni=network.vni, udp_port=udp_port, local=local, source_ports=source_ports)
     if tunnel is not None:
-        # Containers that run since before there was a password send larger packets: the kernel tells them so,
-        # or cuts them. A smaller device would drop them.
+        # Containers started before the password was set send larger packets. With this MTU the kernel reports
+        # the path MTU to them or fragments; a smaller device would drop the packets.
         mtu += WIREGUARD_OVERHEAD
     master = get_bridge(network.bridge)
     old = find_link(name)
@@ -93,7 +94,7 @@ def ensure_vxlan(
 
 
 def remove_vxlan_devices(*, except_port: int) -> None:
-    """Remove ours that use another UDP port. Raises HostError."""
+    """Remove our VXLAN devices that use any other UDP port. Raises HostError."""
     for link in list_links():
         is_ours = link.kind == "vxlan" and link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))
         if is_ours and _read_config(link).udp_port != except_port:
@@ -101,7 +102,7 @@ def remove_vxlan_devices(*, except_port: int) -> None:
 
 
 def _read_config(link: Link) -> _Config:
-    with changing(f"read the VXLAN device {link.name}") as netlink:
+    with netlink_call(f"read the VXLAN device {link.name}") as netlink:
         (message,) = netlink.link("get", index=link.index)
     data: Any = message.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
     ports = data.get_attr("IFLA_VXLAN_PORT_RANGE")
@@ -115,14 +116,10 @@ def _read_config(link: Link) -> _Config:
 
 
 def _create(name: str, mac: str, mtu: int, config: _Config, *, ipv6: bool) -> None:
-    local = (
-        {"vxlan_local6": config.local or "::"}
-        if ipv6
-        else {"vxlan_local": config.local}
-        if config.local
-        else {}
-    )
-    with changing(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
+    local = {"vxlan_local": config.local} if config.local else {}
+    if ipv6:
+        local = {"vxlan_local6": config.local or "::"}
+    with netlink_call(f"create the VXLAN device {name} on UDP port {config.udp_port}") as netlink:
         netlink.link(
             "add",
             ifname=name,

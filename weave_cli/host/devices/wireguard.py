@@ -1,8 +1,8 @@
-"""The WireGuard device `weave-wg`, its address and routes: the way of VXLAN to hosts with our password.
+"""The WireGuard device `weave-wg`, which encrypts VXLAN traffic, with its address and routes.
 
-The private key is made here, and after that only the kernel has it: a restarted router finds the device with
-its key. What comes from the device's address leaves by the device or not at all, whatever other routes the
-host has: frames must never travel in clear because somebody took the device down.
+The private key is generated here and then kept only by the kernel, where a restarted router finds it. Packets
+from the device's address leave through the device or not at all, whatever other routes exist, so frames are
+never sent unencrypted because the device is down.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from weave_cli.host.netlink.messages import (
     Link,
     add_address,
     bring_up_on_port,
-    changing,
     dump,
     explained,
     find_link,
     get_link,
     list_addresses,
+    netlink_call,
     open_netlink,
     remove_address,
     remove_link,
@@ -40,24 +40,30 @@ from weave_cli.net.overlays import TUNNEL_SUBNET, TunnelPeer
 if TYPE_CHECKING:
     from pyroute2 import IPRoute, WireGuard
 
-#: Number of our routing table, and of the rules that lead there while no others come first.
+#: Our routing table, and the priority of the rules that select it unless other rules come first.
 _TABLE: Final = 0x776576
 _PRIORITY: Final = 6784
-#: Used when the device is down: its own route is gone then.
+#: The metric of the unreachable route, which applies when the device is down and its route is gone.
 _LAST_METRIC: Final = 0xFFFF
-#: As if the kernel had made them: systemd-networkd removes routes and rules of others when it starts.
+#: Our routes and rules claim to be the kernel's, because systemd-networkd removes all others when it starts.
 _PROTO_KERNEL: Final = 2
 _AF_INET: Final = 2
 
-#: Seconds between packets to a silent peer, which keep the way through NAT open while no router runs.
+#: Seconds between keepalives, which hold NAT mappings open while no router is running.
 _KEEPALIVE_S: Final = 25
+
+
+class WireGuardUnsupportedError(HostError):
+    """The kernel lacks WireGuard."""
+
+    code = Code.KERNEL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TunnelSettings:
-    """`address`: ours inside the tunnel; `udp_port`: where WireGuard listens.
+    """`address` is ours inside the tunnel, and `udp_port` is where WireGuard listens.
 
-    `is_sole_way`: no VXLAN travels in clear beside it.
+    `is_exclusive` means that no unencrypted VXLAN is used alongside the tunnel.
     """
 
     address: str
@@ -72,16 +78,16 @@ class TunnelSettings:
 
 @dataclass(frozen=True, slots=True)
 class Tunnel:
-    """The device as it is; another index means that it was made anew, with another key."""
+    """The device's current state. A different index means that it was recreated, with a new key."""
 
     index: int
     public_key: bytes
 
 
 def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
-    """The device as wanted, up, with a key. Changes nothing where all is well.
+    """Create or repair the device, with a key, and bring it up.
 
-    Raises HostError if the kernel has no WireGuard, or another program uses the port.
+    Raises HostError if the kernel lacks WireGuard or another program uses the port.
     """
     if find_link(TUNNEL_DEVICE) is None:
         _create()
@@ -89,7 +95,7 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
         link = get_link(TUNNEL_DEVICE)
         if link.kind != "wireguard":
             raise HostError(
-                f"network device {TUNNEL_DEVICE} is there, but it is not of WireGuard",
+                f"network device {TUNNEL_DEVICE} exists but is not a WireGuard device",
                 hint=f"Remove it: ip link del {TUNNEL_DEVICE}",
                 code=Code.KERNEL,
             )
@@ -97,22 +103,22 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
         _ensure_address(link, wanted.address)
         public_key = _configure(wanted.udp_port)
         bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)
-        with explained(f"route through {TUNNEL_DEVICE}"):
+        with explained(f"add the routes through {TUNNEL_DEVICE}"):
             _ensure_routes(netlink, link.index, wanted)
         return Tunnel(link.index, public_key)
 
 
 def read_tunnel_port() -> int | None:
-    """The UDP port of the device. Raises HostError."""
+    """Return the device's UDP port. Raises HostError."""
     with _open_wireguard() as wireguard:
         port = _read_device(wireguard)["LISTEN_PORT"]
         return None if port is None else int(port)
 
 
 def remove_tunnel() -> bool:
-    """Remove the device with its keys, and its routes; False if there was no device."""
+    """Remove the device, its keys and its routes. Returns False if there was no device."""
     with open_netlink() as netlink:
-        with explained("remove the routes of the tunnel"):
+        with explained("remove the tunnel's routes"):
             for rule in list(_our_rules(_list_rules(netlink))):
                 netlink.rule("del", **rule)
                 dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
@@ -121,10 +127,10 @@ def remove_tunnel() -> bool:
 
 
 def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
-    """Admit exactly these hosts, by their address in the tunnel; None keeps one as it is. Raises HostError.
+    """Configure exactly these peers, keyed by tunnel address. None leaves a peer unchanged.
 
-    An endpoint is set only for a host that has none at that IP address: WireGuard follows a host whose port
-    or address changes, behind NAT for example.
+    An endpoint is set only if the peer has none at that IP address, because WireGuard tracks a peer whose
+    port or address changes, for example behind NAT. Raises HostError.
     """
     with _open_wireguard() as wireguard:
         present = _read_peers(wireguard)
@@ -132,20 +138,20 @@ def reconcile_peers(wanted: Mapping[str, TunnelPeer | None]) -> None:
             successor = wanted.get(peer.address)
             if peer.address not in wanted or (successor and successor.public_key != public_key):
                 wireguard.set(TUNNEL_DEVICE, peer={"public_key": b64encode(public_key), "remove": True})
-        for address, one in wanted.items():
-            if one is not None:
-                _admit(wireguard, address, one, present.get(one.public_key))
+        for address, wanted_peer in wanted.items():
+            if wanted_peer is not None:
+                _set_peer(wireguard, address, wanted_peer, present.get(wanted_peer.public_key))
 
 
 def read_endpoints() -> dict[str, str]:
-    """Where the admitted hosts are: IP addresses by addresses in the tunnel. Raises HostError."""
+    """Map each peer's tunnel address to its endpoint's IP address. Raises HostError."""
     with _open_wireguard() as wireguard:
         return {peer.address: peer.endpoint for peer in _read_peers(wireguard).values()}
 
 
 @dataclass(frozen=True, slots=True)
 class _PresentPeer:
-    """`address` is the one in the tunnel, `endpoint` the host's IP address; empty if there is none."""
+    """A peer in the kernel: its tunnel address and its endpoint's IP address, each empty if unset."""
 
     address: str
     endpoint: str
@@ -155,9 +161,9 @@ class _PresentPeer:
 _UNKNOWN_PEER: Final = _PresentPeer("", "", b"")
 
 
-def _admit(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _PresentPeer | None) -> None:
-    is_there = present is not None and present.endpoint == peer.endpoint[0]
-    if present is not None and is_there and present.preshared_key == peer.preshared_key:
+def _set_peer(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _PresentPeer | None) -> None:
+    has_endpoint = present is not None and present.endpoint == peer.endpoint[0]
+    if present is not None and has_endpoint and present.preshared_key == peer.preshared_key:
         return
     wanted: dict[str, Any] = {
         "public_key": b64encode(peer.public_key),
@@ -166,15 +172,15 @@ def _admit(wireguard: WireGuard, address: str, peer: TunnelPeer, present: _Prese
         "replace_allowed_ips": True,
         "allowed_ips": [f"{address}/32"],
     }
-    if not is_there:
+    if not has_endpoint:
         wanted["endpoint_addr"], wanted["endpoint_port"] = peer.endpoint
     wireguard.set(TUNNEL_DEVICE, peer=wanted)
 
 
 def _create() -> None:
     hint = "Load its module with `modprobe wireguard`, or use Linux 5.6 or later."
-    missing = HostError("this kernel has no WireGuard", hint=hint, code=Code.KERNEL)
-    with changing(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}) as netlink:
+    missing = WireGuardUnsupportedError("this kernel has no WireGuard", hint=hint)
+    with netlink_call(f"create the WireGuard device {TUNNEL_DEVICE}", {errno.EOPNOTSUPP: missing}) as netlink:
         netlink.link("add", ifname=TUNNEL_DEVICE, kind="wireguard")
 
 
@@ -189,8 +195,8 @@ def _ensure_address(link: Link, address: str) -> None:
 def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None:
     rules = [{"src": wanted.address, "src_len": 32}]
     if not wanted.is_sole_way:
-        # VXLAN devices that send in clear, too, have no address of their own: the destination decides, for
-        # what this host itself sends.
+        # VXLAN devices that also send unencrypted have no fixed source address, so match locally generated
+        # packets by destination.
         subnet = format_address(TUNNEL_SUBNET.address)
         rules.append({"dst": subnet, "dst_len": TUNNEL_SUBNET.prefix_len, "iifname": "lo"})
     listed = list(_list_rules(netlink))
@@ -216,12 +222,13 @@ def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None
 
 
 def _choose_priority(rules: Iterable[Any]) -> int:
-    """In front of the rules of others: a VPN puts its own before what it finds, and would take the frames.
+    """Choose a priority ahead of all other rules. A VPN inserts its rules first, and would take our frames.
 
-    Half the number each time: the next VPN needs room, as `ip rule add` takes the one before the first.
+    The number is halved each time to leave room for the next VPN: `ip rule add` takes the number before the
+    first.
     """
     others = [rule.get_attr("FRA_PRIORITY") for rule in rules if rule.get_attr("FRA_TABLE") != _TABLE]
-    first = min((one for one in others if one), default=_PRIORITY + 1)
+    first = min((number for number in others if number), default=_PRIORITY + 1)
     priority = _PRIORITY
     while priority >= first and priority > 1:
         priority //= 2
@@ -229,7 +236,7 @@ def _choose_priority(rules: Iterable[Any]) -> int:
 
 
 def _list_rules(netlink: IPRoute) -> Iterator[Any]:
-    """None where the kernel has no routing rules."""
+    """Yield nothing if the kernel does not support routing rules."""
     from pyroute2.netlink.exceptions import NetlinkError
 
     try:
@@ -240,11 +247,11 @@ def _list_rules(netlink: IPRoute) -> Iterator[Any]:
 
 
 def _our_rules(rules: Iterable[Any]) -> Iterator[dict[str, Any]]:
-    """As they are written."""
+    """Yield our rules as keyword arguments for `IPRoute.rule`."""
     for rule in rules:
         if rule.get_attr("FRA_TABLE") != _TABLE:
             continue
-        found = {
+        fields = {
             "src": rule.get_attr("FRA_SRC"),
             "src_len": rule["src_len"],
             "dst": rule.get_attr("FRA_DST"),
@@ -253,32 +260,32 @@ def _our_rules(rules: Iterable[Any]) -> Iterator[dict[str, Any]]:
             "table": _TABLE,
             "priority": rule.get_attr("FRA_PRIORITY"),
         }
-        yield {key: value for key, value in found.items() if value}
+        yield {key: value for key, value in fields.items() if value}
 
 
 @contextmanager
 def _open_wireguard() -> Iterator[WireGuard]:
     from pyroute2 import WireGuard
 
-    # its import resets the level, and at debug level it would log keys
+    # Importing pyroute2 resets its log level, and at debug level it would log keys.
     logging.getLogger("pyroute2").setLevel(logging.WARNING)
     with explained(f"configure {TUNNEL_DEVICE}"), WireGuard() as wireguard:
         yield wireguard
 
 
 def _configure(udp_port: int) -> bytes:
-    """Set the port, and a key if there is none; returns the public key."""
+    """Set the port, generate a key if there is none, and return the public key."""
     with _open_wireguard() as wireguard:
-        found = _read_device(wireguard)
+        device = _read_device(wireguard)
         changes: dict[str, Any] = {}
-        if found.get("LISTEN_PORT") != udp_port:
+        if device.get("LISTEN_PORT") != udp_port:
             changes["listen_port"] = udp_port
-        if not found.get("PUBLIC_KEY"):
+        if not device.get("PUBLIC_KEY"):
             changes["private_key"] = b64encode(os.urandom(32))
         if changes:
             wireguard.set(TUNNEL_DEVICE, **changes)
-            found = _read_device(wireguard)
-        return b64decode(found["PUBLIC_KEY"])
+            device = _read_device(wireguard)
+        return b64decode(device["PUBLIC_KEY"])
 
 
 def _read_device(wireguard: WireGuard) -> dict[str, Any]:
@@ -287,22 +294,22 @@ def _read_device(wireguard: WireGuard) -> dict[str, Any]:
 
 
 def _read_peers(wireguard: WireGuard) -> dict[bytes, _PresentPeer]:
-    """By public key.
+    """Return the peers by public key.
 
-    A device with many peers is told in several messages. The last peer of one may be the first of the next
-    again, with no more than the addresses that had no room.
+    A device with many peers is reported in several messages. The last peer of one message may be repeated in
+    the next, with only the addresses that did not fit.
     """
-    found: dict[bytes, _PresentPeer] = {}
+    peers: dict[bytes, _PresentPeer] = {}
     for message in dump(lambda: wireguard.info(TUNNEL_DEVICE)):
         for peer in message.get_attr("WGDEVICE_A_PEERS") or ():
             key = b64decode(peer.get_attr("WGPEER_A_PUBLIC_KEY"))
-            known = found.get(key, _UNKNOWN_PEER)
+            known = peers.get(key, _UNKNOWN_PEER)
             allowed = peer.get_attr("WGPEER_A_ALLOWEDIPS") or ()
             endpoint = peer.get_attr("WGPEER_A_ENDPOINT")
             preshared_key = peer.get_attr("WGPEER_A_PRESHARED_KEY")
-            found[key] = _PresentPeer(
-                address=known.address or next((one["addr"].partition("/")[0] for one in allowed), ""),
+            peers[key] = _PresentPeer(
+                address=known.address or next((ip["addr"].partition("/")[0] for ip in allowed), ""),
                 endpoint=known.endpoint if endpoint is None else endpoint["addr"],
                 preshared_key=known.preshared_key if preshared_key is None else b64decode(preshared_key),
             )
-    return found
+    return peers

@@ -1,1 +1,1 @@
-"""The firewall: our rules and how they are applied, and what the rules of others do to the network."""
+"""Our firewall rules, how they are applied, and how other rules affect the network."""

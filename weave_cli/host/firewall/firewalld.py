@@ -1,9 +1,9 @@
-"""firewalld: the zone that our bridges are in, so that containers reach each other.
+"""Put our bridges into a firewalld zone that lets containers reach each other.
 
-Rules of ours cannot do it: an ACCEPT of iptables does not overrule a reject in firewalld's own table. The
-zone is permanent configuration, which outlives reloads, restarts and reboots. It is written into the zone's
-file, also while firewalld is stopped; one that runs is told over D-Bus, as a reload would drop what the
-operator has set at run time only.
+Our own rules cannot do this: an iptables ACCEPT does not override a reject in firewalld's table. The zone
+binding is permanent configuration, which survives reloads, restarts and reboots. It is written to the zone's
+file, even if firewalld is stopped. A running firewalld is updated over D-Bus, because a reload would discard
+the operator's runtime-only settings.
 """
 
 from __future__ import annotations
@@ -21,11 +21,10 @@ from weave_cli.host.system.sysctls import read_sysctl
 from weave_cli.host.system.system_bus import BusError, open_object
 from weave_cli.net.networks import BRIDGE_PREFIX
 
-#: The weave bridge, those of isolated networks whenever they are made (`+` stands for the rest of a name),
-#: and the tunnel to hosts with our password.
+#: The weave bridge, the bridges of all isolated networks (`+` is a wildcard), and the WireGuard device.
 INTERFACES: Final = (BRIDGE, f"{BRIDGE_PREFIX}+", TUNNEL_DEVICE)
 
-#: Docker makes the first one for its own bridges; the second one is on every host. Both accept everything.
+#: Docker creates the first for its own bridges; the second always exists. Both accept all traffic.
 _DOCKER_ZONE: Final = "docker"
 _TRUSTED_ZONE: Final = "trusted"
 _CONFIGURATION: Final = "/etc/firewalld/firewalld.conf"
@@ -37,14 +36,14 @@ _ZONE_API: Final = f"{_NAME}.zone"
 
 
 def is_installed() -> bool:
-    """Does this host have firewalld, running or not?"""
+    """Whether firewalld is installed, even if it is not running."""
     return on_host("/etc/firewalld").is_dir()
 
 
 def accept_bridges() -> None:
-    """Put our bridges into a zone that accepts, now and for good. What is in a zone already stays there.
+    """Add our interfaces to an accepting zone, now and permanently. Those already in a zone stay there.
 
-    Does nothing on a host without firewalld. Raises HostError that says how to do it by hand.
+    Does nothing without firewalld. Raises HostError with instructions for doing it manually.
     """
     if not is_installed():
         return
@@ -61,11 +60,11 @@ def accept_bridges() -> None:
                     if not firewalld.call(_ZONE_API, "getZoneOfInterface", name):
                         firewalld.call(_ZONE_API, "addInterface", zones.get(name, zone), name)
     except (OSError, SyntaxError, BusError) as error:  # a ParseError is a SyntaxError
-        raise _failure(f"put the weave bridges into firewalld's zone {zone}", "add", zone, error) from error
+        raise _failure(f"add the weave bridges to firewalld's zone {zone}", "add", zone, error) from error
 
 
 def release_bridges() -> None:
-    """Take our bridges out of the zone that `accept_bridges` has chosen. Raises HostError likewise."""
+    """Undo `accept_bridges`. Raises HostError with instructions for doing it manually."""
     bindings = list_bindings()
     if not bindings:
         return
@@ -80,22 +79,21 @@ def release_bridges() -> None:
                     if firewalld.call(_ZONE_API, "getZoneOfInterface", name) == zone:
                         firewalld.call(_ZONE_API, "removeInterface", zone, name)
     except (OSError, SyntaxError, BusError) as error:
-        doing = f"take the weave bridges out of firewalld's zone {zone}"
-        raise _failure(doing, "remove", zone, error) from error
+        action = f"remove the weave bridges from firewalld's zone {zone}"
+        raise _failure(action, "remove", zone, error) from error
 
 
 def list_bindings() -> Sequence[tuple[str, str]]:
-    """Zone and interface of what `release_bridges` removes."""
+    """Return the (zone, interface) pairs that `release_bridges` removes."""
     if not is_installed():
         return ()
 
-    found = read_zones(INTERFACES)
-    return [(zone, name) for name, zone in found.items() if zone in (_DOCKER_ZONE, _TRUSTED_ZONE)]
+    zones = read_zones(INTERFACES)
+    return [(zone, name) for name, zone in zones.items() if zone in (_DOCKER_ZONE, _TRUSTED_ZONE)]
 
 
 def find_zone(device: str) -> str:
-    """The zone that rules for this device, as firewalld has them now; empty when it does not tell."""
-
+    """Return the zone that currently applies to the device; empty if firewalld does not respond."""
     with suppress(BusError), open_object(_NAME, _OBJECT) as firewalld:
         if firewalld is not None:
             zone = firewalld.call(_ZONE_API, "getZoneOfInterface", device)
@@ -104,7 +102,7 @@ def find_zone(device: str) -> str:
 
 
 def drops_bridged_ipv6() -> bool:
-    """Does its reverse path filter see frames between containers? The host has no route to their subnets."""
+    """Whether firewalld's reverse path filter drops bridged IPv6, for which the host has no route."""
     if read_sysctl("bridge/bridge-nf-call-ip6tables") != "1" or not find_zone(BRIDGE):
         return False
     with suppress(OSError):
@@ -113,28 +111,28 @@ def drops_bridged_ipv6() -> bool:
     return True  # the default
 
 
-def _failure(doing: str, act: str, zone: str, problem: Exception) -> HostError:
-    words = " ".join(f"--{act}-interface={name}" for name in INTERFACES)
+def _failure(action: str, verb: str, zone: str, error: Exception) -> HostError:
+    options = " ".join(f"--{verb}-interface={name}" for name in INTERFACES)
     return HostError(
-        f"cannot {doing}: {problem}",
-        hint=f"Do it by hand: firewall-cmd --permanent --zone={zone} {words}; firewall-cmd --reload",
+        f"cannot {action}: {error}",
+        hint=f"Run: firewall-cmd --permanent --zone={zone} {options}; firewall-cmd --reload",
         code=Code.FIREWALL,
     )
 
 
 def read_zones(interfaces: Sequence[str]) -> dict[str, str]:
-    """The zone of each of the interfaces that has one."""
+    """Map each of the interfaces that is in a zone to that zone."""
     from xml.etree import ElementTree  # slow to import, and few hosts have firewalld
 
-    found: dict[str, str] = {}
+    zones: dict[str, str] = {}
     for path in sorted(on_host(_ZONES).glob("*.xml")):
         try:
             entries = ElementTree.parse(path).getroot().findall("interface")
         except ElementTree.ParseError:
-            continue  # firewalld ignores such a file, too
+            continue  # firewalld also ignores such a file
         names = [entry.get("name", "") for entry in entries]
-        found.update({name: path.stem for name in names if name in interfaces})
-    return found
+        zones.update({name: path.stem for name in names if name in interfaces})
+    return zones
 
 
 def _edit_zone(zone: str, *, added: Sequence[str] = (), removed: Sequence[str] = ()) -> None:
@@ -149,10 +147,10 @@ def _edit_zone(zone: str, *, added: Sequence[str] = (), removed: Sequence[str] =
     for name in added:
         ElementTree.SubElement(root, "interface", name=name)
     ElementTree.indent(root)
-    new = path.with_name(f".{path.name}.new")  # the whole file or nothing, at any moment
+    new = path.with_name(f".{path.name}.new")  # replace the file atomically
     new.write_bytes(ElementTree.tostring(root, encoding="utf-8", xml_declaration=True) + b"\n")
     new.replace(path)
     if removed and shipped.exists():
-        ours, theirs = (ElementTree.canonicalize(from_file=one, strip_text=True) for one in (path, shipped))
+        ours, theirs = (ElementTree.canonicalize(from_file=file, strip_text=True) for file in (path, shipped))
         if ours == theirs:
-            path.unlink()  # as it was before we added ours
+            path.unlink()  # identical to the default again

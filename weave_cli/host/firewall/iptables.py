@@ -1,7 +1,7 @@
-"""Brings the host's firewall to the rules asked for, in the backend that Docker's own rules use.
+"""Apply our firewall rules, in the iptables backend that Docker uses.
 
-Both backends may be installed, each with rules of its own that the other does not show; a packet must pass
-both. Ours stand beside Docker's, so that the order among them means something.
+Both backends may be installed, each with rules that the other does not show, and a packet must pass both. Our
+rules go into the same backend as Docker's, so that their relative order is defined.
 """
 
 from __future__ import annotations
@@ -26,12 +26,14 @@ from weave_cli.host.firewall.rules import (
     NAT,
     RAW,
     Chain,
+    Exposure,
     FirewallFacts,
+    is_masqueraded,
     removable_chains,
     wanted_chains,
     with_router_facts,
 )
-from weave_cli.host.netlink.messages import NEEDS_ROOT
+from weave_cli.host.netlink.messages import NEEDS_ROOT, find_link, list_addresses
 from weave_cli.host.system.binaries import run_program
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
@@ -43,26 +45,26 @@ NFT: Final = "iptables-nft"
 LEGACY: Final = "iptables-legacy"
 DEFAULT: Final = "iptables"
 
-#: Tables that the legacy backend has in this network namespace; asking the program itself would create them.
+#: The legacy backend's tables in this network namespace. Querying the program would create them.
 _LEGACY_TABLES: Final = {
     LEGACY: Path("/proc/thread-self/net/ip_tables_names"),
     "ip6tables-legacy": Path("/proc/thread-self/net/ip6_tables_names"),
 }
 _PROGRAMS: Final = (NFT, "ip6tables-nft", *_LEGACY_TABLES)
-#: Without these the network does not work.
-_NEEDED: Final = (FILTER, NAT)
-_TABLES: Final = (*_NEEDED, RAW)
-#: There once the kernel module br_netfilter is loaded.
+#: The network does not work without these tables.
+_REQUIRED_TABLES: Final = (FILTER, NAT)
+_TABLES: Final = (*_REQUIRED_TABLES, RAW)
+#: Exists once the kernel module br_netfilter is loaded.
 _BR_NETFILTER: Final = Path("/proc/sys/net/bridge")
 _DOCKER_CHAINS: Final = ("-N DOCKER", "-N DOCKER-USER")
-#: Docker has rules for every bridge of its own in one of these; DOCKER-USER belongs to the user.
-_OF_DOCKER: Final = re.compile(r"-A DOCKER-(?!USER )\S+ .*?-[io] (?P<bridge>\S+)")
+#: Docker has rules for each of its bridges in one of these chains. DOCKER-USER belongs to the user.
+_DOCKER_BRIDGE_RULE: Final = re.compile(r"-A DOCKER-(?!USER )\S+ .*?-[io] (?P<bridge>\S+)")
 
 
 def find_backend() -> str:
-    """The program to use: of the backend that has Docker's chains, else the host's default.
+    """Return the program of the backend that has Docker's chains, or else the host's default.
 
-    Raises HostError when no iptables is installed.
+    Raises HostError if iptables is not installed.
     """
     for backend in (NFT, LEGACY):
         if _has_docker(backend):
@@ -72,18 +74,18 @@ def find_backend() -> str:
 
 
 def for_ipv6(backend: str) -> str:
-    """The same backend's program for that family."""
+    """Return the ip6tables program of the same backend."""
     return backend.replace("iptables", "ip6tables")
 
 
 def ensure_rules(facts: FirewallFacts, *, ipv6: bool = False) -> bool:
-    """Make our chains and jumps right; True when something had to be changed. Cheap when nothing had to."""
+    """Create or repair our chains and jumps, and return whether anything changed. Cheap if nothing did."""
     backend = find_backend()
     return make_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend))
 
 
 def ensure_rules_without_router(facts: FirewallFacts) -> None:
-    """The same while the router is stopped; the rules that follow from its options stay."""
+    """Like `ensure_rules` while the router is stopped, keeping the rules that its options caused."""
     backend = find_backend()
     facts = with_router_facts(facts, list_rules(backend), listing6 := list_rules(for_ipv6(backend)))
     ensure_rules(facts)
@@ -92,30 +94,41 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
 
 
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
-    """What `ensure_rules` would change, as lines for `iptables-restore`; none where all is well."""
+    """Return what `ensure_rules` would change, as input for `iptables-restore`."""
     facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
     chains = wanted_chains(_with_host_state(facts, backend), ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
-    return [line for table in _NEEDED for line in plan_repair(list_rules(program, table), chains, table)]
+    return [
+        line for table in _REQUIRED_TABLES for line in plan_repair(list_rules(program, table), chains, table)
+    ]
+
+
+def read_exposures() -> tuple[Exposure, ...]:
+    """Return the host's addresses on the bridge `weave`, and whether each is masqueraded."""
+    bridge = find_link(BRIDGE)
+    if bridge is None or not (cidrs := list_addresses(bridge)):
+        return ()
+    rules = list_rules(find_backend(), NAT)
+    return tuple(Exposure(cidr, is_masqueraded(cidr.subnet, rules)) for cidr in cidrs)
 
 
 def read_mesh_address(backend: str) -> str | None:
-    """The router's `--host` as its rules show it; None for all addresses."""
+    """Return the router's `--host` as recorded in its rules; None for all addresses."""
     return with_router_facts(FirewallFacts(), list_rules(backend), list_rules(for_ipv6(backend))).mesh_address
 
 
 def find_docker_backends() -> list[str]:
-    """The backends that have Docker's chains."""
+    """Return the backends that have Docker's chains."""
     return [backend for backend in (NFT, LEGACY) if _has_docker(backend)]
 
 
 def docker_manages_ipv6() -> bool:
-    """Whether Docker filters and translates IPv6 for its bridges: its option `ip6tables`."""
+    """Whether Docker filters and translates IPv6 for its bridges (its `ip6tables` option)."""
     return "-N DOCKER" in list_rules(for_ipv6(find_backend()), NAT) or has_docker_table("ip6")
 
 
 def make_rules(backend: str, facts: FirewallFacts) -> bool:
-    """What `ensure_rules` does, with that program, whatever Docker uses. Raises HostError."""
+    """Like `ensure_rules`, but with this program regardless of Docker's backend. Raises HostError."""
     chains = wanted_chains(facts, ipv6=_is_for_ipv6(backend))
     wanted = {(chain.table, chain.name) for chain in chains}
     stale = [chain for chain in removable_chains() if (chain.table, chain.name) not in wanted]
@@ -124,34 +137,36 @@ def make_rules(backend: str, facts: FirewallFacts) -> bool:
         # Repair first: the old rules of a wanted chain may jump to a stale one.
         return [*plan_repair(listing, chains, table), *plan_removal(listing, stale, table)]
 
-    needed = [table for table in _NEEDED if any(_in_table(chains, table))]
+    needed = [table for table in _REQUIRED_TABLES if any(_in_table(chains, table))]
     has_changed = _restore(backend, [line for table in needed for line in plan(_list(backend, table), table)])
-    for table in (one for one in _TABLES if one not in needed):
+    for table in (name for name in _TABLES if name not in needed):
         try:
             has_changed |= _restore(backend, plan(list_rules(backend, table), table))
         except HostError as error:  # a kernel without that table or target
-            log.debug("connections between containers are tracked: %s", error)
+            log.debug("cannot disable connection tracking between containers: %s", error)
     return has_changed
 
 
 def remove_rules() -> None:
-    """Leave nothing of ours, in any backend; a host without iptables has nothing of ours."""
+    """Remove all our rules from every backend. Does nothing without iptables."""
     chains = removable_chains()
     for backend, table in itertools.product(_PROGRAMS, _TABLES):
         _restore(backend, plan_removal(list_rules(backend, table), chains, table))
 
 
 def list_our_chains() -> list[str]:
-    """The names of those that `remove_rules` removes, each with its table."""
-    chains, found = removable_chains(), []
+    """Return the chains that `remove_rules` removes, as `table/name`."""
+    chains, names = removable_chains(), []
     for backend, table in itertools.product(_PROGRAMS, _TABLES):
         listing = list_rules(backend, table)
-        found += [f"{table}/{one.name}" for one in _in_table(chains, table) if f"-N {one.name}" in listing]
-    return list(dict.fromkeys(found))
+        names += [
+            f"{table}/{chain.name}" for chain in _in_table(chains, table) if f"-N {chain.name}" in listing
+        ]
+    return list(dict.fromkeys(names))
 
 
 def list_rules(backend: str, table: str = FILTER) -> list[str]:
-    """A table of that backend as `iptables -S` prints it; empty when it has none."""
+    """Return a table as `iptables -S` prints it; empty if the backend does not have it."""
     if backend in _LEGACY_TABLES and not _legacy_has(backend, table):
         return []
     try:
@@ -161,9 +176,9 @@ def list_rules(backend: str, table: str = FILTER) -> list[str]:
 
 
 def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
-    """Lines for `iptables-restore --noflush` that make our part of a table right; none when it is.
+    """Return the input for `iptables-restore --noflush` that repairs our part of a table, if necessary.
 
-    `listing` is what `iptables -S` printed of that table.
+    `listing` is the output of `iptables -S` for that table.
     """
     lines: list[str] = []
     for chain in _in_table(chains, table):
@@ -171,7 +186,7 @@ def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FI
         if f"-N {chain.name}" not in listing or chain.rules != tuple(
             line.removeprefix(prefix) for line in listing if line.startswith(prefix)
         ):
-            # Declaring a chain of ours empties it.
+            # Declaring a chain also flushes it.
             lines.insert(0, f":{chain.name} - [0:0]")
             lines += (prefix + rule for rule in chain.rules)
         if chain.entered_from is None:
@@ -186,7 +201,7 @@ def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FI
 
 
 def plan_removal(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
-    """Lines that leave nothing of our chains in a table; none when nothing is there."""
+    """Return the input for `iptables-restore` that removes these chains from a table, if present."""
     lines: list[str] = []
     for chain in _in_table(chains, table):
         if chain.entered_from is not None:
@@ -206,7 +221,7 @@ def _as_transaction(table: str, lines: list[str]) -> list[str]:
 
 
 def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
-    """Complete the facts with those that only the host knows."""
+    """Add the facts that are read from the host."""
     interfaces = [name for _, name in socket.if_nameindex()]
     return replace(
         facts,
@@ -217,7 +232,7 @@ def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
 
 
 def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
-    """Add the IPv6 addresses that the router gave the bridge; commands know exposures by IPv4 only."""
+    """Add the IPv6 addresses that the router gave the bridge. Commands know only the IPv4 exposures."""
     present = [
         entry.cidr for entry in list_ipv6_addresses() if entry.device == BRIDGE and not entry.is_link_local
     ]
@@ -232,23 +247,24 @@ def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
 def find_docker_bridges(
     filter_listing: Iterable[str], interfaces: Iterable[str], in_nftables: Iterable[str] = ()
 ) -> tuple[str, ...]:
-    """The bridges of Docker's networks, told from its rules: users choose their names.
+    """Find Docker's bridges from its rules, because users can give them any name.
 
-    filter_listing: what `iptables -S` printed. in_nftables: bridges for which Docker has rules there.
+    `filter_listing` is the output of `iptables -S`. `in_nftables` lists the bridges in Docker's nftables
+    rules.
     """
-    with_rules = {match["bridge"] for line in filter_listing if (match := _OF_DOCKER.match(line))}
+    with_rules = {match["bridge"] for line in filter_listing if (match := _DOCKER_BRIDGE_RULE.match(line))}
     with_rules.update(in_nftables)
-    # Docker has no rules where it runs with `--iptables=false`.
+    # With `--iptables=false`, Docker has no rules.
     return tuple(sorted(name for name in interfaces if name in with_rules or find_network_id(name)))
 
 
 def has_br_netfilter() -> bool:
-    """Do frames between ports of a bridge pass the firewall?"""
+    """Whether frames between bridge ports pass through the firewall."""
     return _BR_NETFILTER.exists()
 
 
 def has_legacy_tables() -> bool:
-    """Has anybody used iptables-legacy here? The kernel announces no changes of its rules."""
+    """Whether iptables-legacy has been used here. The kernel sends no events for its rules."""
     return any(_legacy_has(backend, table) for backend in _LEGACY_TABLES for table in _TABLES)
 
 
@@ -279,12 +295,12 @@ def _restore(backend: str, lines: Sequence[str]) -> bool:
 
 
 def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
-    if "-nft" not in command[0]:  # only the legacy backend has a lock, and the default one may be that
-        with suppress(OSError):  # then iptables has its say
+    if "-nft" not in command[0]:  # only the legacy backend locks, and it may be the default
+        with suppress(OSError):  # iptables reports any real problem
             share_lock(on_host("/"))
-    done = run_program(command, stdin=stdin)
-    if done.status != 0:
-        why = done.stderr.strip()
-        hint = NEEDS_ROOT if "ermission denied" in why or "not permitted" in why else None
-        raise HostError(f"cannot {verb} the firewall rules: {why}", hint=hint, code=Code.FIREWALL)
-    return done.stdout
+    result = run_program(command, stdin=stdin)
+    if result.status != 0:
+        reason = result.stderr.strip()
+        hint = NEEDS_ROOT if "ermission denied" in reason or "not permitted" in reason else None
+        raise HostError(f"cannot {verb} the firewall rules: {reason}", hint=hint, code=Code.FIREWALL)
+    return result.stdout

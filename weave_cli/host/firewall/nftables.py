@@ -1,6 +1,6 @@
-"""What the kernel says about nftables, and so about iptables-nft: its chains, and which drops a packet.
+"""Query nftables, and thereby iptables-nft, through netlink: list chains and trace dropped packets.
 
-Needs no program. Sources: `nft_trace.c` of the kernel, nft(8) at "meta nftrace".
+See `nf_tables_trace.c` in the kernel, and "meta nftrace" in nft(8).
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
-from weave_cli.host.firewall.probe_results import Dropper, is_of_iptables
+from weave_cli.host.firewall.probe_results import Dropper, is_iptables_table
 from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.host.netlink.netlink_socket import (
     LARGEST_DATAGRAM,
@@ -21,21 +21,21 @@ from weave_cli.host.netlink.netlink_socket import (
 )
 from weave_cli.net.addresses import is_ipv6
 
-#: Of `enum nf_inet_hooks`
+#: From `enum nf_inet_hooks`.
 PREROUTING, INPUT, FORWARD = 0, 1, 2
 
-#: Of NFPROTO_*, by the words of nft(8).
+#: The NFPROTO_* values, with their names in nft(8).
 FAMILIES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 
-#: Docker's table with `firewall-backend` nftables, in each family. Its rules are about its own bridges alone.
-_DOCKER: Final = "docker-bridges"
-#: It has a chain of that name, with the bridge's behind it, for each bridge.
+#: Docker's table in each family with `firewall-backend` nftables. Its rules affect only Docker's bridges.
+_DOCKER_TABLE: Final = "docker-bridges"
+#: That table has one chain for each bridge, named by this prefix and the bridge's name.
 DOCKER_BRIDGE_CHAIN: Final = "filter-forward-out__"
 
 NETLINK_NETFILTER, NFNLGRP_NFTABLES, _NFNLGRP_NFTRACE = 12, 7, 9
-_TABLE: Final = "weave-trace"
-_BEFORE_ALL: Final = -450  # the priority of our chain; packets are defragmented at -400
-# Of `enum nft_trace_attributes`
+_OWN_TABLE: Final = "weave-trace"
+_TRACE_PRIORITY: Final = -450  # before everything, including defragmentation at -400
+# From `enum nft_trace_attributes`.
 _TRACE_TABLE, _TRACE_CHAIN, _TRACE_VERDICT = 1, 2, 5
 _TRACE_PACKET, _TRACE_OUTPUT_DEVICE, _TRACE_POLICY = 8, 12, 16
 _VERDICT_CODE: Final = 1
@@ -45,7 +45,7 @@ _NETWORK_HEADER: Final = 1
 
 
 class BaseChain(NamedTuple):
-    """kind: filter, nat or route."""
+    """A chain attached to a hook. `kind` is filter, nat or route."""
 
     family: str
     table: str
@@ -55,7 +55,7 @@ class BaseChain(NamedTuple):
 
 
 def list_base_chains() -> list[BaseChain]:
-    """Those of this network namespace but Docker's own; none where the kernel has no nftables."""
+    """Return this namespace's base chains, except Docker's. Empty if the kernel lacks nftables."""
     return [
         BaseChain(
             family=FAMILIES.get(chain["nfgen_family"], ""),
@@ -65,24 +65,25 @@ def list_base_chains() -> list[BaseChain]:
             hook=chain.get_attr("NFTA_CHAIN_HOOK").get_attr("NFTA_HOOK_HOOKNUM"),
         )
         for chain in _read_chains()
-        if chain.get_attr("NFTA_CHAIN_HOOK") is not None and chain.get_attr("NFTA_CHAIN_TABLE") != _DOCKER
+        if chain.get_attr("NFTA_CHAIN_HOOK") is not None
+        and chain.get_attr("NFTA_CHAIN_TABLE") != _DOCKER_TABLE
     ]
 
 
 def has_docker_table(family: str) -> bool:
     """Whether Docker has its own table in this family, such as `ip6`."""
     return any(
-        chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER and FAMILIES.get(chain["nfgen_family"]) == family
+        chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER_TABLE and FAMILIES.get(chain["nfgen_family"]) == family
         for chain in _read_chains()
     )
 
 
 def list_docker_bridges() -> list[str]:
-    """The bridges of Docker's networks, where it has its rules in nftables and not in iptables."""
+    """Return the bridges of Docker's networks if Docker uses nftables rather than iptables."""
     return [
         chain.get_attr("NFTA_CHAIN_NAME").removeprefix(DOCKER_BRIDGE_CHAIN)
         for chain in _read_chains()
-        if chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER
+        if chain.get_attr("NFTA_CHAIN_TABLE") == _DOCKER_TABLE
         and chain.get_attr("NFTA_CHAIN_NAME").startswith(DOCKER_BRIDGE_CHAIN)
     ]
 
@@ -99,55 +100,64 @@ def _read_chains() -> list[Any]:
 
 
 def has_foreign_filter() -> bool:
-    """Does a table that neither iptables nor Docker made see what the host forwards?"""
+    """Whether a table created by neither iptables nor Docker filters forwarded packets."""
     return any(
         chain.hook == FORWARD and chain.family in ("inet", "ip", "bridge")
         for chain in list_base_chains()
-        if not is_of_iptables(chain.family, chain.table)
+        if not is_iptables_table(chain.family, chain.table)
     )
 
 
 @contextmanager
 def tracing(source: str, destination: str) -> Iterator[socket.socket]:
-    """Have the kernel tell of packets between the addresses, for `find_dropper`. Raises OSError."""
+    """Enable tracing of packets between the addresses, for `find_dropping_chain`. Raises OSError."""
     from pyroute2.netlink.exceptions import NetlinkError
     from pyroute2.netlink.nfnetlink.nftsocket import Meta
     from pyroute2.nftables.expressions import genex
     from pyroute2.nftables.main import NFTables
 
-    one = genex("immediate", {"DREG": 1, "DATA": {"attrs": [("NFTA_DATA_VALUE", b"\1")]}})
+    load_true = genex("immediate", {"DREG": 1, "DATA": {"attrs": [("NFTA_DATA_VALUE", b"\1")]}})
     trace = genex("meta", {"KEY": Meta.NFT_META_NFTRACE, "SREG": 1})
-    ends = [pack_ip(source), pack_ip(destination)]
-    family, offset = (_IPV6, 8) if is_ipv6(source) else (_IPV4, 12)  # of the two addresses in the header
+    addresses = [pack_ip(source), pack_ip(destination)]
+    family, offset = (
+        (_IPV6, 8) if is_ipv6(source) else (_IPV4, 12)
+    )  # the offset of the addresses in the header
     matches: list[Any] = []
-    for number, end in enumerate(ends):
-        place = {"DREG": 1, "BASE": _NETWORK_HEADER, "OFFSET": offset + number * len(end), "LEN": len(end)}
-        equal = {"SREG": 1, "OP": 0, "DATA": {"attrs": [("NFTA_DATA_VALUE", end)]}}
-        matches += (genex("payload", place), genex("cmp", equal))
+    for number, address in enumerate(addresses):
+        payload = {
+            "DREG": 1,
+            "BASE": _NETWORK_HEADER,
+            "OFFSET": offset + number * len(address),
+            "LEN": len(address),
+        }
+        equal = {"SREG": 1, "OP": 0, "DATA": {"attrs": [("NFTA_DATA_VALUE", address)]}}
+        matches += (genex("payload", payload), genex("cmp", equal))
     with open_events(_NFNLGRP_NFTRACE, NETLINK_NETFILTER) as events, NFTables(nfgen_family=family) as nft:
         try:
             nft.begin()
-            nft.table("add", name=_TABLE)
-            nft.chain("add", table=_TABLE, name="trace", hook="prerouting", priority=_BEFORE_ALL, policy=1)
-            nft.rule("add", table=_TABLE, chain="trace", expressions=(matches, [one, trace]))
+            nft.table("add", name=_OWN_TABLE)
+            nft.chain(
+                "add", table=_OWN_TABLE, name="trace", hook="prerouting", priority=_TRACE_PRIORITY, policy=1
+            )
+            nft.rule("add", table=_OWN_TABLE, chain="trace", expressions=(matches, [load_true, trace]))
             nft.commit()
             yield events
         except NetlinkError as error:
             raise OSError(error.code, str(error)) from error
         finally:
             with suppress(NetlinkError):
-                nft.table("del", name=_TABLE)
+                nft.table("del", name=_OWN_TABLE)
 
 
-def find_dropper(events: socket.socket) -> Dropper | None:
-    """Who dropped a packet of those that the kernel has told of so far; None when nobody did."""
+def find_dropping_chain(events: socket.socket) -> Dropper | None:
+    """Return the chain that dropped one of the packets traced so far; None if none was dropped."""
     base_chain, is_leaving = "", False
     with suppress(BlockingIOError):
         while True:
             for _, _, body in split_messages(events.recv(LARGEST_DATAGRAM)):
                 family, attributes = body[0], read_attributes(body[4:])  # after struct nfgenmsg
                 table, chain = (read_text(attributes.get(kind)) for kind in (_TRACE_TABLE, _TRACE_CHAIN))
-                if _TRACE_PACKET in attributes:  # told once for each base chain, at its first rule or policy
+                if _TRACE_PACKET in attributes:  # sent once per base chain, at its first rule or policy
                     base_chain, is_leaving = chain, _TRACE_OUTPUT_DEVICE in attributes
                 verdict = read_attributes(attributes.get(_TRACE_VERDICT, b"")).get(_VERDICT_CODE)
                 if _DROP in (verdict, attributes.get(_TRACE_POLICY)):

@@ -1,20 +1,20 @@
-"""What trials with packets find out about the firewall. Pure; doctor/checks/firewall.py explains it."""
+"""Results of firewall probes, which cli/doctor explains to the user. No I/O."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-#: Of iptables-nft: their rules are for iptables to change.
+#: The tables of iptables-nft, which must be changed through iptables.
 _IPTABLES: Final = ("raw", "mangle", "nat", "filter", "security")
 
-#: Protocol and number.
+#: Protocol and port number.
 Port = tuple[str, int]
 
 
 class Dropper(NamedTuple):
-    """Where nftables dropped a packet: in a base chain of a table, or in `chain`, called from there.
+    """Where nftables dropped a packet: in `chain`, which is `base_chain` or was reached from it.
 
-    is_leaving: the packet had a device to leave by.
+    `is_leaving` means that the packet already had an output device.
     """
 
     family: str
@@ -33,7 +33,7 @@ class Dropper(NamedTuple):
 
     @property
     def insert(self) -> str:
-        """The beginning of a command that adds a rule in front."""
+        """The start of an nft command that inserts a rule at the top of the base chain."""
         return f"nft insert rule {self.family} {self.table} {self.base_chain}"
 
     @property
@@ -42,13 +42,13 @@ class Dropper(NamedTuple):
 
     @property
     def is_iptables(self) -> bool:
-        return is_of_iptables(self.family, self.table)
+        return is_iptables_table(self.family, self.table)
 
 
 class BridgeTrial(NamedTuple):
-    """Whether two endpoints on the weave bridge reach each other.
+    """Whether two endpoints on the weave bridge can reach each other.
 
-    dropper: of a packet between them; None when nothing was dropped, or nftables does not know.
+    `dropping_chain` is None if nothing was dropped, or if nftables could not trace it.
     """
 
     passes: bool
@@ -56,20 +56,20 @@ class BridgeTrial(NamedTuple):
 
 
 class BlockedPort(NamedTuple):
-    """One that packets of other hosts do not reach; dropper as above."""
+    """A port that other hosts cannot reach, with the chain that drops their packets, if known."""
 
     port: Port
     dropper: Dropper | None
 
 
 class PortTrial(NamedTuple):
-    """device: of this host, by which packets of other hosts come."""
+    """The blocked ports on `device`, through which packets from other hosts arrive."""
 
     device: str
     blocked: tuple[BlockedPort, ...]
     is_ipv6: bool = False
 
 
-def is_of_iptables(family: str, table: str) -> bool:
-    """Is it a table that iptables-nft makes, and changes?"""
+def is_iptables_table(family: str, table: str) -> bool:
+    """Whether the table is managed by iptables-nft."""
     return family in ("ip", "ip6") and table in _IPTABLES

@@ -1,7 +1,7 @@
-"""Finds out with packets what the firewall lets through, whatever program made its rules.
+"""Send probe packets to find out what the firewall allows, whichever program created its rules.
 
-Packets between containers are tried on the weave bridge. Ports are tried on a copy of the rules in a network
-namespace, so nobody else hears of it.
+Traffic between containers is probed on the weave bridge. Ports are probed against a copy of the rules in a
+temporary network namespace, so no packet leaves the host.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from weave_cli.host.firewall.iptables import (
     list_rules,
     read_mesh_address,
 )
-from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropper, list_base_chains, tracing
+from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropping_chain, list_base_chains, tracing
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeTrial, Port, PortTrial
 from weave_cli.host.netlink.ip_sockets import family_of
 from weave_cli.host.netlink.messages import (
     add_address,
-    changing,
     explained,
     get_link,
+    netlink_call,
     open_netlink,
     remove_link,
     set_link,
@@ -41,12 +41,12 @@ from weave_cli.host.netlink.netns import call_in_new_namespace, call_in_opened, 
 from weave_cli.host.system.binaries import run_program
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_any_cidr
 
-#: Of the containers' devices, so that a reset removes what a killed process leaves.
+#: Matches the prefix of container veth pairs, so that a reset removes what a killed process leaves behind.
 _PREFIX: Final = "vethwlt"
-_BRIDGE_ANSWER_S, _PORT_ANSWER_S = 1.0, 0.5
-_OTHER_HOST: Final = "other"  # what its device is called
+_BRIDGE_TIMEOUT_S, _PORT_TIMEOUT_S = 1.0, 0.5
+_REMOTE_DEVICE: Final = "other"  # the simulated remote host's device
 _IPTABLES_TABLES: Final = ("raw", "mangle", "filter")
-#: Sets of ipset are not copied. Rules that ask one are bans, as a rule.
+#: ipset sets are not copied, so rules that match one are skipped. They are usually ban lists.
 _NOT_COPIED: Final = "--match-set"
 
 
@@ -58,41 +58,41 @@ class _Endpoint(NamedTuple):
 
 
 def try_bridge(subnet: Cidr) -> BridgeTrial:
-    """Exchange a packet between the last two addresses of the subnet.
+    """Exchange a packet between the last two usable addresses of the subnet.
 
-    Raises HostError when there is no bridge, or it takes no endpoints.
+    Raises HostError if the bridge is missing or endpoints cannot be attached to it.
     """
     last = subnet.network.end - 2
-    with _endpoint("ab", last) as one, _endpoint("cd", last - 1) as other:
-        for here, there in ((one, other), (other, one)):
-            call_in_opened(here.namespace, partial(_set_up_endpoint, here, there, subnet.prefix_len))
-        if _exchange(one, other):
+    with _endpoint("ab", last) as first, _endpoint("cd", last - 1) as second:
+        for local, remote in ((first, second), (second, first)):
+            call_in_opened(local.namespace, partial(_set_up_endpoint, local, remote, subnet.prefix_len))
+        if _exchange(first, second):
             return BridgeTrial(passes=True)
-        with suppress(OSError), tracing(one.address, other.address) as events:
-            passes = _exchange(one, other)
-            return BridgeTrial(passes=passes, dropper=None if passes else find_dropper(events))
+        with suppress(OSError), tracing(first.address, second.address) as events:
+            passes = _exchange(first, second)
+            return BridgeTrial(passes=passes, dropper=None if passes else find_dropping_chain(events))
     return BridgeTrial(passes=False)
 
 
 @contextmanager
 def _endpoint(letters: str, address: int) -> Iterator[_Endpoint]:
-    """As a container has it: a veth pair into a network namespace of its own."""
+    """Create a container-like endpoint: a veth pair into a new network namespace."""
     host_end, guest_end = (f"{_PREFIX}{os.getpid()}{letter}" for letter in letters)
     with open_new_namespace() as namespace:
         try:
             mac = create_endpoint_veth(host_end, guest_end).mac
-            with changing(f"move {guest_end} into a network namespace") as netlink:
+            with netlink_call(f"move {guest_end} into a network namespace") as netlink:
                 netlink.link("set", index=get_link(guest_end).index, net_ns_fd=namespace)
             yield _Endpoint(format_address(address), mac, namespace, guest_end)
         finally:
             remove_link(host_end)
 
 
-def _set_up_endpoint(here: _Endpoint, there: _Endpoint, prefix_len: int) -> None:
-    index = _set_up(here.link, here.address, prefix_len)
-    # No ARP request goes to all hosts of the network.
-    with changing(f"add a neighbour to {here.link}") as netlink:
-        netlink.neigh("replace", dst=there.address, lladdr=there.mac, ifindex=index, state="permanent")
+def _set_up_endpoint(local: _Endpoint, remote: _Endpoint, prefix_len: int) -> None:
+    index = _set_up(local.link, local.address, prefix_len)
+    # A static entry avoids an ARP broadcast to all hosts.
+    with netlink_call(f"add a neighbour to {local.link}") as netlink:
+        netlink.neigh("replace", dst=remote.address, lladdr=remote.mac, ifindex=index, state="permanent")
 
 
 def _set_up(device: str, address: str, prefix_len: int) -> int:
@@ -102,12 +102,12 @@ def _set_up(device: str, address: str, prefix_len: int) -> int:
     return link.index
 
 
-def _exchange(one: _Endpoint, other: _Endpoint) -> bool:
-    """A packet there, and one back."""
-    with _open_socket(one.namespace) as here, _open_socket(other.namespace) as there:
-        here.bind((one.address, 0))  # new ports, as what was let through once may be let through again
-        there.bind((other.address, 0))
-        return _arrives(here, there, _BRIDGE_ANSWER_S) and _arrives(there, here, _BRIDGE_ANSWER_S)
+def _exchange(first: _Endpoint, second: _Endpoint) -> bool:
+    """Send one packet in each direction."""
+    with _open_socket(first.namespace) as local, _open_socket(second.namespace) as remote:
+        local.bind((first.address, 0))  # new ports, so that no conntrack entry applies
+        remote.bind((second.address, 0))
+        return _arrives(local, remote, _BRIDGE_TIMEOUT_S) and _arrives(remote, local, _BRIDGE_TIMEOUT_S)
 
 
 def _open_socket(
@@ -126,12 +126,12 @@ def _arrives(source: socket.socket, target: socket.socket, timeout_s: float) -> 
             return True
         source.sendto(b"weave", target.getsockname())
         return target.recv(16) == b"weave"
-    except OSError:  # a timeout, or what a firewall answers
+    except OSError:  # a timeout, or a reject from the firewall
         return False
 
 
 class Path(NamedTuple):
-    """How packets come: by a device of this host, from an address to one of this host's."""
+    """The path of incoming packets: through `device`, from the address `other` to the address `own`."""
 
     device: str
     own: str
@@ -139,80 +139,87 @@ class Path(NamedTuple):
 
 
 def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
-    """The one from another host, None for any that the default route leads to.
+    """Find the path from the host `other`, or from any host on the default route if that is None.
 
-    Returns None if there is none, or if `--host` has closed that family.
+    Returns None if there is no route, or if `--host` excludes that address family.
     """
     own = read_mesh_address(find_backend())
     if own is not None and is_ipv6(own) != ipv6:
         return None
-    elsewhere = "3fff:fff::1" if ipv6 else "192.0.2.1"
-    with open_netlink() as netlink, suppress(HostError), explained("find the way to other hosts"):
-        (route,) = netlink.route("get", dst=other or elsewhere)
+    external = "3fff:fff::1" if ipv6 else "192.0.2.1"
+    with open_netlink() as netlink, suppress(HostError), explained("find the route to other hosts"):
+        (route,) = netlink.route("get", dst=other or external)
         source = route.get_attr("RTA_PREFSRC")
         if source is not None and not source.startswith("fe80:"):
             device = dict(socket.if_nameindex())[route.get_attr("RTA_OIF")]
-            gateway = None if ipv6 else route.get_attr("RTA_GATEWAY")  # in IPv6 most are link-local
+            gateway = None if ipv6 else route.get_attr("RTA_GATEWAY")  # IPv6 gateways are usually link-local
             return Path(
-                device, source if own in (None, "0.0.0.0") else str(own), other or gateway or elsewhere
+                device, source if own in (None, "0.0.0.0") else str(own), other or gateway or external
             )
     return None
 
 
 def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
-    """Which ports packets do not reach. Raises HostError when the firewall cannot be copied."""
+    """Find out which ports are blocked. Raises HostError if the firewall rules cannot be copied."""
     ipv6 = is_ipv6(path.own)
     iptables, nftables = _read_rules(ipv6=ipv6)
     inputs = [*iptables, (["nft", "-f", "-"], nftables)] if nftables else iptables
-    # Some rules cannot be made without the devices that they name.
+    # Some rules cannot be created unless the devices that they name exist.
     devices = {name for _, name in socket.if_nameindex()} & set(re.findall(r"[^\s\"',{}]+", nftables))
 
     def run() -> PortTrial:
-        with open_new_namespace() as there:
-            _join(path, there, devices)
+        with open_new_namespace() as remote_namespace:
+            _connect_namespaces(path, remote_namespace, devices)
             for command, text in inputs:
-                if (done := run_program(command, stdin=text + "\n")).status != 0:
-                    raise HostError(f"the firewall's rules cannot be copied: {done.stderr.strip()}")
-            blocked = tuple(filter(None, (_try(port, path, there) for port in ports)))
+                if (result := run_program(command, stdin=text + "\n")).status != 0:
+                    raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
+            blocked = tuple(filter(None, (_probe_port(port, path, remote_namespace) for port in ports)))
             return PortTrial(path.device, blocked, ipv6)
 
     return call_in_new_namespace(run)
 
 
-def _join(path: Path, there: int, devices: set[str]) -> None:
-    """This namespace is the host, with these devices; `there` is another host."""
+def _connect_namespaces(path: Path, remote_namespace: int, devices: set[str]) -> None:
+    """Make this namespace simulate the host, with these devices, and `remote_namespace` another host."""
 
     def set_up(device: str, own: str, other: str) -> None:
         bits = 128 if is_ipv6(own) else 32
         index = _set_up(device, own, bits)
-        with changing(f"set up {device}") as netlink:
+        with netlink_call(f"set up {device}") as netlink:
             netlink.route("add", dst=f"{other}/{bits}", oif=index)
 
-    with changing("make a path to try ports on") as netlink:
+    with netlink_call("create the devices for probing ports") as netlink:
         for name in devices - {path.device, "lo"}:
             netlink.link("add", ifname=name, kind="bridge")
-        netlink.link("add", ifname=path.device, kind="veth", peer={"ifname": _OTHER_HOST, "net_ns_fd": there})
+        netlink.link(
+            "add",
+            ifname=path.device,
+            kind="veth",
+            peer={"ifname": _REMOTE_DEVICE, "net_ns_fd": remote_namespace},
+        )
         netlink.link("set", index=get_link("lo").index, state="up")
     set_up(path.device, path.own, path.other)
-    call_in_opened(there, lambda: set_up(_OTHER_HOST, path.other, path.own))
+    call_in_opened(remote_namespace, lambda: set_up(_REMOTE_DEVICE, path.other, path.own))
 
 
-def _try(port: Port, path: Path, there: int) -> BlockedPort | None:
+def _probe_port(port: Port, path: Path, remote_namespace: int) -> BlockedPort | None:
     protocol, number = port
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
-    with ExitStack() as opened:
-        target = opened.enter_context(socket.socket(family_of(path.own), kind))
+    with ExitStack() as stack:
+        target = stack.enter_context(socket.socket(family_of(path.own), kind))
         target.bind((path.own, number))
         events = None
         with suppress(OSError):
-            events = opened.enter_context(tracing(path.other, path.own))
-        if _arrives(opened.enter_context(_open_socket(there, kind, target.family)), target, _PORT_ANSWER_S):
+            events = stack.enter_context(tracing(path.other, path.own))
+        if _arrives(
+            stack.enter_context(_open_socket(remote_namespace, kind, target.family)), target, _PORT_TIMEOUT_S
+        ):
             return None
-        return BlockedPort(port, None if events is None else find_dropper(events))
+        return BlockedPort(port, None if events is None else find_dropping_chain(events))
 
 
 def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
-    """Those for incoming packets: commands of iptables with their input, and the input of `nft -f`."""
+    """Read the rules for incoming packets, as iptables commands with their input and input for `nft -f`."""
     family = "ip6" if ipv6 else "ip"
     tables = dict.fromkeys(
         (chain.family, chain.table)
@@ -222,25 +229,25 @@ def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
     iptables = []
     for backend, table in itertools.product((NFT, LEGACY), _IPTABLES_TABLES):
         program = for_ipv6(backend) if ipv6 else backend
-        # Asking for a table would make it.
+        # Listing a table would create it.
         if (backend == LEGACY or (family, table) in tables) and (rules := list_rules(program, table)):
             iptables.append(([f"{program}-restore", "-w"], "\n".join(_as_restorable(table, rules))))
             if backend == NFT:
                 del tables[family, table]
-    listed = [run_program(["nft", "list", "table", *table]) for table in tables]
-    if failed := next((one.stderr.strip() for one in listed if one.status != 0), None):
+    outputs = [run_program(["nft", "list", "table", *table]) for table in tables]
+    if failed := next((output.stderr.strip() for output in outputs if output.status != 0), None):
         raise HostError(f"nft cannot list a table: {failed}")
-    return iptables, "\n".join(_without_owner(one.stdout) for one in listed)
+    return iptables, "\n".join(_without_owner(output.stdout) for output in outputs)
 
 
 def _as_restorable(table: str, rules: list[str]) -> Iterator[str]:
-    """What `iptables -S` prints, as `iptables-restore` reads it."""
+    """Convert the output of `iptables -S` to input for `iptables-restore`."""
     yield f"*{table}"
     for rule in rules:
-        word, _, rest = rule.partition(" ")
-        if word == "-P":
+        command_option, _, rest = rule.partition(" ")
+        if command_option == "-P":
             yield f":{rest} [0:0]"
-        elif word == "-N":
+        elif command_option == "-N":
             yield f":{rest} - [0:0]"
         elif _NOT_COPIED not in rule:
             yield rule
@@ -248,5 +255,5 @@ def _as_restorable(table: str, rules: list[str]) -> Iterator[str]:
 
 
 def _without_owner(listing: str) -> str:
-    """A table that a program owns would go when `nft` ends."""
+    """Remove the `owner` flag, which would make the kernel delete the table when `nft` exits."""
     return re.sub(r"^\tflags [^\n]*owner[^\n]*$", "", listing, count=1, flags=re.MULTILINE)

@@ -1,15 +1,14 @@
-"""Which firewall rules we have. Pure; iptables.py applies them.
+"""Our firewall ruleset. No I/O; iptables.py applies it.
 
-RULES is written as `iptables-save` prints it, so that equal lines mean that nothing has changed, with these
-additions:
+RULES is written as `iptables-save` prints it, so that comparing lines detects changes, with these extensions:
 
-    {name}          the line is there once for each value, and not at all without one; lines in a row with the
+    {name}          the line appears once per value, and not at all without one; consecutive lines with the
                     same names repeat together
-    ...  if name    the line is there only on that condition; rules and jumps go with their chain
-    -I              the jump has to be the first rule, in front of Docker's; with -A it may stand anywhere
+    ...  if name    the line appears only if the condition holds; rules and jumps depend on their chain
+    -I              the jump must be the first rule, ahead of Docker's; with -A it may be anywhere
 
-The same lines are the rules of ip6tables, with the addresses of that family. All rules are in chains of our
-own, so a reset has little to find.
+The same lines serve ip6tables, with IPv6 addresses. All rules are in our own chains, which makes them easy to
+remove.
 """
 
 from __future__ import annotations
@@ -20,6 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import (
     BRIDGE,
     DOCKER_BRIDGE,
@@ -29,11 +29,11 @@ from weave_cli.base.names import (
     TUNNEL_DEVICE,
 )
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6, parse_any_cidr
-from weave_cli.net.kernel_ports import choose_ports, list_closed_ports
+from weave_cli.net.overlays import choose_ports, list_closed_ports
 
 DNS_PORT: Final = 53
 FILTER, NAT, RAW = "filter", "nat", "raw"
-#: Of the interfaces that containers of this host speak through.
+#: Common prefixes of the interfaces through which local containers send.
 _COMMON_PREFIXES: Final = ("docker", "weave", "br-")
 
 
@@ -41,67 +41,68 @@ RULES: Final = """
 *filter
 :WEAVE-FORWARD
 -I FORWARD -j WEAVE-FORWARD
-# First, as all frames between ports of the bridge pass here with br_netfilter; Docker's policy is DROP.
+# First, because with br_netfilter all frames between bridge ports pass here, and Docker's policy is DROP.
 -A WEAVE-FORWARD -i weave -o weave -j ACCEPT
-# The host has no route into an isolated network: what comes from one and goes to one stays in it.
+# The host has no route into an isolated network, so traffic between such bridges stays within one network.
 -A WEAVE-FORWARD -i weavebr-+ -o weavebr-+ -j ACCEPT
 -A WEAVE-FORWARD -i weavebr-+ -j DROP
 -A WEAVE-FORWARD -o weavebr-+ -j DROP
 -A WEAVE-FORWARD -i weave-wg -j DROP  if tunnel
-# An exposed host is a way into ours, but not for containers of isolated networks, by the gateway bridge.
+# An exposed host routes into the network, but not for containers of isolated networks via the gateway bridge.
 -A WEAVE-FORWARD -i {outer_bridge} -o weave -j DROP
-# Docker's rule between containers on the gateway bridge is missing in IPv6, unless it manages ip6tables.
+# Docker does not isolate containers on the gateway bridge in IPv6 unless it manages ip6tables.
 -A WEAVE-FORWARD -i docker_gwbridge -o docker_gwbridge -j DROP  if ipv6
-# As from this host, a container could tell others to put what it likes into any network of theirs.
+# Masqueraded as this host, a container could otherwise inject frames into any network on other hosts.
 -A WEAVE-FORWARD -i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS
 -A WEAVE-FORWARD -d {exposed} -o weave -j ACCEPT
-# Containers that have this host as their way out, and the answers that they get.
+# Containers that use this host as their gateway, and the responses to them.
 -A WEAVE-FORWARD -i weave ! -o weave -j ACCEPT  if exposed
 -A WEAVE-FORWARD -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT  if exposed
 
-# All frames from other hosts pass these rules, so there are few, and the one for most packets is first.
+# All frames from other hosts pass through this chain, so it is short, and the most common match is first.
 :WEAVE-INPUT
 -I INPUT -j WEAVE-INPUT
 -A WEAVE-INPUT -i weave-wg -p udp -m udp --dport {vxlan} -j ACCEPT  if tunnel
-# Another machine on the link can send packets to 127.0.0.1 where route_localnet is on.
+# With route_localnet on, another machine on the link can send packets to 127.0.0.1.
 -A WEAVE-INPUT -d {api_loopback}/32 -p tcp -m tcp --dport {api_port} -m addrtype ! --src-type LOCAL \
 -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "weave: no outside control" -j DROP
 -A WEAVE-INPUT -i {bridge_pattern} -j WEAVE-FROM-CONTAINERS
-# Frames for link-local MAC addresses enter by the port of Docker's bridge, unless it is guarded.
+# Frames for link-local MAC addresses enter through the port of Docker's bridge, unless it is guarded.
 -A WEAVE-INPUT -i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS
-# The kernel's sockets cannot be bound to the address of `--host`. WireGuard chooses its source by route, and
-# gets the responses there.
+# The kernel's sockets cannot be bound to the `--host` address. WireGuard chooses its source address by route,
+# and receives responses there.
 -A WEAVE-INPUT {not_mesh_address}-p udp -m udp --dport {closed_port} -m conntrack ! --ctstate ESTABLISHED \
 -m comment --comment "weave: only at {mesh_address}" -j DROP
-# The VXLAN device takes frames from anybody: with a password, only trusted hosts reach it outside the tunnel.
-# This host's own address is usually a trusted one, and any of its users can send from there.
+# The VXLAN device accepts frames from any sender, so with a password only trusted hosts may reach it outside
+# the tunnel. This host's own address is usually trusted, and any local user can send from it.
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan} -m addrtype --src-type LOCAL -j DROP  if trusted
-# RETURN, not ACCEPT: whether the host wants them at all is for its own rules to say.
+# RETURN rather than ACCEPT, so that the host's own rules still apply.
 -A WEAVE-INPUT -s {trusted} -p udp -m udp --dport {vxlan} -j RETURN  if some_untrusted
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan} -j DROP  if some_untrusted
 
 :WEAVE-FROM-CONTAINERS
 -A WEAVE-FROM-CONTAINERS -i {bridge} -j WEAVE-MESH-PORTS
-# Hosts in the tunnel reach the VXLAN device and nothing else; isolated networks reach nothing of the host's.
+# Hosts in the tunnel reach only the VXLAN device. Isolated networks reach nothing on the host.
 -A WEAVE-FROM-CONTAINERS -i weave-wg -j DROP
 -A WEAVE-FROM-CONTAINERS -i weavebr-+ -j DROP
-# Containers on plugin networks have their way out, and so their queries, through the gateway bridge.
+# Containers on plugin networks send outbound traffic, including DNS queries, through the gateway bridge.
 -A WEAVE-FROM-CONTAINERS -i {default_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT  if ipv4
-# The proxy also attaches containers of Docker's other networks, and weaveDNS is all that they ask.
+# The proxy also attaches containers of Docker's other networks, and weaveDNS is their only resolver.
 -A WEAVE-FROM-CONTAINERS -d {dns}/32 -i {user_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT
 
-# Control, sleeve and VXLAN. After the chains that jump to it, so that it can be removed.
+# Control, sleeve and VXLAN ports. Declared after the chains that jump to it, so that it can be removed.
 :WEAVE-MESH-PORTS
 -A WEAVE-MESH-PORTS -p tcp -m tcp --dport {mesh_port} -j DROP
 -A WEAVE-MESH-PORTS -p udp -m udp --dport {udp_port} -j DROP
 
-# Trust goes by the source address. In IPv6, unlike IPv4, any user can send from any address (IP_FREEBIND).
+# Trust is based on the source address. In IPv6, unlike IPv4, any user can send from any address
+# (IP_FREEBIND).
 :WEAVE-OUTPUT  if ipv6 and password
 -I OUTPUT -j WEAVE-OUTPUT
 -A WEAVE-OUTPUT -p udp -m udp --dport {udp_port} -m owner --socket-exists ! --uid-owner 0 \
 -m addrtype ! --src-type LOCAL -j DROP
 
-# Hosts beside this one can send packets to the address of its bridge, too.
+# Neighbouring hosts can also send packets to the address of Docker's bridge.
 :WEAVE-DNS-GUARD  if dns
 -A INPUT -j WEAVE-DNS-GUARD
 -A WEAVE-DNS-GUARD ! -d {dns}/32 -j RETURN
@@ -111,53 +112,53 @@ RULES: Final = """
 -A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport 53 -j DROP
 
 *nat
-# Docker puts a rule in front for each network that it makes, about other packets.
+# Docker inserts a rule at the top for each network that it creates, but those match other packets.
 :WEAVE  if translates
 -A POSTROUTING -j WEAVE
 -A WEAVE -o weave -j ACCEPT  if joined
-# What stays in the bridge is not translated. On a bridge without an address MASQUERADE would even drop it.
+# Bridged traffic is not translated. On a bridge without an address, MASQUERADE would even drop it.
 -A WEAVE -m physdev --physdev-is-bridged -j RETURN  if masqueraded and br_netfilter
 -A WEAVE -s {masqueraded} -d {multicast} -j RETURN
 -A WEAVE ! -s {masqueraded} -d {masqueraded} -j MASQUERADE
 -A WEAVE -s {masqueraded} ! -d {masqueraded} -j MASQUERADE
 
-# Only for what comes from containers: the host and others may reach another machine at that address.
+# Only for traffic from containers: for the host and others, that address may belong to another machine.
 :WEAVE-DNS  if moved_dns
 -A PREROUTING -j WEAVE-DNS
 -A WEAVE-DNS -d {former_dns}/32 -i {asking_bridge} -p {protocol} -m {protocol} --dport 53 \
 -j DNAT --to-destination {moved_dns}
 
-# Hosts with trusted subnets have VXLAN on another port than the others, and all send to their own.
+# Hosts with trusted subnets use a different VXLAN port than those without, and each sends to its own port.
 :WEAVE-TUNNEL  if tunnel
 -A PREROUTING -j WEAVE-TUNNEL
 -A WEAVE-TUNNEL -i weave-wg -p udp -m udp --dport {other_vxlan} -j REDIRECT --to-ports {vxlan}
 
 *raw
-# Connection tracking costs a tenth of the throughput between containers, and leaves entries on hosts that a
-# container has left. Only a host that translates addresses needs it.
+# Connection tracking costs a tenth of the throughput between containers, and leaves stale entries on hosts
+# that a container has left. Only a host that translates addresses needs it.
 :WEAVE-NOTRACK  if tracks_frames
 -A PREROUTING -j WEAVE-NOTRACK
 -A WEAVE-NOTRACK -i weavebr-+ -j CT --notrack  if br_netfilter
-# Somebody else may have given the bridge an address: answers to this host have to be known as such.
+# The operator may have given the bridge an address, and responses to this host must be tracked.
 -A WEAVE-NOTRACK -i weave -m addrtype ! --dst-type LOCAL -j CT --notrack  if br_netfilter and bridges_only
-# What goes to the other port is redirected in WEAVE-TUNNEL, and that takes tracking.
+# Packets to the other port are redirected in WEAVE-TUNNEL, which requires tracking.
 -A WEAVE-NOTRACK -i weave-wg -p udp -m udp --dport {vxlan} -j CT --notrack  if tunnel
 
 :WEAVE-NOTRACK-OUT  if tunnel
 -A OUTPUT -j WEAVE-NOTRACK-OUT
-# Any user can bind a socket to the tunnel's address. For the ports, see host/vxlan.py.
+# Any user can bind a socket to the tunnel's address. For the ports, see devices/vxlan.py.
 -A WEAVE-NOTRACK-OUT -o weave-wg -p udp -m udp --sport 1024:65535 \
 -m owner --socket-exists ! --uid-owner 0 -j DROP
 -A WEAVE-NOTRACK-OUT -o weave-wg -j CT --notrack
-# Frames for the tunnel leave by it or not at all, even if another program's routing rule comes first.
+# Frames for the tunnel leave through it or not at all, even if another program's routing rule comes first.
 -A WEAVE-NOTRACK-OUT -d 240.0.0.0/4 ! -o weave-wg -p udp -m udp --dport {vxlan} -j DROP
 """
 
 
 class Exposure(NamedTuple):
-    """An address that the host itself has on the network (`weave expose`).
+    """An address of the host itself on the network (`weave expose`).
 
-    masquerades: what passes between that subnet and others goes as from this host.
+    `masquerades` means that traffic between its subnet and others appears to come from this host.
     """
 
     cidr: Cidr
@@ -170,7 +171,7 @@ class Exposure(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FirewallFacts:
-    """What the rules depend on; `control_address` is the HTTP API's `address:port`."""
+    """The inputs of the ruleset. `control_address` is the HTTP API's `address:port`."""
 
     mesh_port: int = MESH_PORT
     mesh_address: str | None = None
@@ -179,26 +180,29 @@ class FirewallFacts:
     control_address: str = HTTP_ADDRESS
     exposures: tuple[Exposure, ...] = ()
     is_joined: bool = False
-    """Another bridge is tied to ours (`weave attach-bridge`): what goes to ours is then not translated."""
+    """Whether another bridge is attached (`weave attach-bridge`).
+
+    Traffic into ours is then not translated.
+    """
     has_br_netfilter: bool = True
-    """iptables sees frames between ports of a bridge, too."""
+    """Whether iptables also sees frames between bridge ports."""
     docker_bridges: tuple[str, ...] = ()
-    """Those of all Docker's networks, which come and go."""
+    """The current bridges of all Docker networks."""
     dns_listens: str = ""
     """The address of Docker's bridge, where weaveDNS serves containers and this host."""
     dns_address: str = ""
-    """Where weaveDNS listens, once it has listened elsewhere before."""
+    """Where weaveDNS listens, if it has moved from another address."""
     former_dns_addresses: tuple[str, ...] = ()
-    """Where containers may still look for it."""
+    """Previous addresses of weaveDNS, which containers may still use."""
     clear_sources: tuple[Cidr, ...] | None = None
-    """Networks from which frames in clear are taken; None: from everywhere."""
+    """The subnets from which unencrypted frames are accepted; None for all."""
 
 
 class Chain(NamedTuple):
-    """A chain of ours, the built-in chain that jumps to it, and its rules without `-A CHAIN`.
+    """One of our chains, the built-in chain that jumps to it, and its rules without `-A CHAIN`.
 
-    entered_from: None if only chains of ours jump to it. comes_first: the jump has to be the first rule;
-    else it may stand anywhere.
+    `entered_from` is None if only our own chains jump to it. `comes_first` means that the jump must be the
+    first rule.
     """
 
     name: str
@@ -209,15 +213,15 @@ class Chain(NamedTuple):
 
 
 def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
-    """What the names in RULES stand for: lists of values, and conditions."""
+    """Return the values of the names in RULES: lists for placeholders, and conditions."""
     default_bridges = (facts.docker_bridge, DOCKER_GATEWAY_BRIDGE)
     bridges = (*default_bridges, BRIDGE, *facts.docker_bridges)
     if ipv6:  # the API and weaveDNS listen on IPv4
         facts = replace(facts, control_address="", dns_listens="", dns_address="", former_dns_addresses=())
-    address, _, port = facts.control_address.rpartition(":")
+    address, port = split_host_port(facts.control_address)
     has_password = facts.clear_sources is not None
     trusted = [subnet for subnet in facts.clear_sources or () if isinstance(subnet, Cidr6) == ipv6]
-    exposures = [one for one in facts.exposures if isinstance(one.cidr, Cidr6) == ipv6]
+    exposures = [exposure for exposure in facts.exposures if isinstance(exposure.cidr, Cidr6) == ipv6]
     vxlan = choose_ports(facts.mesh_port, facts.clear_sources).vxlan
     own = (facts.mesh_address or "::").partition("%")[0]
     return {
@@ -226,7 +230,7 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "default_bridge": default_bridges,
         "outer_bridge": [name for name in default_bridges if name != BRIDGE],
         "user_bridge": [name for name in facts.docker_bridges if name not in default_bridges],
-        "asking_bridge": (*default_bridges, "br-+", BRIDGE),  # ours with `dockerd --bridge=weave`
+        "asking_bridge": (*default_bridges, "br-+", BRIDGE),  # BRIDGE is for `dockerd --bridge=weave`
         "protocol": ("udp", "tcp"),
         "mesh_port": [facts.mesh_port],
         "udp_port": [facts.mesh_port, facts.mesh_port + 1],
@@ -248,7 +252,7 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "password": has_password,
         "multicast": ["ff00::/8" if ipv6 else "224.0.0.0/4"],
         "translates": not ipv6 or exposures,
-        "tunnel": has_password and not ipv6,  # inside it there is only IPv4
+        "tunnel": has_password and not ipv6,  # the tunnel carries only IPv4
         "some_untrusted": has_password and all(subnet.prefix_len for subnet in trusted),
         "joined": facts.is_joined,
         "bridges_only": not exposures and not facts.is_joined,
@@ -258,12 +262,12 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
 
 
 def _pattern(bridge: str) -> str:
-    """One that stands for many; that of `weave` covers the tunnel and isolated networks, too."""
+    """Return a wildcard that matches the bridge. `weave+` also covers the tunnel and isolated networks."""
     return next((f"{prefix}+" for prefix in _COMMON_PREFIXES if bridge.startswith(prefix)), bridge)
 
 
 def _expand(values: Mapping[str, Any]) -> Iterator[str]:
-    """The lines of RULES for these values."""
+    """Yield the lines of RULES for these values."""
     written = (line.partition("  if ") for line in RULES.splitlines() if line and line[0] != "#")
     lines = (line for line, _, needs in written if not needs or all(values[n] for n in needs.split(" and ")))
     for names, group in itertools.groupby(lines, lambda line: dict.fromkeys(re.findall(r"{(\w+)}", line))):
@@ -272,7 +276,7 @@ def _expand(values: Mapping[str, Any]) -> Iterator[str]:
 
 
 def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, ...]:
-    """The chains that this host needs."""
+    """Return the chains that this host needs."""
     chains: dict[str, Chain] = {}
     table = FILTER
     for line in _expand(_values(facts, ipv6=ipv6)):
@@ -290,7 +294,7 @@ def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, .
 
 
 def removable_chains() -> tuple[Chain, ...]:
-    """All chains that may be ours; their rules do not matter."""
+    """Return every chain that we may have created. Their rules are irrelevant."""
     facts = FirewallFacts(dns_address="any", dns_listens="any", clear_sources=())
     both = (*wanted_chains(facts), *wanted_chains(facts, ipv6=True))
     return tuple({chain.name: chain for chain in both}.values())
@@ -299,13 +303,13 @@ def removable_chains() -> tuple[Chain, ...]:
 def with_router_facts(
     facts: FirewallFacts, listing: Sequence[str], listing6: Sequence[str] = ()
 ) -> FirewallFacts:
-    """Add what only the router knew, from the rules that it left: commands must not take its guards away.
+    """Recover the router's settings from the rules that it left, so that commands keep its guards in place.
 
-    `listing`, `listing6`: what `iptables -S` and `ip6tables -S` printed.
+    `listing` and `listing6` are the output of `iptables -S` and `ip6tables -S`.
     """
 
     def find(pattern: str, lines: Sequence[str] = listing) -> list[str]:
-        return [found[1] for line in lines if (found := re.fullmatch(f"-A {pattern}", line))]
+        return [match[1] for line in lines if (match := re.fullmatch(f"-A {pattern}", line))]
 
     for port in find(r"WEAVE-MESH-PORTS -p tcp -m tcp --dport (\d+) -j DROP"):
         facts = replace(facts, mesh_port=int(port))
@@ -316,14 +320,14 @@ def with_router_facts(
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
         return facts
     trusted: list[Cidr] = []
-    for lines, everybody in ((listing, Cidr(0, 0)), (listing6, Cidr6(0, 0))):
+    for lines, any_source in ((listing, Cidr(0, 0)), (listing6, Cidr6(0, 0))):
         trusted += map(parse_any_cidr, find(r"WEAVE-INPUT -s (\S+) .* -j RETURN", lines))
         trusts_some = find(r"WEAVE-INPUT -p udp .* --src-type (LOCAL) -j DROP", lines)
         if trusts_some and not find(r"WEAVE-INPUT -p udp -m udp --dport (\d+) -j DROP", lines):
-            trusted.append(everybody)
+            trusted.append(any_source)
     return replace(facts, clear_sources=tuple(trusted))
 
 
 def is_masqueraded(subnet: Cidr, nat_listing: Sequence[str]) -> bool:
-    """Is this subnet translated? `nat_listing`: what `iptables -t nat -S` printed."""
+    """Whether the subnet is masqueraded. `nat_listing` is the output of `iptables -t nat -S`."""
     return f"-A WEAVE -s {subnet} ! -d {subnet} -j MASQUERADE" in nat_listing

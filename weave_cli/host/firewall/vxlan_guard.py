@@ -1,13 +1,13 @@
-"""Keeps unencrypted VXLAN out of a host with a password, even if somebody flushes the firewall.
+"""Block unencrypted VXLAN on a host with a password, even if the firewall is flushed.
 
-A VXLAN device accepts packets from anybody, and it stays up while the router is stopped. The kernel checks
+A VXLAN device accepts packets from any sender, and it stays up while the router is stopped. The kernel checks
 IPsec policies before it hands a packet to the device, and no firewall tool removes those:
 
     ip xfrm policy add src TRUSTED proto udp dport PORT dir in action allow priority 2147476783
     ip xfrm policy add             proto udp dport PORT dir in action block priority 2147476784
 
-Packets from the WireGuard device are exempt, by its sysctl `disable_policy`. Policies of the host's own IPsec
-have lower numbers, and so come first. pyroute2 does not speak this protocol; see linux/xfrm.h.
+Packets from the WireGuard device are exempt through its `disable_policy` sysctl. The host's own IPsec
+policies have lower numbers, and so take precedence. pyroute2 lacks this protocol; see linux/xfrm.h.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _NETLINK_XFRM: Final = 6
 _NEW, _DELETE, _GET = 0x13, 0x14, 0x15
 _INBOUND: Final = 0
 _ALLOW, _BLOCK = 0, 1
-#: By action. They also tell our policies from those of others.
+#: Indexed by action. They also distinguish our policies from others.
 _PRIORITIES: Final = (2147476783, 2147476784)
 _UNLIMITED: Final = b"\xff" * 32
 
@@ -38,14 +38,14 @@ _POLICY_ID: Final = struct.Struct("=56s4xB3x")
 
 
 def ensure_guard(udp_port: int, trusted: Iterable[Cidr]) -> None:
-    """Accept packets for this port from these subnets only. Raises OSError."""
+    """Accept packets for this port only from these subnets. Raises OSError."""
     allowed = {_select(udp_port, source): _ALLOW for source in trusted if source.BITS == 32 or has_ipv6()}
-    everybody = (Cidr(0, 0), Cidr6(0, 0)) if has_ipv6() else (Cidr(0, 0),)
-    _reconcile({_select(udp_port, source): _BLOCK for source in everybody} | allowed)
+    any_source = (Cidr(0, 0), Cidr6(0, 0)) if has_ipv6() else (Cidr(0, 0),)
+    _reconcile({_select(udp_port, source): _BLOCK for source in any_source} | allowed)
 
 
 def remove_guard() -> None:
-    """Raises OSError."""
+    """Remove our policies. Raises OSError."""
     _reconcile({})
 
 
@@ -56,12 +56,12 @@ def _select(udp_port: int, source: Cidr) -> bytes:
 
 
 def _reconcile(wanted: Mapping[bytes, int]) -> None:
-    """wanted: actions by selector."""
+    """Make our policies match `wanted`, which maps selectors to actions."""
     listed = map(_POLICY.unpack_from, list_objects(_GET, bytes(_POLICY_ID.size), _NETLINK_XFRM))
     present = {selector: action for selector, _, priority, _, action in listed if priority in _PRIORITIES}
     for selector, _ in present.items() - wanted.items():
         request(_DELETE, _POLICY_ID.pack(selector, _INBOUND), protocol=_NETLINK_XFRM)
-    # Those that allow first, so that trusted hosts lose no packet.
+    # Add the allow policies first, so that trusted hosts lose no packets.
     for selector, action in sorted(wanted.items() - present.items(), key=lambda policy: policy[1]):
         added = _POLICY.pack(selector, _UNLIMITED, _PRIORITIES[action], _INBOUND, action)
         request(_NEW, added, protocol=_NETLINK_XFRM)

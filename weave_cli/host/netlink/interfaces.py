@@ -1,4 +1,4 @@
-"""Quick questions about this namespace's interfaces: their addresses, MTU and state."""
+"""Fast queries for the addresses, MTU and state of interfaces in the current namespace."""
 
 from __future__ import annotations
 
@@ -25,35 +25,37 @@ class Interface(NamedTuple):
     mac: str
     addresses: tuple[Cidr, ...]
     alias: str = ""
-    """A free text of the kernel's."""
+    """The free-form `ifalias`."""
     addresses6: tuple[Cidr, ...] = ()
-    """Those of IPv6, without link-local ones."""
+    """IPv6 addresses, except link-local ones."""
 
     @property
     def is_guest(self) -> bool:
-        """Whether it puts a container on a network of ours. The user may have chosen its name."""
+        """Whether it attaches a container to a weave network. The user may have chosen its name."""
         return self.name.startswith(GUEST_LINK) or self.alias == GUEST_LINK
 
 
 def dump_interfaces() -> list[Interface]:
-    """All devices of the calling thread's namespace, by index; raises HostError."""
+    """Return all devices in the calling thread's namespace, ordered by index. Raises HostError."""
     with explained("list network devices"):
         links, addresses = dump_links(), dump_addresses(with_ipv6=True)
 
     def select(link: Link, kind: type[Cidr]) -> tuple[Cidr, ...]:
         return tuple(cidr for cidr in addresses.get(link.index, ()) if type(cidr) is kind)
 
-    return [Interface(one.name, one.mac, select(one, Cidr), one.alias, select(one, Cidr6)) for one in links]
+    return [
+        Interface(link.name, link.mac, select(link, Cidr), link.alias, select(link, Cidr6)) for link in links
+    ]
 
 
 def find_dns_address(docker_bridge: str) -> str | None:
-    """Address of Docker's bridge; without one, of the gateway bridge or ours (`dockerd --bridge=weave`)."""
+    """Return the address of Docker's bridge, else the gateway bridge or ours (`dockerd --bridge=weave`)."""
     candidates = map(find_interface_address, (docker_bridge, DOCKER_GATEWAY_BRIDGE, BRIDGE))
     return next(filter(None, candidates), None)
 
 
 def find_interface_address(interface: str) -> str | None:
-    """The interface's first IPv4 address, or None."""
+    """Return the interface's first IPv4 address, or None."""
     with suppress(OSError):
         return socket.inet_ntoa(_ioctl(_SIOCGIFADDR, interface)[4:8])
     return None
@@ -70,13 +72,13 @@ def set_mtu(interface: str, mtu: int) -> None:
 
 
 def is_running(index: int) -> bool:
-    """Whether the device with that index is there and has a carrier."""
+    """Whether the device with this index exists and has a carrier."""
     with suppress(OSError):
         return bool(read_number(_ioctl(_SIOCGIFFLAGS, socket.if_indextoname(index))[:2]) & _IFF_RUNNING)
     return False
 
 
 def _ioctl(command: int, interface: str, value: int = 0) -> bytes:
-    """Returns what follows the name in struct ifreq."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as opened:
-        return fcntl.ioctl(opened, command, struct.pack("=15sxi20x", interface.encode(), value))[16:]
+    """Return the part of struct ifreq after the name."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        return fcntl.ioctl(sock, command, struct.pack("=15sxi20x", interface.encode(), value))[16:]

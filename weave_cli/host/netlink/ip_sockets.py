@@ -1,4 +1,4 @@
-"""What differs between sockets of IPv4 and of IPv6. Addresses are text, link-local ones `fe80::1%eth0`."""
+"""Socket helpers for both IPv4 and IPv6. Addresses are strings; link-local ones are like `fe80::1%eth0`."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from weave_cli.net.addresses import is_ipv6
 
 #: Missing if the kernel was built without IPv6, or started with `ipv6.disable=1`.
 IPV6_ADDRESSES: Final = Path("/proc/thread-self/net/if_inet6")
-#: How a socket of IPv6 names the other end if that speaks IPv4 (RFC 4291, 2.5.5.2).
+#: How an IPv6 socket reports an IPv4 peer (RFC 4291, 2.5.5.2).
 MAPPED_PREFIX: Final = "::ffff:"
 
-#: How long to wait for the second answer (RFC 8305, 3). Names are looked up again while they do not work.
+#: How long to wait for the AAAA response (RFC 8305, 3). Unreachable names are resolved again later.
 _RESOLUTION_DELAY_S: Final = 0.5
 
 # From linux/in.h and in6.h; the socket module does not have them. The values are the same in both families.
@@ -34,19 +34,19 @@ def family_of(ip: str) -> socket.AddressFamily:
 
 
 def pack_ip(ip: str) -> bytes:
-    """4 or 16 bytes."""
+    """Return the address as 4 or 16 bytes."""
     return socket.inet_pton(family_of(ip), ip.partition("%")[0])
 
 
 def unpack_ip(data: bytes, device: int = 0) -> str:
-    """device: the index of that of a link-local address."""
+    """Decode an address. `device` is the interface index of a link-local one."""
     return read_ip(
         (socket.inet_ntop(socket.AF_INET if len(data) == 4 else socket.AF_INET6, data), 0, 0, device)
     )
 
 
 def read_ip(socket_address: tuple[Any, ...]) -> str:
-    """The IP address in what `getpeername`, `recvfrom` or `getaddrinfo` return."""
+    """Return the IP address in a result of `getpeername`, `recvfrom` or `getaddrinfo`."""
     ip = str(socket_address[0])
     if ip.startswith(MAPPED_PREFIX) and "." in ip:
         return ip.removeprefix(MAPPED_PREFIX)
@@ -57,47 +57,47 @@ def read_ip(socket_address: tuple[Any, ...]) -> str:
 
 
 def make_socket_address(ip: str, port: int) -> tuple[Any, ...]:
-    """For `bind`, `connect` and `sendto`. Raises OSError if the device of a link-local address is gone."""
+    """Build an address for `bind`, `connect` or `sendto`. Raises OSError if its `%device` does not exist."""
     plain, _, device = ip.partition("%")
     return (plain, port, 0, socket.if_nametoindex(device)) if device else (plain, port)
 
 
 def resolve_host(host: str) -> list[str]:
-    """The addresses of a host, those of IPv4 first; may take long. Raises OSError, UnicodeError.
+    """Return a host's addresses, IPv4 first. May block for long. Raises OSError or UnicodeError.
 
-    Two questions: asked for both, the C library may stop at the first line of /etc/hosts, and waits for name
-    servers that ignore AAAA.
+    Each family is queried separately. In a combined query, the C library may stop at the first match in
+    /etc/hosts, and waits for name servers that ignore AAAA.
     """
 
-    def ask(family: int) -> list[str]:
-        found = socket.getaddrinfo(host, None, family=family, type=socket.SOCK_STREAM)
-        return list(dict.fromkeys(read_ip(one[4]) for one in found))
+    def lookup(family: int) -> list[str]:
+        results = socket.getaddrinfo(host, None, family=family, type=socket.SOCK_STREAM)
+        return list(dict.fromkeys(read_ip(result[4]) for result in results))
 
-    def ask_for_ipv6() -> None:
+    def lookup_ipv6() -> None:
         with suppress(OSError, UnicodeError):
-            ipv6.extend(filter(is_ipv6, ask(socket.AF_INET6)))
+            ipv6.extend(filter(is_ipv6, lookup(socket.AF_INET6)))
 
     if is_ipv6(host):
-        return ask(socket.AF_INET6)
+        return lookup(socket.AF_INET6)
     ipv6: list[str] = []
-    asking = threading.Thread(target=ask_for_ipv6, name="resolver", daemon=True)
-    asking.start()
+    ipv6_thread = threading.Thread(target=lookup_ipv6, name="resolver", daemon=True)
+    ipv6_thread.start()
     try:
-        ipv4 = ask(socket.AF_INET)
+        ipv4 = lookup(socket.AF_INET)
     except OSError:
-        asking.join()
+        ipv6_thread.join()
         if not ipv6:
             raise
         return ipv6
-    asking.join(_RESOLUTION_DELAY_S)
+    ipv6_thread.join(_RESOLUTION_DELAY_S)
     return [*ipv4, *ipv6]
 
 
-def set_fragmentation(opened: socket.socket, ip: str, mode: int) -> None:
-    """Choose a PMTUDISC mode for packets to addresses of the family of this one."""
-    opened.setsockopt(*_MTU_DISCOVER[is_ipv6(ip)], mode)
+def set_fragmentation(sock: socket.socket, ip: str, mode: int) -> None:
+    """Set the PMTUDISC mode for the address family of `ip`."""
+    sock.setsockopt(*_MTU_DISCOVER[is_ipv6(ip)], mode)
 
 
 def read_path_mtu(connected: socket.socket) -> int:
-    """What the kernel knows of the path. Raises OSError."""
+    """Return the kernel's path MTU for a connected socket. Raises OSError."""
     return connected.getsockopt(*_MTU[connected.family == socket.AF_INET6])

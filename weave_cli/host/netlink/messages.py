@@ -1,7 +1,7 @@
-"""Network devices and their addresses, as `ip link` and `ip address` read and change them.
+"""Read and change network devices and their addresses, like `ip link` and `ip address`.
 
-Errors are HostErrors that name the failed action. Changes go through pyroute2, which is imported at first
-use. Its calls do not work in a thread with a running event loop, so daemons use another thread.
+Errors are HostErrors that name the failed action. Changes go through pyroute2, which is imported on first
+use. It does not work in a thread with a running event loop, so daemons use another thread.
 """
 
 from __future__ import annotations
@@ -44,18 +44,18 @@ _IFA_F_NODAD: Final = 2
 _SCOPE_GLOBAL: Final = 0
 IFF_UP, _IF_OPER_UP, _SKIP_STATISTICS = 1, 6, 8
 
-NEEDS_ROOT: Final = "This needs the capability NET_ADMIN in the host's network: run it as root."
+NEEDS_ROOT: Final = "This needs CAP_NET_ADMIN in the host's network namespace. Run it as root."
 
 #: Advice for errors that the user can fix.
 _HINTS = {
     errno.EPERM: NEEDS_ROOT,
-    errno.EOPNOTSUPP: "The kernel lacks this kind of device: load its module, or use another kernel.",
+    errno.EOPNOTSUPP: "The kernel does not support this device type. Load its module, or use another kernel.",
 }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Link:
-    """A network device; kind: None for physical devices and loopback; master: index of its bridge."""
+    """A network device. `kind` is None for physical devices and loopback. `master` is its bridge's index."""
 
     index: int
     name: str
@@ -66,17 +66,17 @@ class Link:
     master: int | None
     has_carrier: bool = False
     alias: str = ""
-    """A free text."""
+    """The free-form `ifalias`."""
     namespace: int | None = None
-    """The kernel's number for the namespace of a veth pair's other end, None if that is in this one."""
+    """The ID of the namespace that holds the other end of a veth pair; None for this namespace."""
     peer: int = 0
-    """Index of the other end there."""
+    """The index of the other end in its namespace."""
     port_options: bytes = b""
-    """Of a bridge port: attributes IFLA_BRPORT_*."""
+    """The IFLA_BRPORT_* attributes of a bridge port."""
 
     @property
     def is_guest(self) -> bool:
-        """Whether it is a bridge port with containers, machines or other networks behind it."""
+        """Whether it is a bridge port that leads to containers, virtual machines or other networks."""
         return bool(self.master) and not self.name.startswith("weave")
 
 
@@ -87,17 +87,17 @@ def open_netlink() -> Iterator[IPRoute]:
 
     from pyroute2 import IPRoute
 
-    # Importing pyroute2 resets its log level, and its debug messages are too many.
+    # Importing pyroute2 resets its log level, and its debug output is too verbose.
     logging.getLogger("pyroute2").setLevel(logging.WARNING)
     with IPRoute() as netlink:
         yield netlink
 
 
 @contextmanager
-def explained(doing: str, special: Mapping[int, HostError | None] | None = None) -> Iterator[None]:
-    """Turn errors of the kernel into HostError.
+def explained(action: str, overrides: Mapping[int, HostError | None] | None = None) -> Iterator[None]:
+    """Translate kernel errors into HostError, with the message "cannot `action`".
 
-    doing: the failed action. special: what to raise instead for some error numbers, None for nothing.
+    `overrides` maps an errno to the error to raise instead, or to None to ignore it.
     """
     try:
         yield
@@ -110,24 +110,24 @@ def explained(doing: str, special: Mapping[int, HostError | None] | None = None)
             if not isinstance(error, NetlinkError):
                 raise
             code = error.code
-        if (problem := (special or {}).get(code, refusal(doing, code))) is not None:
-            raise problem from error
+        if (translated := (overrides or {}).get(code, refusal(action, code))) is not None:
+            raise translated from error
 
 
 @contextmanager
-def changing(doing: str, special: Mapping[int, HostError | None] | None = None) -> Iterator[IPRoute]:
-    """`open_netlink` and `explained` in one."""
-    with open_netlink() as netlink, explained(doing, special):
+def netlink_call(action: str, overrides: Mapping[int, HostError | None] | None = None) -> Iterator[IPRoute]:
+    """Combine `open_netlink` and `kernel_errors`."""
+    with open_netlink() as netlink, explained(action, overrides):
         yield netlink
 
 
-def refusal(doing: str, code: int) -> HostError:
-    """The HostError for an errno."""
-    return HostError(f"cannot {doing}: {os.strerror(code)}", hint=_HINTS.get(code), code=Code.KERNEL)
+def refusal(action: str, code: int) -> HostError:
+    """Return the HostError for an errno."""
+    return HostError(f"cannot {action}: {os.strerror(code)}", hint=_HINTS.get(code), code=Code.KERNEL)
 
 
 def dump(request: Callable[[], Iterable[Any]]) -> list[Any]:
-    """Collect all messages, and repeat the request if devices changed meanwhile, which is common at boot."""
+    """Collect all messages of a dump, retrying if devices changed meanwhile, which is common at boot."""
     from pyroute2.netlink.exceptions import NetlinkDumpInterrupted
 
     for _ in range(MAX_DUMPS - 1):
@@ -146,7 +146,7 @@ def find_link(name: str) -> Link | None:
 
 
 def get_link(name: str) -> Link:
-    """The device of that name; raises HostError if there is none."""
+    """Return the device. Raises HostError if it does not exist."""
     link = find_link(name)
     if link is None:
         raise HostError(f"network device {name} not present", code=Code.BRIDGE_MISSING)
@@ -155,46 +155,46 @@ def get_link(name: str) -> Link:
 
 def list_links() -> list[Link]:
     with explained("list network devices"):
-        return dump_links(must_be_whole=True)
+        return dump_links(must_be_consistent=True)
 
 
-def dump_links(*, must_be_whole: bool = False) -> list[Link]:
-    """All devices by index. Raises OSError."""
+def dump_links(*, must_be_consistent: bool = False) -> list[Link]:
+    """Return all devices, ordered by index. Raises OSError."""
     bodies = list_objects(
-        GETLINK, encode_link({_IFLA_EXT_MASK: _SKIP_STATISTICS}), must_be_whole=must_be_whole
+        GETLINK, encode_link({_IFLA_EXT_MASK: _SKIP_STATISTICS}), must_be_consistent=must_be_consistent
     )
     return sorted(map(parse_link, bodies), key=lambda link: link.index)
 
 
-def set_link(link: Link, doing: str, **wanted: int | str) -> None:
-    """`ip link set` for those settings that differ, one after the other."""
+def set_link(link: Link, action: str, **wanted: int | str) -> None:
+    """Apply the settings that differ, one at a time, like `ip link set`."""
     state = "up" if link.is_up else "down"
     present = dict(address=link.mac, mtu=link.mtu, master=link.master, ifalias=link.alias, state=state)
     if changes := [{key: value} for key, value in wanted.items() if value != present.get(key)]:
-        with changing(doing) as netlink:
+        with netlink_call(action) as netlink:
             for change in changes:
                 netlink.link("set", index=link.index, **change)
 
 
-def bring_up_on_port(link: Link, what: str, udp_port: int) -> None:
-    """For VXLAN and WireGuard devices, which open their UDP port then. what: the device, for messages."""
-    taken = HostError(
-        f"UDP port {udp_port} is taken: {what} cannot use it",
-        hint=f"See who has it with `ss -lunp sport = {udp_port}`; stop that, or choose another port.",
+def bring_up_on_port(link: Link, description: str, udp_port: int) -> None:
+    """Bring up a VXLAN or WireGuard device, which binds its UDP port. `description` is for messages."""
+    in_use = HostError(
+        f"UDP port {udp_port} is already in use, so {description} cannot use it",
+        hint=f"Find the process with `ss -lunp sport = {udp_port}` and stop it, or choose another port.",
         code=Code.KERNEL,
     )
     if not link.is_up:
-        with changing(f"bring up {what}", {errno.EADDRINUSE: taken}) as netlink:
+        with netlink_call(f"bring up {description}", {errno.EADDRINUSE: in_use}) as netlink:
             netlink.link("set", index=link.index, state="up")
 
 
 def remove_link(name: str) -> bool:
-    """Delete a device, and the other end of a veth pair with it; returns False if there is none."""
-    answer = None
+    """Delete a device, or both ends of a veth pair. Returns False if it does not exist."""
+    response = None
     if link := find_link(name):
         with explained(f"delete network device {name}", {errno.ENODEV: None}):
-            answer = request(DELLINK, LINK.pack(0, 0, link.index, 0, 0))
-    return answer is not None
+            response = request(DELLINK, LINK.pack(0, 0, link.index, 0, 0))
+    return response is not None
 
 
 def encode_link(attributes: Mapping[int, bytes | str | int], flags: int = 0) -> bytes:
@@ -203,20 +203,20 @@ def encode_link(attributes: Mapping[int, bytes | str | int], flags: int = 0) -> 
 
 def parse_link(body: bytes) -> Link:
     _, _, index, flags, _ = LINK.unpack_from(body)
-    found = read_attributes(body[LINK.size :])
-    info = read_attributes(found.get(IFLA_LINKINFO, b""))
+    attributes = read_attributes(body[LINK.size :])
+    info = read_attributes(attributes.get(IFLA_LINKINFO, b""))
     return Link(
         index=index,
-        name=read_text(found.get(IFLA_IFNAME)),
+        name=read_text(attributes.get(IFLA_IFNAME)),
         kind=read_text(info.get(IFLA_INFO_KIND)) or None,
-        mac=found.get(IFLA_ADDRESS, b"").hex(":"),
-        mtu=read_number(found.get(IFLA_MTU)),
+        mac=attributes.get(IFLA_ADDRESS, b"").hex(":"),
+        mtu=read_number(attributes.get(IFLA_MTU)),
         is_up=bool(flags & IFF_UP),
-        master=read_number(found.get(IFLA_MASTER)) or None,
-        has_carrier=read_number(found.get(_IFLA_OPERSTATE)) == _IF_OPER_UP,
-        alias=read_text(found.get(IFLA_IFALIAS)),
-        namespace=read_number(found[_IFLA_LINK_NETNSID]) if _IFLA_LINK_NETNSID in found else None,
-        peer=read_number(found.get(_IFLA_LINK)),
+        master=read_number(attributes.get(IFLA_MASTER)) or None,
+        has_carrier=read_number(attributes.get(_IFLA_OPERSTATE)) == _IF_OPER_UP,
+        alias=read_text(attributes.get(IFLA_IFALIAS)),
+        namespace=read_number(attributes[_IFLA_LINK_NETNSID]) if _IFLA_LINK_NETNSID in attributes else None,
+        peer=read_number(attributes.get(_IFLA_LINK)),
         port_options=info.get(_IFLA_INFO_SLAVE_DATA, b""),
     )
 
@@ -226,21 +226,21 @@ def pack_mac(mac: str) -> bytes:
 
 
 def dump_addresses(namespace: int | None = None, *, with_ipv6: bool = False) -> dict[int, list[Cidr]]:
-    """Addresses by the index of their device; namespace: as in Link. Raises OSError.
+    """Return addresses by device index. `namespace` is an ID as in Link. Raises OSError.
 
-    with_ipv6: after those of IPv4, without link-local ones.
+    `with_ipv6` appends IPv6 addresses, except link-local ones.
     """
     target = b"" if namespace is None else encode_attributes({_IFA_TARGET_NETNSID: namespace})
     addresses: dict[int, list[Cidr]] = {}
-    question = ADDRESS.pack(socket.AF_UNSPEC if with_ipv6 else socket.AF_INET, 0, 0, 0, 0) + target
-    for body in list_objects(GETADDR, question, is_strict=bool(target)):
+    query = ADDRESS.pack(socket.AF_UNSPEC if with_ipv6 else socket.AF_INET, 0, 0, 0, 0) + target
+    for body in list_objects(GETADDR, query, is_strict=bool(target)):
         family, prefix_len, _, scope, index = ADDRESS.unpack_from(body)
         if family != socket.AF_INET and (family != socket.AF_INET6 or scope != _SCOPE_GLOBAL):
             continue
-        found = read_attributes(body[ADDRESS.size :])
-        if not target or _IFA_TARGET_NETNSID in found:  # an older kernel lists ours instead
+        attributes = read_attributes(body[ADDRESS.size :])
+        if not target or _IFA_TARGET_NETNSID in attributes:  # older kernels ignore the target and list ours
             # On point-to-point devices, IFA_ADDRESS is the peer's address.
-            address = int.from_bytes(found.get(_IFA_LOCAL) or found[_IFA_ADDRESS], "big")
+            address = int.from_bytes(attributes.get(_IFA_LOCAL) or attributes[_IFA_ADDRESS], "big")
             addresses.setdefault(index, []).append(
                 (Cidr if family == socket.AF_INET else Cidr6)(address, prefix_len)
             )
@@ -253,9 +253,11 @@ def list_addresses(link: Link) -> list[Cidr]:
 
 
 def list_addresses6(link: Link) -> list[Cidr]:
-    """Without link-local ones."""
+    """Return the device's IPv6 addresses, except link-local ones."""
     with explained(f"list the addresses of {link.name}"):
-        return [one for one in dump_addresses(with_ipv6=True).get(link.index, ()) if isinstance(one, Cidr6)]
+        return [
+            cidr for cidr in dump_addresses(with_ipv6=True).get(link.index, ()) if isinstance(cidr, Cidr6)
+        ]
 
 
 def add_address(link: Link, cidr: Cidr) -> bool:
@@ -268,11 +270,11 @@ def remove_address(link: Link, cidr: Cidr) -> bool:
     return _change_address("del", link, cidr, f"remove address {cidr} from {link.name}", errno.EADDRNOTAVAIL)
 
 
-def _change_address(verb: str, link: Link, cidr: Cidr, doing: str, harmless: int) -> bool:
+def _change_address(verb: str, link: Link, cidr: Cidr, action: str, ignored_errno: int) -> bool:
     has_changed = False
-    # Our addresses are unique, so nobody waits a second for duplicate address detection.
+    # Our addresses are unique, so skip duplicate address detection, which takes a second.
     flags = _IFA_F_NODAD if isinstance(cidr, Cidr6) else 0
-    with changing(doing, {harmless: None}) as netlink:
+    with netlink_call(action, {ignored_errno: None}) as netlink:
         address = str(cidr).partition("/")[0]
         netlink.addr(verb, index=link.index, address=address, prefixlen=cidr.prefix_len, flags=flags)
         has_changed = True

@@ -1,6 +1,6 @@
-"""Netlink without a library, for what must be quick: pyroute2 takes 0.15 s to import, and 0.7 ms a message.
+"""Raw netlink for hot paths: pyroute2 takes 0.15 s to import, and 0.7 ms per message.
 
-All of it works in the calling thread's network namespace, and raises OSError. Messages are laid out as in
+All functions work in the calling thread's network namespace, and raise OSError. Messages are laid out as in
 linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
 
     nlmsghdr      length u32, type u16, flags u16, sequence u32, port u32; then one of the next four
@@ -28,31 +28,31 @@ ADDRESS: Final = struct.Struct("=BBBBI")
 NEIGHBOUR: Final = struct.Struct("=BxxxiHBB")
 _ATTRIBUTE: Final = struct.Struct("=HH")
 
-# Types of messages, and their flags.
+# Message types and flags.
 _ERROR, _DONE = 2, 3
 NEWLINK, DELLINK, GETLINK, GETADDR, NEWNEIGH, DELNEIGH, GETNEIGH = 16, 17, 18, 22, 28, 29, 30
 _REQUEST, _ACKNOWLEDGE, _DUMP_INTERRUPTED, _DUMP = 0x1, 0x4, 0x10, 0x300
 REPLACE, EXCLUSIVE, CREATE, APPEND = 0x100, 0x200, 0x400, 0x800
-# In the type of an attribute.
+# Bits of an attribute's type.
 NESTED, _TYPE_MASK = 0x8000, 0x3FFF
 # Socket options.
 _SOL_NETLINK, _ADD_MEMBERSHIP, _GET_STRICT_CHK = 270, 1, 12
 
 LARGEST_DATAGRAM: Final = 1 << 16
-#: Rather an old list than none, on a host where devices come and go all the time.
+#: After this many interrupted dumps, return the last one. On some hosts, devices change constantly.
 MAX_DUMPS: Final = 20
 _TIMEOUT_S: Final = 10.0
 
 
 def open_socket(protocol: int = socket.NETLINK_ROUTE) -> socket.socket:
-    opened = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
-    opened.settimeout(_TIMEOUT_S)
-    return opened
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
+    sock.settimeout(_TIMEOUT_S)
+    return sock
 
 
 @contextmanager
 def open_events(group: int, protocol: int = socket.NETLINK_ROUTE) -> Iterator[socket.socket]:
-    """A socket for the kernel's events that never blocks; group: its number, not its bit."""
+    """Open a non-blocking socket for kernel events. `group` is the group's number, not its bit mask."""
     with open_socket(protocol) as events:
         events.setblocking(False)
         events.bind((0, 0))
@@ -61,12 +61,12 @@ def open_events(group: int, protocol: int = socket.NETLINK_ROUTE) -> Iterator[so
 
 
 def request(kind: int, body: bytes, flags: int = 0, protocol: int = socket.NETLINK_ROUTE) -> bytes:
-    """Change or get one object; returns the body of the answer."""
+    """Change or get one object, and return the body of the response."""
     with open_socket(protocol) as kernel:
         kernel.send(encode_request(kind, body, flags | _ACKNOWLEDGE))
-        answered, _, answer = next(split_messages(kernel.recv(LARGEST_DATAGRAM)))
-    _raise_error(answered, answer)
-    return answer
+        response_kind, _, response = next(split_messages(kernel.recv(LARGEST_DATAGRAM)))
+    _raise_error(response_kind, response)
+    return response
 
 
 def list_objects(
@@ -75,19 +75,19 @@ def list_objects(
     protocol: int = socket.NETLINK_ROUTE,
     *,
     is_strict: bool = False,
-    must_be_whole: bool = False,
+    must_be_consistent: bool = False,
 ) -> list[bytes]:
-    """The bodies of all objects of a kind. Without is_strict the kernel ignores most filters in `body`."""
+    """Return the bodies of all objects of a kind. Without `is_strict`, the kernel ignores most filters."""
     with open_socket(protocol) as kernel:
         if is_strict:
             kernel.setsockopt(_SOL_NETLINK, _GET_STRICT_CHK, 1)
-        return dump_objects(kernel, kind, body, must_be_whole=must_be_whole)
+        return dump_objects(kernel, kind, body, must_be_consistent=must_be_consistent)
 
 
 def dump_objects(
-    kernel: socket.socket, kind: int, body: bytes, *, must_be_whole: bool = False
+    kernel: socket.socket, kind: int, body: bytes, *, must_be_consistent: bool = False
 ) -> list[bytes]:
-    """Asks again if objects changed while the kernel listed them, as some may be missing then."""
+    """Dump objects, and retry if they changed during the dump, since some may then be missing."""
     for _ in range(MAX_DUMPS):
         kernel.send(encode_request(kind, body, _DUMP))
         messages: list[tuple[int, int, bytes]] = []
@@ -97,9 +97,9 @@ def dump_objects(
         if not any(flags & _DUMP_INTERRUPTED for _, flags, _ in messages):
             break
     else:
-        if must_be_whole:
-            raise OSError(errno.EBUSY, "they keep changing")
-    return [found for _, _, found in messages[:-1]]
+        if must_be_consistent:
+            raise OSError(errno.EBUSY, "dump interrupted by concurrent changes")
+    return [payload for _, _, payload in messages[:-1]]
 
 
 def _raise_error(kind: int, body: bytes) -> None:
@@ -112,7 +112,7 @@ def encode_request(kind: int, body: bytes, flags: int) -> bytes:
 
 
 def encode_attributes(values: Mapping[int, bytes | str | int]) -> bytes:
-    """Values by type; numbers have 32 bits."""
+    """Encode values by attribute type. Integers have 32 bits."""
     encoded = b""
     for kind, value in values.items():
         if isinstance(value, str):
@@ -124,7 +124,7 @@ def encode_attributes(values: Mapping[int, bytes | str | int]) -> bytes:
 
 
 def split_messages(datagram: bytes) -> Iterator[tuple[int, int, bytes]]:
-    """Type, flags and body of each message."""
+    """Yield the type, flags and body of each message."""
     start = 0
     while start + HEADER.size <= len(datagram):
         length, kind, flags, *_ = HEADER.unpack_from(datagram, start)
@@ -133,18 +133,18 @@ def split_messages(datagram: bytes) -> Iterator[tuple[int, int, bytes]]:
 
 
 def read_attributes(data: bytes) -> dict[int, bytes]:
-    """Values by type."""
-    found: dict[int, bytes] = {}
+    """Decode attributes into values by type."""
+    attributes: dict[int, bytes] = {}
     start = 0
     while start + _ATTRIBUTE.size <= len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, start)
-        found[kind & _TYPE_MASK] = data[start + _ATTRIBUTE.size : start + length]
+        attributes[kind & _TYPE_MASK] = data[start + _ATTRIBUTE.size : start + length]
         start += max(length + -length % 4, _ATTRIBUTE.size)
-    return found
+    return attributes
 
 
 def read_number(data: bytes | None) -> int:
-    """The number of up to 32 bits that data begins with; 0 for a missing attribute."""
+    """Decode the leading integer of up to 32 bits; 0 for a missing attribute."""
     return int.from_bytes((data or b"")[:4], sys.byteorder, signed=True)
 
 

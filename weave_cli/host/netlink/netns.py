@@ -1,6 +1,6 @@
-"""Runs functions in the network namespace of a process.
+"""Run functions in another network namespace.
 
-Each call uses a new thread, which enters the namespace and ends there, so other threads never change theirs.
+Each call uses a new thread, which enters the namespace and exits there, so other threads are unaffected.
 """
 
 from __future__ import annotations
@@ -23,33 +23,33 @@ _CLONE_NEWNET: Final = 0x40000000
 
 
 def read_interfaces(pid: int | None = None) -> Sequence[Interface]:
-    """Devices in the namespace of a process, or in ours, by index.
+    """Return the devices in a process's namespace, or in ours, ordered by index.
 
-    Raises ProcessLookupError if the process has ended, and HostError without root.
+    Raises ProcessLookupError if the process has exited, and HostError if not root.
     """
     return dump_interfaces() if pid is None else call_in_namespace(pid, dump_interfaces)
 
 
 def read_guest_addresses(pid: int) -> list[Cidr]:
-    """All weave addresses of the process's container, IPv4 first; raises the same as read_interfaces."""
-    guests = [one for one in read_interfaces(pid) if one.is_guest]
+    """Return all weave addresses of the process's container, IPv4 first. Raises like `read_interfaces`."""
+    guests = [interface for interface in read_interfaces(pid) if interface.is_guest]
     return [
-        *(cidr for one in guests for cidr in one.addresses),
-        *(cidr for one in guests for cidr in one.addresses6),
+        *(cidr for interface in guests for cidr in interface.addresses),
+        *(cidr for interface in guests for cidr in interface.addresses6),
     ]
 
 
 def is_in_our_namespace(pid: int) -> bool:
-    """Whether the process shares our namespace; raises ProcessLookupError if it has ended."""
+    """Whether the process shares our namespace. Raises ProcessLookupError if it has exited."""
     _check_reachable(_path_of(pid))
     return os.path.samestat(os.stat(_path_of(pid)), os.stat("/proc/thread-self/ns/net"))
 
 
 def call_in_namespace(pid: int, function: Callable[[], T]) -> T:
-    """Run a function in the namespace of a process, and return or raise what it does.
+    """Run a function in a process's namespace, and pass on its result or exception.
 
-    Interrupts wait until it is done, so that the caller knows what to undo. Raises ProcessLookupError if the
-    process has ended, and HostError without root.
+    Interrupts are deferred until it returns, so that the caller knows what to undo. Raises ProcessLookupError
+    if the process has exited, and HostError if not root.
     """
     _check_reachable(_path_of(pid))
     return _call_in_thread(lambda: _enter(_path_of(pid)), function, name=f"namespace of {pid}")
@@ -57,17 +57,19 @@ def call_in_namespace(pid: int, function: Callable[[], T]) -> T:
 
 def call_in_new_namespace(function: Callable[[], T]) -> T:
     """Run a function in a new namespace, which is removed afterwards."""
-    return _call_in_thread(_leave_for_new, function, name="new namespace")
+    return _call_in_thread(_enter_new, function, name="new namespace")
 
 
 @contextmanager
 def open_new_namespace() -> Iterator[int]:
-    """A descriptor of a new namespace, which the kernel removes when nobody has it open."""
-    opened = call_in_new_namespace(lambda: os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC))
+    """Yield a descriptor of a new namespace. The kernel removes it when the last reference is closed."""
+    descriptor = call_in_new_namespace(
+        lambda: os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    )
     try:
-        yield opened
+        yield descriptor
     finally:
-        os.close(opened)
+        os.close(descriptor)
 
 
 def call_in_opened(namespace: int, function: Callable[[], T]) -> T:
@@ -75,16 +77,16 @@ def call_in_opened(namespace: int, function: Callable[[], T]) -> T:
     return _call_in_thread(lambda: _enter(f"/proc/self/fd/{namespace}"), function, name="opened namespace")
 
 
-def _call_in_thread(move: Callable[[], None], function: Callable[[], T], *, name: str) -> T:
-    answers: list[T] = []
-    problems: list[BaseException] = []
+def _call_in_thread(enter: Callable[[], None], function: Callable[[], T], *, name: str) -> T:
+    results: list[T] = []
+    errors: list[BaseException] = []
 
     def run() -> None:
         try:
-            move()
-            answers.append(function())
+            enter()
+            results.append(function())
         except BaseException as error:
-            problems.append(error)
+            errors.append(error)
 
     thread = threading.Thread(target=run, name=name)
     thread.start()
@@ -93,31 +95,31 @@ def _call_in_thread(move: Callable[[], None], function: Callable[[], T], *, name
     except BaseException:
         thread.join()
         raise
-    if problems:
-        raise problems[0]
-    return answers[0]
+    if errors:
+        raise errors[0]
+    return results[0]
 
 
 def _enter(namespace: str) -> None:
     try:
-        opened = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError as error:
-        raise ProcessLookupError(f"{namespace}: the process has ended") from error
+        raise ProcessLookupError(f"{namespace}: the process has exited") from error
     try:
-        if ctypes.CDLL(None, use_errno=True).setns(opened, _CLONE_NEWNET) != 0:
+        if ctypes.CDLL(None, use_errno=True).setns(descriptor, _CLONE_NEWNET) != 0:
             reason = os.strerror(ctypes.get_errno())
             raise HostError(
                 f"cannot enter {namespace}: {reason}", hint="weave must be run as root.", code=Code.NOT_ROOT
             )
     finally:
-        os.close(opened)
+        os.close(descriptor)
 
 
-def _leave_for_new() -> None:
+def _enter_new() -> None:
     if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNET) != 0:
         reason = os.strerror(ctypes.get_errno())
         raise HostError(
-            f"cannot make a network namespace: {reason}",
+            f"cannot create a network namespace: {reason}",
             hint="weave must be run as root.",
             code=Code.NOT_ROOT,
         )
@@ -131,10 +133,10 @@ def _check_reachable(namespace: str) -> None:
     try:
         os.stat(namespace)
     except FileNotFoundError as error:
-        raise ProcessLookupError(f"{namespace}: the process has ended") from error
+        raise ProcessLookupError(f"{namespace}: the process has exited") from error
     except PermissionError as error:
         raise HostError(
-            f"cannot look into {namespace}: {error.strerror}",
+            f"cannot access {namespace}: {error.strerror}",
             hint="weave must be run as root.",
             code=Code.NOT_ROOT,
         ) from error

@@ -1,1 +1,1 @@
-"""The rest of the host: programs, sysctls, sockets, privileges and systemd."""
+"""Other host facilities: programs, sysctls, sockets, privileges and systemd."""

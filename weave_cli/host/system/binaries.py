@@ -1,4 +1,4 @@
-"""Runs programs of the host: iptables and the tools of systemd."""
+"""Run host programs, such as iptables and systemctl."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Completed:
 
 
 def run_program(arguments: Sequence[str], *, stdin: str = "") -> Completed:
-    """Run a program to its end; raises HostError if it is missing or takes longer than 30 s."""
+    """Run a program to completion. Raises HostError if it is missing or takes longer than 30 s."""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             arguments,
             input=stdin,
             capture_output=True,
@@ -46,6 +46,6 @@ def run_program(arguments: Sequence[str], *, stdin: str = "") -> Completed:
         raise HostError(f"cannot run {arguments[0]}: {error.strerror}", code=Code.PROGRAM_MISSING) from error
     except subprocess.TimeoutExpired as error:
         raise HostError(
-            f"{' '.join(arguments)} did not end within {_TIMEOUT_S} s", code=Code.PROGRAM_MISSING
+            f"{' '.join(arguments)} timed out after {_TIMEOUT_S} s", code=Code.PROGRAM_MISSING
         ) from error
-    return Completed(done.returncode, done.stdout, done.stderr)
+    return Completed(result.returncode, result.stdout, result.stderr)

@@ -1,9 +1,10 @@
-"""The lock of iptables-legacy, shared by the host and our containers.
+"""Share the iptables-legacy lock between the host and our containers.
 
-Without it, two programs that change the rules at once lose changes, or fail. It is the file
-/run/xtables.lock, which may not be there yet, and goes with each reboot; Docker would then mount a new
-directory in its place. So the same file has a second name in the router's directory below /run, and in
-our image the first name is a link to the second. Commands and the plugin see the host's /run and make it so.
+Without it, two programs that change rules at the same time lose changes or fail. The lock file
+/run/xtables.lock may not exist yet and disappears at each reboot, in which case Docker would mount a new
+directory in its place. So the file gets a hard link in the router's directory under /run, and in our image
+/run/xtables.lock is a symlink to that. Commands and the plugin, which see the host's /run, create the hard
+link.
 """
 
 from __future__ import annotations
@@ -21,13 +22,13 @@ log = logging.getLogger(__name__)
 
 SHARED_LOCK: Final = f"{ROUTER_DIRECTORY}/xtables.lock"
 
-_LOOK_EVERY_S: Final = 5.0
+_POLL_INTERVAL_S: Final = 5.0
 
 
 def share_lock(root: Path = Path("/")) -> None:
-    """Give the lock its second name, where `root` is the root directory of the host. Raises OSError.
+    """Create the hard link, where `root` is the host's root directory. Raises OSError.
 
-    Does nothing in a container that has only the second one.
+    Does nothing in a container, where the lock is a symlink.
     """
     lock, shared = (Path(root, path.lstrip("/")) for path in (IPTABLES_LOCK, SHARED_LOCK))
     if lock.is_symlink():
@@ -36,23 +37,23 @@ def share_lock(root: Path = Path("/")) -> None:
     if shared.exists() and shared.samefile(lock):
         return
     shared.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    fresh = shared.with_name(f"{shared.name}.{os.getpid()}")
-    os.link(lock, fresh)
-    fresh.replace(shared)
+    temporary = shared.with_name(f"{shared.name}.{os.getpid()}")
+    os.link(lock, temporary)
+    temporary.replace(shared)
 
 
 async def keep_lock_shared() -> None:
-    """For the plugin's container: share it after each boot, and whenever somebody has removed it."""
-    import asyncio  # slow to import, and commands share the lock too
+    """Recreate the hard link after each boot and whenever it is removed. Runs in the plugin's container."""
+    import asyncio  # slow to import, and commands also use this module
 
-    known = ""
+    last_failure = ""
     while True:
-        problem = ""
+        failure = ""
         try:
             share_lock(HOST_FILES)
         except OSError as error:
-            problem = str(error)
-        if problem and problem != known:
-            log.warning("cannot share the lock of iptables with the router: %s", problem)
-        known = problem
-        await asyncio.sleep(_LOOK_EVERY_S)
+            failure = str(error)
+        if failure and failure != last_failure:
+            log.warning("cannot share the iptables lock with the router: %s", failure)
+        last_failure = failure
+        await asyncio.sleep(_POLL_INTERVAL_S)

@@ -1,4 +1,4 @@
-"""Derives a peer name from the machine's identity, so that it survives reboots."""
+"""Derive a peer name from the machine's identity, so that it survives reboots."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _SALT: Final = b"9oBJ0Jmip-"
 
 
 def read_boot_id() -> str:
-    """Changes with every boot, after which the kernel gives the same numbers to other devices."""
+    """Return the boot ID. After a reboot, the kernel reuses interface indices for other devices."""
     return _BOOT_ID.read_text().strip()
 
 
 def derive_peer_name(content: bytes) -> PeerName:
-    """A name like a locally administered unicast MAC address."""
+    """Hash the content into a name that is a locally administered unicast MAC address."""
     data = bytearray(hashlib.sha256(_SALT + content).digest()[:6])
     data[0] = data[0] & 0xFE | 0x02
     return unpack_peer_name(bytes(data))
@@ -46,13 +46,13 @@ def choose_peer_name(rng: random.Random, *, root: Path = Path("/")) -> PeerName:
     if not content.strip():
         raise HostError(
             f"{root / MACHINE_ID_PATHS[0]} is empty and there is no system UUID: cannot choose a peer name",
-            hint="Create one with `systemd-machine-id-setup`, or give a name with --name.",
+            hint="Create one with `systemd-machine-id-setup`, or specify a name with --name.",
         )
     return derive_peer_name(content)
 
 
 def _read_first(root: Path, names: Sequence[str]) -> bytes | None:
-    """Content of the first readable file, with its final newline."""
+    """Return the content of the first readable file, including its final newline."""
     for name in names:
         try:
             return (root / name).read_bytes()

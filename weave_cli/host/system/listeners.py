@@ -1,4 +1,4 @@
-"""Finds the process that listens on a port, from /proc.
+"""Find the process that listens on a port, from /proc.
 
 In a container with its own process IDs, sockets are visible but their processes are not.
 """
@@ -15,11 +15,11 @@ from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.net.addresses import is_ipv6
 
 #: Returned for a socket without a visible process.
-UNSEEN_OWNER: Final = "a process that cannot be seen from here"
+UNSEEN_OWNER: Final = "a process that is not visible from here"
 
 # Columns of /proc/net/{tcp,udp}[6], and the states of listening sockets.
 _LOCAL, _STATE, _INODE = 1, 3, 9
-_WAITING: Final = {"tcp": "0A", "udp": "07"}
+_LISTEN_STATES: Final = {"tcp": "0A", "udp": "07"}
 
 _ANY_V6: Final = "0" * 32
 V4_MAPPED: Final = "0000000000000000FFFF0000"
@@ -30,7 +30,7 @@ def find_listener(
 ) -> str | None:
     """Describe the listening process, like `dnsmasq (pid 812)`; None if the port is free.
 
-    address: consider only listeners that conflict with this address.
+    With `address`, consider only listeners that conflict with it.
     """
     inodes = set(_listening_inodes(protocol, port, address, proc))
     if not inodes:
@@ -53,12 +53,12 @@ class Owner:
 def find_owner(
     protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = Path("/proc")
 ) -> Owner | None:
-    """The listening process; None if there is none or it is not visible."""
+    """Return the listening process; None if there is none or it is not visible."""
     return find_socket_owner(set(_listening_inodes(protocol, port, address, proc)), proc)
 
 
 def read_sockets(protocol: str, proc: Path) -> Iterator[list[str]]:
-    """The columns of each socket, of IPv4 and IPv6."""
+    """Yield the columns of each IPv4 and IPv6 socket."""
     for table in (protocol, f"{protocol}6"):
         with suppress(OSError):  # IPv6 is off
             yield from map(str.split, (proc / "thread-self" / "net" / table).read_text().splitlines()[1:])
@@ -67,12 +67,12 @@ def read_sockets(protocol: str, proc: Path) -> Iterator[list[str]]:
 def _listening_inodes(protocol: str, port: int, address: str | None, proc: Path) -> Iterator[str]:
     for columns in read_sockets(protocol, proc):
         local, _, local_port = columns[_LOCAL].partition(":")
-        is_listening = columns[_STATE] == _WAITING[protocol] and int(local_port, 16) == port
-        if is_listening and (address is None or _is_in_the_way(local, address)):
+        is_listening = columns[_STATE] == _LISTEN_STATES[protocol] and int(local_port, 16) == port
+        if is_listening and (address is None or _conflicts(local, address)):
             yield columns[_INODE]
 
 
-def _is_in_the_way(local: str, address: str) -> bool:
+def _conflicts(local: str, address: str) -> bool:
     """Whether a listener on the hex address `local` conflicts with the IP address `address`."""
     if is_ipv6(address):
         return address == "::" or local in (_ANY_V6, format_as_in_proc(address))
@@ -86,12 +86,12 @@ def _is_in_the_way(local: str, address: str) -> bool:
 
 
 def format_as_in_proc(ip: str) -> str:
-    """The kernel prints each four bytes of an address as a number in native byte order."""
+    """Format an address as /proc/net does: each four bytes as a number in native byte order."""
     return "".join(f"{word:08X}" for word in memoryview(pack_ip(ip)).cast("I"))
 
 
 def find_socket_owner(inodes: set[str], proc: Path) -> Owner | None:
-    """The first process that has one of the sockets open; None if none of them is visible."""
+    """Return the first process that has one of the sockets open; None if no such process is visible."""
     if not inodes:
         return None
     wanted = {f"socket:[{inode}]" for inode in inodes}
@@ -99,7 +99,7 @@ def find_socket_owner(inodes: set[str], proc: Path) -> Owner | None:
         try:
             if any(str(link.readlink()) in wanted for link in (directory / "fd").iterdir()):
                 return Owner((directory / "comm").read_text().strip(), _pid(directory))
-        except OSError:  # ended, or not accessible
+        except OSError:  # exited, or not accessible
             continue
     return None
 

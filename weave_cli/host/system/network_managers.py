@@ -1,10 +1,9 @@
-"""systemd-networkd and NetworkManager: configuration that makes them leave our interfaces alone.
+"""Configure systemd-networkd and NetworkManager to leave our interfaces alone.
 
-An operator's configuration is often for all interfaces (`Name=*`). networkd then takes the interfaces of
-containers out of their bridges whenever it starts, and asks for addresses on the bridges themselves.
+An operator's configuration often matches all interfaces (`Name=*`). networkd then removes containers'
+interfaces from their bridges whenever it starts, and requests addresses for the bridges.
 
-Only the bridge `weave` stays theirs if the operator has configured it there by name, as for Docker with
-`--bridge=weave`.
+The bridge `weave` stays managed if the operator has configured it by name, as for `dockerd --bridge=weave`.
 """
 
 from __future__ import annotations
@@ -18,17 +17,18 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 
-_HEAD: Final = "# Written by 'weave launch', removed by 'weave reset'.\n"
+_HEADER: Final = "# Written by 'weave launch', removed by 'weave reset'.\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Manager:
-    """`trace` is there when it has run since the boot. call: object, interface, method, arguments.
+    """A network manager. `runtime_directory` exists if it has run since boot.
 
-    configured_in, bridge_line: files of the operator's, and the line in them that is about our bridge.
+    `call` is the D-Bus object, interface, method and arguments that reload it. `configured_in` matches the
+    operator's files, and `bridge_line` matches a line in them that configures our bridge.
     """
 
-    trace: str
+    runtime_directory: str
     file: str
     text: str
     service: str
@@ -40,9 +40,9 @@ class _Manager:
 
 _MANAGERS: Final = (
     _Manager(
-        trace="/run/systemd/netif",
-        file="/etc/systemd/network/00-weave.network",  # the first file that matches counts
-        text=f"{_HEAD}[Match]\nName=weave* vethw*\n\n[Link]\nUnmanaged=yes\n",
+        runtime_directory="/run/systemd/netif",
+        file="/etc/systemd/network/00-weave.network",  # the first matching file wins
+        text=f"{_HEADER}[Match]\nName=weave* vethw*\n\n[Link]\nUnmanaged=yes\n",
         service="org.freedesktop.network1",
         call=("/org/freedesktop/network1", "org.freedesktop.network1.Manager", "Reload", ()),
         reload="networkctl reload",
@@ -50,9 +50,9 @@ _MANAGERS: Final = (
         bridge_line=r"^Name=(.*\s)?weave\*?(\s|$)",
     ),
     _Manager(
-        trace="/run/NetworkManager",
+        runtime_directory="/run/NetworkManager",
         file="/etc/NetworkManager/conf.d/weave.conf",
-        text=f"{_HEAD}[keyfile]\nunmanaged-devices+=interface-name:weave*;interface-name:vethw*\n",
+        text=f"{_HEADER}[keyfile]\nunmanaged-devices+=interface-name:weave*;interface-name:vethw*\n",
         service="org.freedesktop.NetworkManager",
         call=("/org/freedesktop/NetworkManager", "org.freedesktop.NetworkManager", "Reload", (1,)),
         reload="nmcli general reload conf",
@@ -66,28 +66,28 @@ _MANAGERS: Final = (
 
 
 def configure() -> None:
-    """Tell those that this host has, now and for good. A file that is there stays as it is.
+    """Write a configuration file for each manager on this host, and reload it. Existing files are kept.
 
-    Raises HostError that says how to do it by hand.
+    Raises HostError with instructions for doing it manually.
     """
     for manager in _MANAGERS:
         path = on_host(manager.file)
-        if path.exists() or not on_host(manager.trace).exists():
+        if path.exists() or not on_host(manager.runtime_directory).exists():
             continue
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(_make_text(manager))
         except OSError as error:
             raise HostError(
-                f"cannot keep {manager.service} away from weave's interfaces: {error}",
-                hint=f"Write {manager.file} by hand, then: {manager.reload}\n{manager.text}",
+                f"cannot configure {manager.service} to ignore weave's interfaces: {error}",
+                hint=f"Write {manager.file} manually, then run: {manager.reload}\n{manager.text}",
                 code=Code.HOST,
             ) from error
         _reload(manager)
 
 
 def _make_text(manager: _Manager) -> str:
-    """For all devices of ours, or for all but the bridge."""
+    """Return the configuration for all our devices, except the bridge if the operator configures it."""
     line = re.compile(manager.bridge_line, re.MULTILINE)
     files = (path for pattern in manager.configured_in for path in on_host("/").glob(pattern))
     is_configured = any(line.search(path.read_text(errors="replace")) for path in files if path.is_file())
@@ -95,12 +95,12 @@ def _make_text(manager: _Manager) -> str:
 
 
 def list_files() -> Sequence[str]:
-    """What `remove_files` removes."""
+    """Return the files that `remove_files` removes."""
     return [manager.file for manager in _MANAGERS if on_host(manager.file).exists()]
 
 
 def remove_files() -> None:
-    """Undo `configure`. Raises HostError likewise."""
+    """Undo `configure`. Raises HostError with instructions for doing it manually."""
     for manager in _MANAGERS:
         try:
             on_host(manager.file).unlink()
@@ -109,24 +109,24 @@ def remove_files() -> None:
         except OSError as error:
             raise HostError(
                 f"cannot remove {manager.file}: {error}",
-                hint=f"Do it by hand, then: {manager.reload}",
+                hint=f"Remove it manually, then run: {manager.reload}",
                 code=Code.HOST,
             ) from error
         _reload(manager)
 
 
 def _reload(manager: _Manager) -> None:
-    """Raises HostError when it runs, but cannot be told."""
+    """Reload the manager if it is running. Raises HostError if that fails."""
     from weave_cli.host.system.system_bus import BusError, open_object
 
     path, interface, method, arguments = manager.call
     try:
-        with open_object(manager.service, path) as found:
-            if found is not None:
-                found.call(interface, method, *arguments)
+        with open_object(manager.service, path) as service_object:
+            if service_object is not None:
+                service_object.call(interface, method, *arguments)
     except BusError as error:
         raise HostError(
-            f"cannot tell {manager.service} of {manager.file}: {error}",
-            hint=f"Do it by hand: {manager.reload}",
+            f"cannot reload {manager.service} after changing {manager.file}: {error}",
+            hint=f"Run: {manager.reload}",
             code=Code.HOST,
         ) from error

@@ -1,4 +1,4 @@
-"""Finds out which IP addresses belong to this host, or did."""
+"""Find out which IP addresses belong to this host."""
 
 from __future__ import annotations
 
@@ -13,25 +13,36 @@ from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_so
 from weave_cli.host.netlink.messages import dump_addresses
 from weave_cli.net.addresses import Cidr6, format_address, format_address6
 
-#: Devices for containers and virtual machines: their addresses are the same on many hosts.
-_INNER_PREFIXES: Final = ("lo", "weave", "docker", "br-", "veth", "virbr", "cni", "podman", "lxcbr", "lxdbr")
-#: Of the probe, which sends nothing.
+#: Devices for containers and virtual machines, whose addresses are the same on many hosts.
+_VIRTUAL_PREFIXES: Final = (
+    "lo",
+    "weave",
+    "docker",
+    "br-",
+    "veth",
+    "virbr",
+    "cni",
+    "podman",
+    "lxcbr",
+    "lxdbr",
+)
+#: The destination port of the route lookup, which sends nothing.
 _ANY_PORT: Final = 9
-#: Reserved for documentation (RFC 5737, RFC 9637), so only the default route leads there.
-_ELSEWHERE: Final = {False: "203.0.113.1", True: "3fff:fff::1"}
+#: Reserved for documentation (RFC 5737, RFC 9637), so only the default route matches them.
+_EXTERNAL: Final = {False: "203.0.113.1", True: "3fff:fff::1"}
 
 
 def has_moved(own: str, remote: str) -> bool:
-    """Whether this host has lost the address `own`, and reaches `remote` from another one now.
+    """Whether this host has lost the address `own` and now reaches `remote` from another one.
 
-    False without a route: the address may come back then.
+    Returns False if there is no route, because the address may come back.
     """
     source = find_source(remote)
     return source is not None and source != own and not is_own_address(own)
 
 
 def find_source(remote: str) -> str | None:
-    """The address from which this host reaches another one; None without a route. Sends nothing."""
+    """Return the source address for reaching another host; None without a route. Sends nothing."""
     with suppress(OSError), socket.socket(family_of(remote), socket.SOCK_DGRAM) as probe:
         probe.connect(make_socket_address(remote, _ANY_PORT))
         return read_ip(probe.getsockname())
@@ -39,8 +50,8 @@ def find_source(remote: str) -> str | None:
 
 
 def find_default_source(*, ipv6: bool) -> str | None:
-    """The address from which this host uses its default route; None without one."""
-    source = find_source(_ELSEWHERE[ipv6])
+    """Return the source address of the default route; None without one."""
+    source = find_source(_EXTERNAL[ipv6])
     return None if source is None or "%" in source else source
 
 
@@ -53,34 +64,34 @@ def lacks_family(remote: str) -> bool:
     source = find_source(remote)
     if source is not None and ("%" in source) == ("%" in remote):
         return False
-    has_ipv4, has_ipv6 = bool(list_outer_ipv4()), bool(list_outer_ipv6())
+    has_ipv4, has_ipv6 = bool(list_external_ipv4()), bool(list_outer_ipv6())
     return has_ipv4 != has_ipv6 and has_ipv6 != ipv6
 
 
 def list_outer_addresses() -> list[str]:
-    """The addresses at which other hosts may know this one: those of IPv4, or without any those of IPv6."""
-    return list_outer_ipv4() or list_outer_ipv6()
+    """Return the addresses by which other hosts may know this one: IPv4 if there are any, otherwise IPv6."""
+    return list_external_ipv4() or list_outer_ipv6()
 
 
-def list_outer_ipv4() -> list[str]:
+def list_external_ipv4() -> list[str]:
     try:
         devices = dump_interfaces()
     except HostError:
         return []
     return [
-        format_address(one.address)
+        format_address(cidr.address)
         for device in devices
-        if not device.name.startswith(_INNER_PREFIXES)
-        for one in device.addresses
+        if not device.name.startswith(_VIRTUAL_PREFIXES)
+        for cidr in device.addresses
     ]
 
 
 def list_outer_ipv6() -> list[str]:
-    """Without link-local ones, and without temporary ones (RFC 8981), which change every day."""
+    """Exclude link-local addresses, and temporary ones (RFC 8981), which change daily."""
     return [
-        format_address6(one.cidr.address)
-        for one in list_ipv6_addresses()
-        if not (one.is_link_local or one.is_temporary or one.device.startswith(_INNER_PREFIXES))
+        format_address6(entry.cidr.address)
+        for entry in list_ipv6_addresses()
+        if not (entry.is_link_local or entry.is_temporary or entry.device.startswith(_VIRTUAL_PREFIXES))
     ]
 
 
@@ -92,7 +103,7 @@ class Ipv6Address(NamedTuple):
 
 
 def list_ipv6_addresses() -> list[Ipv6Address]:
-    """Those of the calling thread's namespace; none if the kernel has no IPv6."""
+    """Return the addresses in the calling thread's namespace; empty if the kernel has no IPv6."""
     try:
         rows = map(str.split, IPV6_ADDRESSES.read_text().splitlines())
     except OSError:
@@ -106,7 +117,7 @@ def list_ipv6_addresses() -> list[Ipv6Address]:
 def is_own_address(address: str) -> bool:
     """Whether connections to the address end on this host.
 
-    Looks at the devices: with net.ipv4.ip_nonlocal_bind, any address can be bound.
+    Checks the devices instead of calling bind, which accepts any address with net.ipv4.ip_nonlocal_bind.
     """
     parsed = ipaddress.ip_address(address)
     if parsed.is_loopback or parsed.is_unspecified:
@@ -114,9 +125,9 @@ def is_own_address(address: str) -> bool:
     if parsed.version == 6:
         device = address.partition("%")[2]
         ours = list_ipv6_addresses()
-        return any(one.cidr.address == int(parsed) and device in ("", one.device) for one in ours)
+        return any(entry.cidr.address == int(parsed) and device in ("", entry.device) for entry in ours)
     try:
         by_device = dump_addresses()
     except (HostError, OSError):
         return False
-    return any(one.address == int(parsed) for addresses in by_device.values() for one in addresses)
+    return any(cidr.address == int(parsed) for addresses in by_device.values() for cidr in addresses)

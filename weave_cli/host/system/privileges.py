@@ -1,6 +1,6 @@
-"""Gives up privileges for good: capabilities, setuid programs, and root.
+"""Drop privileges permanently: capabilities, setuid programs, and access to other processes.
 
-Applies to the calling thread and the threads that it starts, so call it first.
+Applies to the calling thread and the threads that it starts later, so call it first.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _VERSION_3: Final = 0x20080522
 _PR_CAPBSET_READ: Final = 23
 _PR_CAPBSET_DROP: Final = 24
 _PR_SET_NO_NEW_PRIVS: Final = 38
-# System calls and a right from landlock(7).
+# System calls and an access right from landlock(7).
 _LANDLOCK_CREATE_RULESET: Final = 444
 _LANDLOCK_RESTRICT_SELF: Final = 446
 _LANDLOCK_MAKE_BLOCK: Final = 1 << 11
@@ -51,31 +51,31 @@ class _Sets(ctypes.Structure):
 
 
 def limit_privileges(kept: Iterable[Capability]) -> None:
-    """Keep only these capabilities, also in programs that we start; raises OSError."""
+    """Keep only these capabilities, also in child processes. Raises OSError."""
     library = ctypes.CDLL(None, use_errno=True)
-    allowed = sum(1 << one for one in kept)
+    allowed = sum(1 << capability for capability in kept)
     _call(library.prctl, _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     header, sets = _Header(_VERSION_3, 0), (_Sets * 2)()
     _call(library.capget, ctypes.byref(header), sets)
     if sets[0].effective >> Capability.SETPCAP & 1:
         number = 0
-        while (found := library.prctl(_PR_CAPBSET_READ, number, 0, 0, 0)) >= 0:
-            if found and not allowed >> number & 1:
+        while (is_set := library.prctl(_PR_CAPBSET_READ, number, 0, 0, 0)) >= 0:
+            if is_set and not allowed >> number & 1:
                 _call(library.prctl, _PR_CAPBSET_DROP, number, 0, 0, 0)
             number += 1
-    for place, part in enumerate(sets):
-        mask = allowed >> 32 * place & 0xFFFFFFFF
-        part.effective &= mask
-        part.permitted &= mask
-        part.inheritable &= mask
+    for position, sets_word in enumerate(sets):
+        mask = allowed >> 32 * position & 0xFFFFFFFF
+        sets_word.effective &= mask
+        sets_word.permitted &= mask
+        sets_word.inheritable &= mask
     _call(library.capset, ctypes.byref(header), sets)
 
 
 def isolate_from_other_processes() -> None:
-    """Give up access to processes that we did not start: their /proc/PID/root is a way out of any sandbox.
+    """Drop access to processes that we did not start, whose /proc/PID/root is a way out of any sandbox.
 
-    Every Landlock ruleset has this effect; ours only forbids making block devices. Does nothing where the
-    kernel lacks Landlock. Call `limit_privileges` first; raises OSError.
+    Every Landlock ruleset has this effect; ours forbids only the creation of block devices. Does nothing if
+    the kernel lacks Landlock. Call `limit_privileges` first. Raises OSError.
     """
     library = ctypes.CDLL(None, use_errno=True)
     forbidden = ctypes.c_uint64(_LANDLOCK_MAKE_BLOCK)

@@ -1,7 +1,7 @@
-"""What the router needs in the host's /run and cannot make itself, as it sees only its own directory there.
+"""Files in the host's /run that the router cannot create, because it sees only its own directory.
 
-That is the link /run/weave/router.sock, which users' scripts know, and the lock of iptables. A launch makes
-both. After a boot systemd-tmpfiles does, and plugin and proxy do whenever the link is missing.
+These are the symlink /run/weave/router.sock, which users' scripts use, and the iptables lock. `weave launch`
+creates both, and systemd-tmpfiles does after a boot. The plugin and proxy recreate a missing symlink.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from weave_cli.host.system.unix_sockets import has_listener
 
 _TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
 _INTERVAL_S: Final = 2.0
-#: Exists between stop and launch of an upgrade; see operations/name_transfer.py.
+#: Holds the DNS names between the stop and the launch of an upgrade.
 SAVED_NAMES: Final = f"{RUN_DIRECTORY}/names.json"
 
 
 def prepare_run_directory(http_address: str) -> None:
-    """Call it before the router starts. Commands and daemons work without all this, so nothing is raised."""
+    """Create the files before the router starts. Errors are ignored, because weave works without them."""
     with suppress(OSError):
         share_lock(on_host("/"))
     with suppress(OSError):
-        on_host(RUN_DIRECTORY).chmod(0o755)  # whatever the umask: `weave env` is for all users
+        on_host(RUN_DIRECTORY).chmod(0o755)  # regardless of the umask: all users may run `weave env`
         link = on_host(control_socket(http_address))
         link.unlink(missing_ok=True)
         link.symlink_to(_target(http_address))
@@ -41,8 +41,8 @@ def prepare_run_directory(http_address: str) -> None:
 
 
 async def keep_router_linked(http_address: str, root: Path) -> None:
-    """Work for ever. root: the host's root directory."""
-    import asyncio  # slow to import, and commands use this module too
+    """Recreate the symlink whenever it is missing. Runs forever. `root` is the host's root directory."""
+    import asyncio  # slow to import, and commands also use this module
 
     link = root / control_socket(http_address).lstrip("/")
     while True:
@@ -52,12 +52,12 @@ async def keep_router_linked(http_address: str, root: Path) -> None:
 
 
 def list_files() -> list[str]:
-    """What `remove_files` removes, apart from locks and stale sockets."""
+    """Return the files that `remove_files` removes, except locks and stale sockets."""
     return [path for path in (_TMPFILES, SAVED_NAMES) if on_host(path).exists()]
 
 
 def remove_files() -> None:
-    """Call it after the router has stopped. The directories stay, as containers may have them mounted."""
+    """Remove the files after the router has stopped. Directories stay, because containers may mount them."""
     for file in (*on_host(RUN_DIRECTORY).glob("*.sock"), *on_host(ROUTER_DIRECTORY).glob("*")):
         with suppress(OSError):
             if not has_listener(file):
@@ -68,5 +68,5 @@ def remove_files() -> None:
 
 
 def _target(http_address: str) -> str:
-    """Relative, for containers that have the directory mounted elsewhere."""
+    """Return a relative symlink target, which also works where the directory is mounted elsewhere."""
     return control_socket(http_address, os.path.relpath(ROUTER_DIRECTORY, RUN_DIRECTORY))

@@ -15,40 +15,45 @@ log = logging.getLogger(__name__)
 _PROC_SYS_NET: Final = Path("/proc/sys/net")
 
 
+_IPV6_ROUTES: Final = Path("/proc/thread-self/net/ipv6_route")
+#: From linux/ipv6_route.h: the route came from a router advertisement.
+_RTF_ADDRCONF: Final = 0x00040000
+
+
 def sysctl_root() -> Path:
-    """The writable /proc/sys/net of this host."""
+    """Return the writable /proc/sys/net of this host."""
     mounted = Path(SYSCTL_NET_MOUNT)
     return mounted if mounted.is_dir() else _PROC_SYS_NET
 
 
 def ensure_sysctls(network: Network = AUTOMATIC, *, root: Path | None = None) -> list[str]:
-    """Set sysctls of a network's devices; returns those that were refused."""
+    """Set the sysctls of a network's devices, and return those that could not be set."""
     bridge = network.bridge
-    # These are only bridge ports: with an address of their own, they would reach all containers.
+    # These are only bridge ports. With an address of their own, they would reach all containers.
     wanted = {f"ipv6/conf/{port}/disable_ipv6": "1" for port in network.uplinks}
     if network.is_automatic:
         wanted |= _for_addresses(bridge)
-        # No link-local address: services of this host on [::] would be open to containers of all hosts.
+        # No link-local address, which would open the host's services on [::] to containers on all hosts.
         wanted[f"ipv6/conf/{bridge}/addr_gen_mode"] = "1"
-        # WireGuard has checked the sender by its key, so the kernel need not look for a route back.
+        # WireGuard has authenticated the sender, so the reverse path check is unnecessary.
         wanted[f"ipv4/conf/{TUNNEL_DEVICE}/rp_filter"] = "0"
         wanted[f"ipv4/conf/{TUNNEL_DEVICE}/accept_local"] = "1"
     else:
         wanted[f"ipv6/conf/{bridge}/disable_ipv6"] = "1"
-        # Do not answer ARP for the host's addresses, so that containers cannot find them out.
+        # Do not respond to ARP for the host's addresses, so that containers cannot discover them.
         wanted[f"ipv4/conf/{bridge}/arp_ignore"] = "8"
         wanted[f"ipv4/conf/{bridge}/forwarding"] = "0"
     return set_sysctls(wanted, root=root)
 
 
 def set_sysctls(wanted: Mapping[str, str], *, root: Path | None = None) -> list[str]:
-    """Set sysctls, given as paths below /proc/sys/net; returns those that were refused."""
+    """Set sysctls, given as paths under /proc/sys/net, and return those that could not be set."""
     base = root if root is not None else sysctl_root()
     return [name for name, value in wanted.items() if not _ensure(base / name, value)]
 
 
 def read_sysctl(name: str) -> str | None:
-    """The value of a sysctl in the caller's namespace, or None."""
+    """Return the value of a sysctl in the caller's namespace, or None."""
     try:
         return (_PROC_SYS_NET / name).read_text().strip()
     except OSError:
@@ -57,16 +62,16 @@ def read_sysctl(name: str) -> str | None:
 
 def ensure_interface_sysctls(interface: str, *, ipv6: bool = False) -> list[str]:
     """Set sysctls of a container's interface; call it inside the container's namespace."""
-    # Docker turns IPv6 off in containers that have none from it.
+    # Docker disables IPv6 in containers to which it gave no IPv6 address.
     return set_sysctls(
         _for_addresses(interface) | ({f"ipv6/conf/{interface}/disable_ipv6": "0"} if ipv6 else {})
     )
 
 
 def _for_addresses(interface: str) -> dict[str, str]:
-    """For an interface that has addresses in the network."""
+    """Return the sysctls for an interface that has addresses on the network."""
     return {
-        # Notice soon if an address has moved to another container.
+        # Notice quickly when an address has moved to another container.
         f"ipv4/neigh/{interface}/base_reachable_time": "5",
         f"ipv4/neigh/{interface}/delay_first_probe_time": "2",
         f"ipv4/neigh/{interface}/ucast_solicit": "1",
@@ -78,7 +83,7 @@ def _for_addresses(interface: str) -> dict[str, str]:
 
 
 def _ensure(path: Path, value: str) -> bool:
-    """True if the value is set, or if the kernel does not have the sysctl, such as without IPv6."""
+    """Return True if the value is now set, or if the sysctl does not exist, for example without IPv6."""
     try:
         if path.read_text().strip() != value:
             path.write_text(value)
@@ -88,3 +93,16 @@ def _ensure(path: Path, value: str) -> bool:
         log.debug("cannot set %s to %s: %s", path, value, error)
         return False
     return True
+
+
+def list_autoconfigured_interfaces() -> list[str]:
+    """Return the interfaces that would lose their routes if IPv6 forwarding were enabled.
+
+    With `accept_ra=1`, a forwarding host ignores router advertisements. Network managers that process
+    advertisements themselves set it to 0, and are not affected.
+    """
+    if read_sysctl("ipv6/conf/all/forwarding") != "0":
+        return []
+    rows = map(str.split, _IPV6_ROUTES.read_text().splitlines())
+    devices = {row[9] for row in rows if len(row) > 9 and int(row[8], 16) & _RTF_ADDRCONF}
+    return sorted(device for device in devices if read_sysctl(f"ipv6/conf/{device}/accept_ra") == "1")

@@ -1,4 +1,4 @@
-"""Calls to services of the host over the system's D-Bus."""
+"""Call host services over the system D-Bus."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _TIMEOUT_S: Final = 10.0
 
 
 class BusError(Exception):
-    """The service refused a call, or did not answer; the text says why."""
+    """The service rejected a call or did not respond."""
 
 
 class BusObject:
-    """An object of a service that runs."""
+    """An object of a running service."""
 
     def __init__(self, connection: DBusConnection, service: str, path: str) -> None:
         self._connection = connection
@@ -30,30 +30,30 @@ class BusObject:
         self._path = path
 
     def call(self, interface: str, method: str, *arguments: str | int) -> Any:
-        """What the method returns; numbers are sent without a sign. Raises BusError."""
+        """Call a method and return its result. Integers are sent as unsigned. Raises BusError."""
         from jeepney import DBusAddress, DBusErrorResponse, new_method_call
         from jeepney.wrappers import unwrap_msg
 
         address = DBusAddress(self._path, bus_name=self._service, interface=interface)
-        signature = "".join("s" if isinstance(one, str) else "u" for one in arguments)
+        signature = "".join("s" if isinstance(argument, str) else "u" for argument in arguments)
         message = new_method_call(address, method, signature or None, arguments)
         try:
             returned = unwrap_msg(self._connection.send_and_get_reply(message, timeout=_TIMEOUT_S))
         except DBusErrorResponse as error:
             raise BusError(f"{method}: {error.data[0] if error.data else error.name}") from error
-        except OSError as error:  # TimeoutError is one
+        except OSError as error:  # includes TimeoutError
             raise BusError(f"{method}: {describe_error(error)}") from error
         return returned[0] if returned else None
 
 
 @contextmanager
 def open_object(service: str, path: str) -> Iterator[BusObject | None]:
-    """None when the service does not run; it is not started. Raises BusError when D-Bus does not tell."""
+    """Yield the object, or None if the service is not running. Never starts it. Raises BusError."""
     socket = on_host(_SOCKET)
     if not socket.exists():
         yield None
         return
-    # Imported here: few hosts have a service that is asked.
+    # Imported late because few hosts need it.
     from jeepney.io.blocking import open_dbus_connection
 
     try:

@@ -23,15 +23,15 @@ def check_systemd() -> None:
 
     if not _BOOTED.is_dir() or shutil.which(_PROGRAM) is None:
         raise HostError(
-            "systemd does not run this host",
-            hint="Stay with 'weave launch', whose containers Docker starts at a boot; or start the commands"
-            " that 'weave install-service --dry-run' prints by the host's own means, before Docker.",
+            "this host is not running systemd",
+            hint="Use 'weave launch', whose containers Docker starts at boot. Or have the host's init system"
+            " run the commands that 'weave install-service --dry-run' prints, before Docker starts.",
             code=Code.PROGRAM_MISSING,
         )
 
 
 def read_unit(name: str, *, directory: Path = UNITS) -> str | None:
-    """Text of a unit in /etc, or None."""
+    """Return the text of a unit in /etc, or None."""
     try:
         return on_host(directory / name).read_text()
     except FileNotFoundError:
@@ -54,7 +54,7 @@ def write_units(units: Mapping[str, str], *, directory: Path = UNITS) -> bool:
 
 
 def remove_units(*names: str, directory: Path = UNITS) -> None:
-    """Remove units, and directories of drop-ins that are empty then."""
+    """Remove units, and drop-in directories that become empty."""
     for name in names:
         path = directory / name
         path.unlink(missing_ok=True)
@@ -62,34 +62,34 @@ def remove_units(*names: str, directory: Path = UNITS) -> None:
             path.parent.rmdir()
 
 
-def control(*words: str) -> str:
+def control(*arguments: str) -> str:
     """Run `systemctl` and return its output; raises HostError with its error message."""
     from weave_cli.host.system.binaries import run_program
 
-    done = run_program([_PROGRAM, *words])
-    if done.status != 0:
+    result = run_program([_PROGRAM, *arguments])
+    if result.status != 0:
         raise HostError(
-            f"systemctl {' '.join(words)} failed: {done.stderr.strip() or done.status}",
-            hint=f"See 'systemctl status {words[-1]}'." if words[-1].startswith("weave-") else None,
+            f"systemctl {' '.join(arguments)} failed: {result.stderr.strip() or result.status}",
+            hint=f"See 'systemctl status {arguments[-1]}'." if arguments[-1].startswith("weave-") else None,
         )
-    return done.stdout
+    return result.stdout
 
 
 def read_properties(unit: str, *properties: str) -> dict[str, str]:
-    """Properties from `systemctl show`."""
-    said = control("show", f"--property={','.join(properties)}", unit)
-    return dict(line.split("=", 1) for line in said.splitlines() if "=" in line)
+    """Return properties from `systemctl show`."""
+    output = control("show", f"--property={','.join(properties)}", unit)
+    return dict(line.split("=", 1) for line in output.splitlines() if "=" in line)
 
 
 def read_start_time(unit: str) -> float:
-    """Unix time at which the unit's running process started."""
+    """Return the Unix time at which the unit's main process started."""
     key = "ExecMainStartTimestampMonotonic"  # in microseconds; the other timestamps are text
     return time.time() - time.monotonic() + int(read_properties(unit, key).get(key) or 0) / 1e6
 
 
 def read_journal(unit: str, *, count: int) -> list[str]:
-    """The last log lines of a unit; raises HostError if the journal cannot be read."""
+    """Return the last log lines of a unit. Raises HostError if journalctl cannot be run."""
     from weave_cli.host.system.binaries import run_program
 
-    done = run_program(["journalctl", f"--unit={unit}", f"--lines={count}", "--output=cat", "--no-pager"])
-    return done.stdout.splitlines()
+    result = run_program(["journalctl", f"--unit={unit}", f"--lines={count}", "--output=cat", "--no-pager"])
+    return result.stdout.splitlines()

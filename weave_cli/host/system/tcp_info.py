@@ -1,6 +1,6 @@
-"""What the kernel knows of a TCP connection: its round-trip time, and whether the other host responds.
+"""The kernel's view of a TCP connection: its round-trip time, and whether the other host responds.
 
-With keepalive the kernels of both hosts show each other that they are up, however busy the programs are.
+With keepalive, the two kernels confirm that their hosts are up, however busy the programs are.
 """
 
 from __future__ import annotations
@@ -11,38 +11,38 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 #: `tcpi_min_rtt` in struct tcp_info of linux/tcp.h: u32, microseconds, all ones if unknown.
-_SHORTEST: Final = struct.Struct("=148xI")
+_MIN_RTT: Final = struct.Struct("=148xI")
 _UNKNOWN: Final = 0xFFFFFFFF
 
-#: Seconds without a packet from the other host after which ours asks for one, and between two such probes.
+#: Seconds of idle time before the first keepalive probe, and between probes.
 _PROBE_INTERVAL_S: Final = 1
-#: The most that the kernel allows: it must not end the connection before we do.
+#: The kernel's maximum, so that it does not close the connection before we do.
 _MAX_PROBES: Final = 127
 
-#: Of struct tcp_info in linux/tcp.h: `tcpi_retransmits` and `tcpi_probes`, u8; `tcpi_last_data_recv` and
+#: From struct tcp_info in linux/tcp.h: `tcpi_retransmits` and `tcpi_probes`, u8; `tcpi_last_data_recv` and
 #: `tcpi_last_ack_recv`, u32, in milliseconds.
 _TCP_INFO: Final = struct.Struct("=2xBB48xII")
 
 
 def read_round_trip_us(connection: socket.socket) -> int | None:
-    """The shortest round trip of the last five minutes in microseconds, or None.
+    """Return the minimum round-trip time of the last five minutes in microseconds, or None.
 
-    The shortest, because an idle peer delays its acknowledgements by up to 40 ms.
+    The minimum is used because an idle peer delays its acknowledgements by up to 40 ms.
     """
     try:
-        told = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
+        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
     except OSError:
         return None  # closed meanwhile
-    if len(told) < _SHORTEST.size:
+    if len(info) < _MIN_RTT.size:
         return None
-    shortest: int = _SHORTEST.unpack_from(told)[0]
-    return None if shortest in (0, _UNKNOWN) else shortest
+    min_rtt: int = _MIN_RTT.unpack_from(info)[0]
+    return None if min_rtt in (0, _UNKNOWN) else min_rtt
 
 
 class Silence(NamedTuple):
-    """How long ago the other host's last packet came, and how many of ours it has not answered since.
+    """The time since the other host's last packet, and how many of ours it has not acknowledged since.
 
-    A suspended machine that goes on has long silences at first, but no unanswered packets.
+    A machine that resumes from suspend sees long silences at first, but no unacknowledged packets.
     """
 
     seconds: float
@@ -58,16 +58,16 @@ def enable_keepalive(connection: socket.socket) -> None:
 
 
 def set_first_probe(connection: socket.socket, idle_s: int) -> None:
-    """After so many seconds without a packet; further ones follow each second."""
+    """Send the first probe after this many idle seconds. Further probes follow every second."""
     with suppress(OSError):  # closed meanwhile
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle_s)
 
 
 def read_silence(connection: socket.socket) -> Silence | None:
-    """None if the connection was closed meanwhile."""
+    """Return None if the connection has been closed."""
     try:
-        told = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-        retransmits, probes, data_ms, ack_ms = _TCP_INFO.unpack(told)
+        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        retransmits, probes, data_ms, ack_ms = _TCP_INFO.unpack(info)
     except (OSError, struct.error):
         return None
     return Silence(min(data_ms, ack_ms) / 1000, retransmits + probes)

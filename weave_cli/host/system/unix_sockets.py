@@ -1,15 +1,27 @@
-"""Unix sockets in directories of root, where no other user can listen in our name."""
+"""Unix sockets: bind one in a root-owned directory, and identify the process that serves one."""
 
 from __future__ import annotations
 
 import os
 import socket
 import struct
+import time
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.host_files import real_host_path
+
 _CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
+
+
+_TIMEOUT_S: Final = 5.0
+_SYSTEMD: Final = 1
+# Columns of /proc/net/unix, and the flag of listening sockets (__SO_ACCEPTCON).
+_FLAGS, _INODE, _PATH = 3, 6, 7
+_LISTENS: Final = 1 << 16
 
 
 def has_listener(path: str | Path) -> bool:
@@ -22,25 +34,117 @@ def has_listener(path: str | Path) -> bool:
 
 
 def bind_unix_socket(path: str | Path, *, mode: int) -> socket.socket:
-    """Bind a socket, replacing one without listener; creates its directory. Raises OSError if in use."""
-    place = str(path)
-    Path(place).parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    if has_listener(place):
-        raise FileExistsError(None, "another program listens there")
-    Path(place).unlink(missing_ok=True)
-    opened = socket.socket(socket.AF_UNIX)
+    """Bind a socket, creating its directory and replacing a stale one. Raises OSError if it is in use."""
+    Path(path).parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    if has_listener(path):
+        raise FileExistsError(None, "another program is listening on it")
+    Path(path).unlink(missing_ok=True)
+    sock = socket.socket(socket.AF_UNIX)
     try:
         # The file inherits this mode, less the umask, so it is never open to others.
-        os.fchmod(opened.fileno(), mode)
-        opened.bind(place)
-        os.chmod(place, mode)
+        os.fchmod(sock.fileno(), mode)
+        sock.bind(str(path))
+        os.chmod(path, mode)
     except OSError:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock
 
 
-def is_served_by_root(opened: socket.socket) -> bool:
+def is_served_by_root(sock: socket.socket) -> bool:
     """Whether the other end of a connection belongs to root."""
-    credentials = opened.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    return bool(_CREDENTIALS.unpack(credentials)[1] == 0)
+    return _peer_credentials(sock)[1] == 0
+
+
+def _peer_credentials(sock: socket.socket) -> tuple[int, int]:
+    """Return the PID and user ID of the other end of a connection."""
+    pid, uid, _ = _CREDENTIALS.unpack(
+        sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    )
+    return pid, uid
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Server:
+    """A root process that serves a unix socket."""
+
+    pid: int
+    arguments: tuple[str, ...]
+    """Its command line, including the program."""
+    environment: Mapping[str, str]
+    directory: str
+    """Its working directory."""
+    age_s: float
+
+
+def find_server(path: str) -> Server | None:
+    """Find the process that serves a socket; None if there is no listener, or it is not a visible root one.
+
+    The kernel reports the process that called listen(). With socket activation that is systemd, and the
+    server is the other process that has the socket open.
+    """
+    with socket.socket(socket.AF_UNIX) as sock:
+        sock.settimeout(_TIMEOUT_S)
+        try:
+            sock.connect(path)
+        except OSError:
+            return None
+        listener, user = _peer_credentials(sock)
+    if user != 0 or listener == 0:  # 0: outside our PID namespace
+        return None
+    try:
+        return read_server(_find_activated_server(path) if listener == _SYSTEMD else listener)
+    except (OSError, ValueError, IndexError):
+        return None
+
+
+def read_server(pid: int, *, proc: Path = Path("/proc")) -> Server:
+    """Raises OSError if the process does not exist or is not accessible."""
+    directory = proc / str(pid)
+    if directory.stat().st_uid != 0:
+        raise PermissionError(f"process {pid} does not belong to root")
+    variables = _split((directory / "environ").read_bytes())
+    # proc(5): the start time is field 22; field 2, in parentheses, may contain spaces.
+    ticks = int((directory / "stat").read_text().rpartition(")")[2].split()[19])
+    return Server(
+        pid=pid,
+        arguments=tuple(_split((directory / "cmdline").read_bytes())),
+        environment={
+            name: value
+            for name, equals, value in (variable.partition("=") for variable in variables)
+            if equals
+        },
+        directory=os.readlink(directory / "cwd"),
+        age_s=time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK"),
+    )
+
+
+def _split(data: bytes) -> list[str]:
+    return data.decode("utf-8", "surrogateescape").removesuffix("\0").split("\0")
+
+
+def _find_activated_server(path: str) -> int:
+    """Return the process that shares systemd's listening socket; systemd itself if there is none."""
+    real = real_host_path(path)
+    sockets = {name for name in _listening_at(real) if name in _sockets_of(_SYSTEMD)}
+    for entry in Path("/proc").iterdir():
+        if entry.name.isdigit() and int(entry.name) != _SYSTEMD and sockets & _sockets_of(int(entry.name)):
+            return int(entry.name)
+    return _SYSTEMD
+
+
+def _listening_at(path: str) -> Iterator[str]:
+    for line in Path("/proc/net/unix").read_text().splitlines()[1:]:
+        columns = line.split(maxsplit=_PATH)
+        is_listening = int(columns[_FLAGS], 16) & _LISTENS
+        if is_listening and len(columns) > _PATH and real_host_path(columns[_PATH]) == path:
+            yield f"socket:[{columns[_INODE]}]"
+
+
+def _sockets_of(pid: int) -> set[str]:
+    targets = set()
+    with suppress(OSError):  # the process has exited
+        for entry in os.scandir(f"/proc/{pid}/fd"):
+            with suppress(OSError):
+                targets.add(os.readlink(entry.path))
+    return targets
