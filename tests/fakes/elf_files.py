@@ -1,4 +1,4 @@
-"""ELF files of a few hundred bytes: what a loader reads of one, and a table of sections behind."""
+"""Build minimal ELF files: the parts that a loader reads, followed by debug data and a section table."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def make_elf(
     order: str = "<",
     machine: int = 62,
 ) -> bytes:
-    """One loaded segment with everything in it at address 0x1000, then debug data and a section header."""
+    """Build a file with one loaded segment at address 0x1000, then debug data and a section header."""
     strings = b"\0"
     entries: list[tuple[int, int]] = []
     texts = [(_NEEDED, name) for name in needed]
@@ -44,24 +44,9 @@ def make_elf(
         segments.append((_INTERPRETER, at_loader, len(loader)))
     table = b"".join(_segment(order, is_64_bit, *segment) for segment in segments)
     ident = b"\x7fELF" + bytes([2 if is_64_bit else 1, 1 if order == "<" else 2, 1]) + b"\0" * 9
-    header = struct.pack(
-        order + ("HHIQQQIHHHHHH" if is_64_bit else "HHIIIIIHHHHHH"),
-        *(
-            3,
-            machine,
-            1,
-            0,
-            header_size,
-            end + len(DEBUG_DATA),
-            0,
-            header_size,
-            segment_size,
-            count,
-            64,
-            1,
-            0,
-        ),
-    )
+    sections = end + len(DEBUG_DATA)
+    fields = (3, machine, 1, 0, header_size, sections, 0, header_size, segment_size, count, 64, 1, 0)
+    header = struct.pack(order + ("HHIQQQIHHHHHH" if is_64_bit else "HHIIIIIHHHHHH"), *fields)
     return ident + header + table + strings + loader + dynamic + DEBUG_DATA + b"\0" * 64
 
 

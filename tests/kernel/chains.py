@@ -1,4 +1,4 @@
-"""Hosts in a row, each with a cable to the next and no way to any other."""
+"""A line topology: each host has a link to the next and no route to any other."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from tests.kernel.namespaces import Host, Underlay
 
 
 def chain(underlay: Underlay, length: int) -> list[Host]:
-    """The hosts, numbered from 1. The next one in the row reaches host N at its `address`, 10.206.N.1."""
-    hosts = [_Link(underlay, underlay.namespace(f"l{number}"), number) for number in range(1, length + 1)]
+    """Create hosts numbered from 1. Host N+1 reaches host N at its `address`, 10.206.N.1."""
+    hosts = [
+        _ChainHost(underlay, underlay.namespace(f"l{number}"), number) for number in range(1, length + 1)
+    ]
     for left, right in itertools.pairwise(hosts):
         left.run(f"ip link add right type veth peer name left netns {right.namespace}")
         for host, device, byte in ((left, "right", 1), (right, "left", 2)):
@@ -18,7 +20,7 @@ def chain(underlay: Underlay, length: int) -> list[Host]:
     return list(hosts)
 
 
-class _Link(Host):
+class _ChainHost(Host):
     def __init__(self, underlay: Underlay, namespace: str, number: int) -> None:
         super().__init__(underlay, namespace, number)
         self.address = f"10.206.{number}.1"

@@ -1,4 +1,4 @@
-"""Whether the router would hear of a change to the firewall."""
+"""Check whether the router would notice a firewall change."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from tests.kernel.namespaces import Host, call_in
 from weave_cli.host.changes import open_firewall_events, wait_for_change
 
 
-def is_heard(host: Host, change: Callable[[], object]) -> bool:
-    """Whether the kernel tells of it within half a second."""
+def is_noticed(host: Host, change: Callable[[], object]) -> bool:
+    """Whether the kernel sends a relevant event within half a second of the change."""
 
-    async def hear() -> bool:
-        with ExitStack() as opened:
-            events = call_in(host.namespace, lambda: opened.enter_context(open_firewall_events()))
+    async def watch() -> bool:
+        with ExitStack() as stack:
+            events = call_in(host.namespace, lambda: stack.enter_context(open_firewall_events()))
             await asyncio.to_thread(change)
             try:
                 async with asyncio.timeout(0.5):
-                    await wait_for_change(events)
+                    await wait_for_change(events, lambda: None)
             except TimeoutError:
                 return False
             return True
 
-    return asyncio.run(hear())
+    return asyncio.run(watch())

@@ -1,4 +1,4 @@
-"""Network namespaces for tests: an underlay of hosts, containers on them, and sockets inside any of them."""
+"""Network namespaces for tests: an underlay of hosts, their containers, and sockets in any of them."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _numbers = itertools.count(1)
 
 
 def call_in(namespace: str, function: Callable[[], T]) -> T:
-    """Call the function in a network namespace, given by name or path. Sockets made there stay there."""
-    answers: list[T] = []
-    problems: list[BaseException] = []
+    """Call the function in a network namespace, given by name or path. Sockets created there stay there."""
+    results: list[T] = []
+    errors: list[BaseException] = []
 
     def run() -> None:
         try:
@@ -29,72 +29,72 @@ def call_in(namespace: str, function: Callable[[], T]) -> T:
             with open(os.path.join("/run/netns", namespace)) as file:
                 if libc.setns(file.fileno(), _CLONE_NEWNET) != 0:
                     raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
-            answers.append(function())
+            results.append(function())
         except BaseException as error:
-            problems.append(error)
+            errors.append(error)
 
     thread = threading.Thread(target=run)
     thread.start()
     thread.join()
-    if problems:
-        raise problems[0]
-    return answers[0]
+    if errors:
+        raise errors[0]
+    return results[0]
 
 
 def udp_socket(namespace: str, address: str = "0.0.0.0", port: int = 0) -> socket.socket:
-    """A bound UDP socket of that namespace that may broadcast and waits at most 5 s."""
+    """Return a bound UDP socket in the namespace, with broadcast enabled and a 5 s timeout."""
 
-    def make() -> socket.socket:
-        made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
-        made.settimeout(5)
-        made.bind((address, port))
-        return made
+    def create() -> socket.socket:
+        sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        sock.settimeout(5)
+        sock.bind((address, port))
+        return sock
 
-    return call_in(namespace, make)
+    return call_in(namespace, create)
 
 
 def packet_socket(namespace: str, device: str = "eth0", timeout: float = 5) -> socket.socket:
-    """A socket that sends and receives whole frames on one device."""
+    """Return a socket that sends and receives whole frames on one device."""
 
-    def make() -> socket.socket:
+    def create() -> socket.socket:
         # No protocol yet: with one, the socket would collect frames of all devices until it is bound.
-        made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-        made.bind((device, _ETH_P_ALL))
-        made.settimeout(timeout)
-        return made
+        sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+        sock.bind((device, _ETH_P_ALL))
+        sock.settimeout(timeout)
+        return sock
 
-    return call_in(namespace, make)
+    return call_in(namespace, create)
 
 
 class Underlay:
-    """Namespaces of one test, removed by `close`: one router in the middle, one link to each host."""
+    """The namespaces of one test, removed by `close`: a central router with a link to each host."""
 
     def __init__(self) -> None:
         self._prefix = f"wk{os.getpid() % 100000}x{next(_numbers)}"
-        self._made: list[str] = []
+        self._namespaces: list[str] = []
         self._host_namespaces: list[str] = []
         self._hosts = 0
         self.router = self.namespace("r")
         self.run_in(self.router, "sysctl -qw net.ipv4.ip_forward=1")
 
     def namespace(self, name: str) -> str:
-        """A new namespace with its loopback up."""
+        """Create a namespace with its loopback up."""
         full = f"{self._prefix}{name}"
         subprocess.run(["ip", "netns", "add", full], check=True)
-        self._made.append(full)
+        self._namespaces.append(full)
         self.run_in(full, "ip link set lo up")
         return full
 
     def run_in(self, namespace: str, command: str) -> str:
-        """Standard output of a command in the namespace; it must succeed."""
-        done = subprocess.run(
+        """Run a command in the namespace and return its output. It must succeed."""
+        result = subprocess.run(
             ["ip", "netns", "exec", namespace, *command.split()], check=True, capture_output=True, text=True
         )
-        return done.stdout
+        return result.stdout
 
     def host(self) -> Host:
-        """The next host: network 10.205.N.0/24, the host is .1, the router in the middle .254."""
+        """Create the next host, on 10.205.N.0/24. The host is .1 and the central router is .254."""
         self._hosts += 1
         number = self._hosts
         name = self.namespace(f"h{number}")
@@ -107,13 +107,13 @@ class Underlay:
         self._host_namespaces.append(name)
         return Host(self, name, number)
 
-    def send_one_by_one(self) -> None:
-        """Hosts that there are send as over a real wire: a veth hands on whole bundles of packets."""
+    def disable_gso(self) -> None:
+        """Disable GSO on the existing hosts, so that veth carries single packets like a real link."""
         for name in self._host_namespaces:
             self.run_in(name, "ip link set eth0 gso_max_segs 1")
 
     def close(self) -> None:
-        for name in self._made:
+        for name in self._namespaces:
             subprocess.run(["ip", "netns", "del", name], check=True)
 
 
@@ -133,7 +133,7 @@ class Host:
         return self.underlay.run_in(self.namespace, command)
 
     def add_ipv6(self) -> str:
-        """Give the host an IPv6 address beside its IPv4 one, and return it."""
+        """Add an IPv6 address to the host, and return it."""
         prefix, router = f"fd00:205:{self.number}:", self.underlay.router
         self.underlay.run_in(router, "sysctl -qw net.ipv6.conf.all.forwarding=1")
         self.underlay.run_in(router, f"ip addr add {prefix}:fe/64 dev h{self.number} nodad")
@@ -142,67 +142,67 @@ class Host:
         return f"{prefix}:1"
 
     def narrow(self, mtu: int) -> None:
-        """Make this host's link to the router carry smaller packets than its neighbours think."""
+        """Lower the MTU of this host's link, without the other hosts knowing."""
         self.underlay.run_in(self.underlay.router, f"ip link set h{self.number} mtu {mtu}")
         self.run(f"ip link set eth0 mtu {mtu}")
 
     def block_udp(self, port: int) -> None:
-        """Drop, without a word, what comes for that UDP port through the router."""
+        """Silently drop routed packets to this UDP port on this host."""
         self.underlay.run_in(self.underlay.router, f"iptables -w -A {self._block(port)}")
 
     def unblock_udp(self, port: int) -> None:
-        """Take a block back."""
+        """Undo `block_udp`."""
         self.underlay.run_in(self.underlay.router, f"iptables -w -D {self._block(port)}")
 
     def drop_large(self, size: int) -> None:
-        """Drop, without a word, what is larger than so many bytes and comes for overlays on this host."""
-        self.underlay.send_one_by_one()
+        """Silently drop UDP packets to this host that are larger than `size` bytes."""
+        self.underlay.disable_gso()
         self.underlay.run_in(self.underlay.router, f"iptables -w -A {self._larger(size)}")
 
     def let_large_pass(self, size: int) -> None:
-        """Take it back."""
+        """Undo `drop_large`."""
         self.underlay.run_in(self.underlay.router, f"iptables -w -D {self._larger(size)}")
 
     def refuse_complaints(self) -> None:
-        """Nothing that routers on the way say of this host's packets gets here."""
+        """Drop ICMP "fragmentation needed" messages to this host."""
         self.run("iptables -w -A INPUT -p icmp --icmp-type fragmentation-needed -j DROP")
 
     def _larger(self, size: int) -> str:
-        """Of all UDP: nobody sees a fragment's port."""
+        """Match all UDP, because later fragments have no port."""
         return f"FORWARD -o h{self.number} -p udp -m length ! --length 0:{size} -j DROP"
 
     def _block(self, port: int) -> str:
         return f"FORWARD -o h{self.number} -p udp --dport {port} -j DROP"
 
     def cut(self) -> None:
-        """Nothing reaches this host any more, nor leaves it, without a word to anybody."""
+        """Silently drop all traffic to and from this host."""
         for side in ("-i", "-o"):
             self.underlay.run_in(
                 self.underlay.router, f"iptables -w -I FORWARD {side} h{self.number} -j DROP"
             )
 
     def heal(self) -> None:
-        """Take back `cut`."""
+        """Undo `cut`."""
         for side in ("-i", "-o"):
             self.underlay.run_in(
                 self.underlay.router, f"iptables -w -D FORWARD {side} h{self.number} -j DROP"
             )
 
     def cut_from(self, other: Host) -> None:
-        """Nothing passes between the two any more, without a word to anybody."""
+        """Silently drop all traffic between the two hosts."""
         self._drop_between("-I", other)
 
     def heal_from(self, other: Host) -> None:
-        """Take back `cut_from`."""
+        """Undo `cut_from`."""
         self._drop_between("-D", other)
 
-    def _drop_between(self, how: str, other: Host) -> None:
-        for here, there in ((self, other), (other, self)):
-            rule = f"FORWARD -i h{here.number} -o h{there.number} -j DROP"
-            self.underlay.run_in(self.underlay.router, f"iptables -w {how} {rule}")
+    def _drop_between(self, verb: str, other: Host) -> None:
+        for source, target in ((self, other), (other, self)):
+            rule = f"FORWARD -i h{source.number} -o h{target.number} -j DROP"
+            self.underlay.run_in(self.underlay.router, f"iptables -w {verb} {rule}")
 
     def container(self, bridge: str = "weave") -> str:
-        """A namespace attached to the bridge; its address is 10.32.HOST.NUMBER/16, device `eth0`."""
+        """Create a namespace on the bridge, with the address 10.32.HOST.NUMBER/16 on `eth0`."""
         from weave_cli.host.devices.veth import create_endpoint_veth
 
         self._containers += 1

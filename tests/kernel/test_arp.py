@@ -1,4 +1,4 @@
-"""A host announces the address of a container that is about to begin."""
+"""A host announces the address of a container that is about to start."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ ADDRESS = "10.32.0.7"
 
 @pytest.fixture
 def host(underlay: Underlay) -> Host:
-    """With an uplink behind which the bridge believes MAC to be."""
-    made = underlay.host()
-    call_in(made.namespace, lambda: ensure_bridge("7a:00:00:00:00:01", 1450))
-    made.run("ip link add uplink type veth peer name far")
-    made.run("ip link set uplink master weave up")
-    made.run("ip link set far up")
-    made.run(f"bridge fdb replace {MAC} dev uplink master dynamic")
-    return made
+    """A host whose bridge has learned MAC on an uplink."""
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge("7a:00:00:00:00:01", 1450))
+    host.run("ip link add uplink type veth peer name far")
+    host.run("ip link set uplink master weave up")
+    host.run("ip link set far up")
+    host.run(f"bridge fdb replace {MAC} dev uplink master dynamic")
+    return host
 
 
-def test_containers_host_and_bridge_follow_an_announcement(host: Host) -> None:
+def test_announcement_updates_containers_host_and_bridge(host: Host) -> None:
     container = host.container()
     in_container = host.underlay.run_in
     in_container(container, f"ip neigh replace {ADDRESS} lladdr {OLD_MAC} dev eth0 nud stale")

@@ -1,7 +1,7 @@
-"""Somebody joins the bridges of two hosts by a cable beside the overlay: decisions 10 and 12.
+"""A second link between the bridges of two hosts, alongside the overlay, forms a loop.
 
-That is a loop, as between any two switches without a spanning tree, and no router prevents it. What is
-promised: the routers live through it, and when the cable is gone everything is as before, without a restart.
+As with any two switches without spanning tree, nothing prevents the loop. The routers must survive it, and
+recover without a restart once the link is removed.
 """
 
 from __future__ import annotations
@@ -11,22 +11,21 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.kernel.datapath_traffic import exchange
 from tests.kernel.namespaces import Host, Underlay, udp_socket
-from tests.kernel.planes import Plane
-from tests.kernel.test_overlay_meshes import Mesh
-from tests.kernel.test_overlay_switch import exchange
+from tests.kernel.planes import Mesh, Plane
 
 _PORTS = ("weave-tap", "weave-vxlan")
 
 
 def sent(hosts: list[Host]) -> int:
-    """Frames that bridges have given to the overlays."""
+    """Count the frames that the bridges have sent to the overlays."""
     counters = [f"/sys/class/net/{port}/statistics/tx_packets" for port in _PORTS]
     return sum(int(number) for host in hosts for number in host.run(f"cat {' '.join(counters)}").split())
 
 
 @pytest.mark.parametrize("old", [(2,), ()], ids=["sleeve", "vxlan"])
-def test_a_loop_ends_with_its_cable_and_nothing_is_left_of_it(
+def test_routers_recover_when_a_bridge_loop_is_removed(
     underlay: Underlay, launch: Callable[[Host], Plane], old: tuple[int, ...]
 ) -> None:
     mesh = Mesh(underlay, launch, [(1, 2)], old=old)
@@ -40,7 +39,7 @@ def test_a_loop_ends_with_its_cable_and_nothing_is_left_of_it(
     before = sent(mesh.hosts)
     sender.sendto(b"round and round", ("10.32.255.255", 5000))
     deadline = time.monotonic() + 20
-    while sent(mesh.hosts) < before + 1000:  # it is a loop indeed
+    while sent(mesh.hosts) < before + 1000:  # confirm that there is a loop
         assert time.monotonic() < deadline, sent(mesh.hosts) - before
         time.sleep(0.1)
 
@@ -51,7 +50,7 @@ def test_a_loop_ends_with_its_cable_and_nothing_is_left_of_it(
         assert time.monotonic() < deadline, "frames circulate without a cable"
         latest = now
         time.sleep(0.5)
-    time.sleep(2.5)  # so long a frame from there is taken for an echo
+    time.sleep(2.5)  # for this long, a frame from that source is treated as an echo
     exchange(mesh.containers[0], mesh.containers[1], "10.32.2.1")
     receiver.settimeout(0.5)
     with pytest.raises(TimeoutError):

@@ -1,10 +1,10 @@
-"""Docker with `firewall-backend` nftables: its rules are in a table of its own, and not in iptables."""
+"""Docker with `firewall-backend` nftables keeps its rules in its own table instead of iptables."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.kernel.firewall_watch import is_heard
+from tests.kernel.firewall_watch import is_noticed
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.host.firewall.iptables import NFT, ensure_rules, list_rules
 from weave_cli.host.firewall.nftables import has_foreign_filter, list_base_chains
@@ -13,13 +13,13 @@ from weave_cli.host.firewall.rules import FirewallFacts
 
 @pytest.fixture
 def host(underlay: Underlay) -> Host:
-    made = underlay.host()
-    add_chain(made, "filter-FORWARD", hook="forward", policy=1)
-    return made
+    host = underlay.host()
+    add_chain(host, "filter-FORWARD", hook="forward", policy=1)
+    return host
 
 
 def add_chain(host: Host, name: str, **options: object) -> None:
-    """In Docker's table, which is made when it is missing."""
+    """Add a chain to Docker's table, creating the table if necessary."""
 
     def add() -> None:
         from pyroute2.nftables.main import NFTables
@@ -34,24 +34,24 @@ def add_chain(host: Host, name: str, **options: object) -> None:
 
 
 def add_network(host: Host, bridge: str) -> None:
-    """As `docker network create -o com.docker.network.bridge.name=BRIDGE` does."""
+    """Imitate `docker network create -o com.docker.network.bridge.name=BRIDGE`."""
     host.run(f"ip link add {bridge} type bridge")
     for direction in ("in", "out"):
         add_chain(host, f"filter-forward-{direction}__{bridge}")
 
 
-def test_containers_on_a_bridge_of_any_name_are_kept_from_the_mesh(host: Host) -> None:
+def test_containers_on_a_bridge_of_any_name_cannot_reach_the_mesh(host: Host) -> None:
     add_network(host, "shop0")
     assert call_in(host.namespace, lambda: ensure_rules(FirewallFacts()))
     rules = call_in(host.namespace, lambda: list_rules(NFT))
     assert "-A WEAVE-FROM-CONTAINERS -i shop0 -j WEAVE-MESH-PORTS" in rules
 
 
-def test_a_new_network_is_heard_of_at_once(host: Host) -> None:
-    assert is_heard(host, lambda: add_network(host, "shop0"))
+def test_new_network_is_noticed_immediately(host: Host) -> None:
+    assert is_noticed(host, lambda: add_network(host, "shop0"))
 
 
-def test_dockers_table_is_no_firewall_of_the_operators(host: Host) -> None:
-    """Neither is a second of each launch spent on trying it, nor does doctor need the program nft for it."""
+def test_dockers_table_is_not_a_foreign_firewall(host: Host) -> None:
+    """Otherwise each launch would spend a second probing it, and doctor would need nft."""
     assert call_in(host.namespace, list_base_chains) == []
     assert not call_in(host.namespace, has_foreign_filter)

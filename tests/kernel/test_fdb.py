@@ -1,4 +1,4 @@
-"""Forwarding entries that the kernel removes when a container ends, and those that other hosts withdraw."""
+"""Forwarding entries that the kernel removes when a container exits, or that other hosts withdraw."""
 
 from __future__ import annotations
 
@@ -28,30 +28,30 @@ OTHER_MAC = bytes.fromhex("020000000008")
 
 @pytest.fixture
 def host(underlay: Underlay) -> Host:
-    made = underlay.host()
-    call_in(made.namespace, lambda: ensure_bridge("7a:00:00:00:00:01", 1450))
-    return made
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge("7a:00:00:00:00:01", 1450))
+    return host
 
 
 @pytest.fixture
 def events(host: Host) -> Iterator[socket.socket]:
     with ExitStack() as stack:
-        opened = call_in(host.namespace, lambda: stack.enter_context(open_fdb_events()))
-        opened.settimeout(5)
-        yield opened
+        sock = call_in(host.namespace, lambda: stack.enter_context(open_fdb_events()))
+        sock.settimeout(5)
+        yield sock
 
 
 def next_removed(events: socket.socket) -> RemovedEntry:
     while True:
-        if found := read_removed(events.recv(1 << 16)):
-            return found[0]
+        if removed := read_removed(events.recv(1 << 16)):
+            return removed[0]
 
 
 def index_of(host: Host, device: str) -> int:
     return call_in(host.namespace, lambda: socket.if_nametoindex(device))
 
 
-def test_the_entry_of_a_container_that_ends_is_reported(host: Host, events: socket.socket) -> None:
+def test_entry_of_an_exited_container_is_reported(host: Host, events: socket.socket) -> None:
     container = host.container()
     port, bridge = index_of(host, "vethwl1"), index_of(host, "weave")
     mac = host.underlay.run_in(container, "cat /sys/class/net/eth0/address").strip()
@@ -66,7 +66,7 @@ def test_the_entry_of_a_container_that_ends_is_reported(host: Host, events: sock
     assert not call_in(host.namespace, lambda: is_running(port))
 
 
-def test_only_what_was_learned_from_the_peer_that_withdraws_it_is_forgotten(host: Host) -> None:
+def test_only_entries_learned_from_the_withdrawing_peer_are_removed(host: Host) -> None:
     host.run("ip link add vx type vxlan id 7 dstport 6784")
     host.run("ip link set vx master weave up")
     for mac, peer in ((MAC, "10.205.2.1"), (OTHER_MAC, "10.205.3.1")):
@@ -82,7 +82,7 @@ def test_only_what_was_learned_from_the_peer_that_withdraws_it_is_forgotten(host
     assert f"{OTHER_MAC.hex(':')} dst 10.205.3.1" in entries
 
 
-def test_all_that_was_learned_from_a_host_is_forgotten(host: Host) -> None:
+def test_all_entries_learned_from_a_host_are_removed(host: Host) -> None:
     host.run("ip link add vx type vxlan id 7 dstport 6784")
     host.run("ip link set vx master weave up")
     for mac, peer in ((MAC, "10.205.2.1"), (OTHER_MAC, "10.205.3.1")):
@@ -98,8 +98,8 @@ def test_all_that_was_learned_from_a_host_is_forgotten(host: Host) -> None:
     assert "00:00:00:00:00:00 dst 10.205.2.1" in entries, "frames are still flooded to it"
 
 
-def test_a_device_that_has_learned_all_it_can_takes_a_new_host(host: Host) -> None:
-    """A container can forge as many addresses."""
+def test_full_table_evicts_entries_for_a_new_host(host: Host) -> None:
+    """A container can fill the table with forged addresses."""
     host.run("ip link add vx type vxlan id 7 dstport 6784 maxaddress 20")
     host.run("ip link set vx master weave up")
     for number in range(20):
@@ -110,4 +110,4 @@ def test_a_device_that_has_learned_all_it_can_takes_a_new_host(host: Host) -> No
     )
     call_in(host.namespace, lambda: reconcile_fdb(wanted, device="vx"))
     present = call_in(host.namespace, lambda: read_fdb(device="vx"))
-    assert {one.entry for one in present if one.is_ours} == wanted.entries
+    assert {item.entry for item in present if item.is_ours} == wanted.entries

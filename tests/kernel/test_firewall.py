@@ -1,4 +1,4 @@
-"""Our firewall rules on both backends of iptables: made once, repaired, and removed without a trace."""
+"""Our firewall rules on both iptables backends: created once, repaired, and completely removed."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def host(underlay: Underlay) -> Host:
 
 
 def add_docker_rules(host: Host, backend: str, chains: tuple[str, ...] = ("DOCKER-USER",)) -> None:
-    """What Docker puts at the top of FORWARD, the last name topmost; a second time as after its restart."""
+    """Insert jumps at the top of FORWARD as Docker does, with the last chain topmost."""
     for chain in chains:
         host.run(f"{backend} -w -N {chain}")
         host.run(f"{backend} -w -I FORWARD -j {chain}")
@@ -71,28 +71,28 @@ def test_the_backend_is_the_one_with_dockers_rules(host: Host, backend: str) -> 
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_rules_are_made_once(host: Host, backend: str) -> None:
+def test_rules_are_created_once(host: Host, backend: str) -> None:
     add_docker_rules(host, backend)
     assert [ensure(host), ensure(host)] == [True, False]
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
 @pytest.mark.parametrize(
-    "harm", ["-F WEAVE-FORWARD", "-F WEAVE-INPUT", "-D INPUT 1", "-F FORWARD", "-A WEAVE-INPUT -j ACCEPT"]
+    "damage", ["-F WEAVE-FORWARD", "-F WEAVE-INPUT", "-D INPUT 1", "-F FORWARD", "-A WEAVE-INPUT -j ACCEPT"]
 )
-def test_what_others_broke_is_repaired(host: Host, backend: str, harm: str) -> None:
+def test_damaged_rules_are_repaired(host: Host, backend: str, damage: str) -> None:
     add_docker_rules(host, backend)
     ensure(host)
-    whole = call_in(host.namespace, lambda: list_rules(backend))
-    host.run(f"{backend} -w {harm}")
+    intact = call_in(host.namespace, lambda: list_rules(backend))
+    host.run(f"{backend} -w {damage}")
     assert [ensure(host), ensure(host)] == [True, False]
     repaired = call_in(host.namespace, lambda: list_rules(backend))
-    if harm != "-F FORWARD":  # that one took Docker's rule as well
-        assert repaired == whole
+    if damage != "-F FORWARD":  # that also removed Docker's rule
+        assert repaired == intact
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_ours_come_first_again_after_docker_restarted(host: Host, backend: str) -> None:
+def test_our_jump_is_first_again_after_a_docker_restart(host: Host, backend: str) -> None:
     add_docker_rules(host, backend, ("DOCKER-FORWARD", "DOCKER-USER"))
     ensure(host)
     assert forward_rules(host, backend) == ["WEAVE-FORWARD", "DOCKER-USER", "DOCKER-FORWARD"]
@@ -102,7 +102,7 @@ def test_ours_come_first_again_after_docker_restarted(host: Host, backend: str) 
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_removal_leaves_the_rest_as_it_was(host: Host, backend: str) -> None:
+def test_removal_leaves_other_rules_unchanged(host: Host, backend: str) -> None:
     add_docker_rules(host, backend)
     before = call_in(host.namespace, lambda: list_rules(backend))
     ensure(host)
@@ -117,8 +117,8 @@ def test_removal_without_any_rules_creates_no_tables(host: Host) -> None:
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_a_container_may_ask_dns_and_not_the_mesh(host: Host, backend: str) -> None:
-    """The host refuses everything else, as one with a firewall of its own does."""
+def test_container_reaches_dns_but_not_the_mesh(host: Host, backend: str) -> None:
+    """The host drops other DNS traffic, like a host with its own firewall."""
     add_docker_rules(host, backend)
     guest = add_gateway_guest(host)
     ensure(host)
@@ -137,8 +137,10 @@ def test_a_container_may_ask_dns_and_not_the_mesh(host: Host, backend: str) -> N
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_a_container_reaches_out_but_no_mesh_there_and_no_exposed_network(host: Host, backend: str) -> None:
-    """By the way that Docker gives to containers of its networks, which leads through the host."""
+def test_container_reaches_the_outside_but_not_mesh_ports_or_exposed_subnets(
+    host: Host, backend: str
+) -> None:
+    """The container uses the gateway bridge, which routes through the host."""
     add_docker_rules(host, backend)
     guest = add_gateway_guest(host)
     host.run("sysctl -qw net.ipv4.ip_forward=1")
@@ -165,18 +167,18 @@ def test_a_container_reaches_out_but_no_mesh_there_and_no_exposed_network(host: 
             (vxlan, (host.gateway, ports[1])),
             (exposed, ("10.32.1.1", 5000)),
         )
-        for _, place in refused:
-            client.sendto(b"forged", place)
+        for _, destination in refused:
+            client.sendto(b"forged", destination)
         client.sendto(b"last", (host.gateway, 5000))
         assert outside.recv(100) == b"last"
-        for opened, _ in refused:
-            opened.settimeout(0.2)
+        for sock, _ in refused:
+            sock.settimeout(0.2)
             with pytest.raises(TimeoutError):
-                opened.recv(100)
+                sock.recv(100)
 
 
 def add_gateway_guest(host: Host) -> str:
-    """A container that has the host as its way out, at 172.18.0.2; its namespace."""
+    """Create a container at 172.18.0.2 that routes through the host, and return its namespace."""
     guest = host.underlay.namespace("guest")
     host.run("ip link add docker_gwbridge type bridge")
     host.run("ip addr add 172.18.0.1/16 dev docker_gwbridge")
@@ -190,7 +192,7 @@ def add_gateway_guest(host: Host) -> str:
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_containers_of_one_host_talk_under_dockers_drop_policy(host: Host, backend: str) -> None:
+def test_local_containers_communicate_under_dockers_drop_policy(host: Host, backend: str) -> None:
     add_docker_rules(host, backend, ("DOCKER-FORWARD", "DOCKER-USER"))
     host.run("sysctl -qw net.bridge.bridge-nf-call-iptables=1")
     call_in(host.namespace, lambda: ensure_network(CONFIG))
@@ -206,7 +208,7 @@ def test_containers_of_one_host_talk_under_dockers_drop_policy(host: Host, backe
 
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_connections_between_containers_are_not_tracked(host: Host, backend: str) -> None:
-    """Nor is anything left of them after a container has moved. On an exposed host they may be translated."""
+    """So no entries remain after a container moves. An exposed host tracks them, for translation."""
     add_docker_rules(host, backend)
     host.run("sysctl -qw net.bridge.bridge-nf-call-iptables=1")
     exposed = replace(CONFIG, firewall=FirewallFacts(exposures=(Exposure(parse_cidr("10.32.0.1/16")),)))
@@ -249,8 +251,8 @@ def test_the_control_port_is_closed_to_packets_from_the_link(host: Host) -> None
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_an_exposed_subnet_reaches_out_and_is_reached(host: Host, backend: str) -> None:
-    """Under Docker's DROP policy: a container whose way out is the host, and a machine beside the host."""
+def test_exposed_subnet_is_routed_in_both_directions(host: Host, backend: str) -> None:
+    """Between a container that routes through the host and an outside machine, under Docker's DROP policy."""
     add_docker_rules(host, backend, ("DOCKER-FORWARD", "DOCKER-USER"))
     host.run("sysctl -qw net.ipv4.ip_forward=1")
     exposure = Exposure(parse_cidr("10.32.0.1/16"))
@@ -262,7 +264,7 @@ def test_an_exposed_subnet_reaches_out_and_is_reached(host: Host, backend: str) 
     with udp_socket(container, port=5000) as inner, udp_socket(outside, port=5000) as outer:
         inner.sendto(b"hello", (host.gateway, 5000))
         text, seen_from = outer.recvfrom(100)
-        assert (text, seen_from[0]) == (b"hello", host.address), "as from the host itself"
+        assert (text, seen_from[0]) == (b"hello", host.address), "masqueraded as the host"
         outer.sendto(b"answer", seen_from)
         assert inner.recvfrom(100) == (b"answer", (host.gateway, 5000))
     host.underlay.run_in(outside, f"ip route add 10.32.0.0/16 via {host.address}")
@@ -281,9 +283,7 @@ def test_an_exposed_subnet_reaches_out_and_is_reached(host: Host, backend: str) 
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_rules_against_tracking_are_there_while_bridged_frames_pass_the_firewall(
-    host: Host, backend: str
-) -> None:
+def test_notrack_rules_exist_only_with_br_netfilter(host: Host, backend: str) -> None:
     def rules(*, has_br_netfilter: bool) -> str:
         facts = FirewallFacts(has_br_netfilter=has_br_netfilter)
         assert call_in(host.namespace, lambda: make_rules(backend, facts))
@@ -297,7 +297,7 @@ def test_rules_against_tracking_are_there_while_bridged_frames_pass_the_firewall
 @pytest.mark.parametrize("backend", BACKENDS)
 @pytest.mark.parametrize("bridge", ["weave", "weavebr-0000aa"])
 def test_traffic_between_containers_keeps_its_source_address(host: Host, backend: str, bridge: str) -> None:
-    """The host is exposed to a part of the range in which they all talk; the second bridge has no address."""
+    """The host is exposed on part of the containers' range. The isolated bridge has no address."""
     add_docker_rules(host, backend)
     host.run("sysctl -qw net.bridge.bridge-nf-call-iptables=1")
     exposure = Exposure(parse_cidr("10.32.1.0/31"))
@@ -307,9 +307,9 @@ def test_traffic_between_containers_keeps_its_source_address(host: Host, backend
         host.run(f"ip link set {bridge} up")
     call_in(host.namespace, lambda: ensure_network(config))
     inside, outside = host.container(bridge), host.container(bridge)
-    with udp_socket(inside, port=5000) as one, udp_socket(outside, port=5000) as other:
-        one.sendto(b"from the exposed subnet", ("10.32.1.2", 5000))
-        assert other.recvfrom(100)[1] == ("10.32.1.1", 5000)
-    with udp_socket(inside, port=5001) as one, udp_socket(outside, port=5001) as other:
-        other.sendto(b"to the exposed subnet", ("10.32.1.1", 5001))
-        assert one.recvfrom(100)[1] == ("10.32.1.2", 5001)
+    with udp_socket(inside, port=5000) as first, udp_socket(outside, port=5000) as second:
+        first.sendto(b"from the exposed subnet", ("10.32.1.2", 5000))
+        assert second.recvfrom(100)[1] == ("10.32.1.1", 5000)
+    with udp_socket(inside, port=5001) as first, udp_socket(outside, port=5001) as second:
+        second.sendto(b"to the exposed subnet", ("10.32.1.1", 5001))
+        assert first.recvfrom(100)[1] == ("10.32.1.2", 5001)

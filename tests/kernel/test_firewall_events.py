@@ -1,10 +1,10 @@
-"""The kernel tells of changes to the chains that lead to our rules."""
+"""The kernel sends events for changes to the chains that jump to our rules."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.kernel.firewall_watch import is_heard
+from tests.kernel.firewall_watch import is_noticed
 from tests.kernel.namespaces import Host, Underlay
 from weave_cli.host.firewall.iptables import NFT
 
@@ -24,8 +24,8 @@ def host(underlay: Underlay) -> Host:
         ("-A DOCKER-FORWARD -j ACCEPT", False),
     ],
 )
-def test_changes_that_concern_us_are_heard_at_once(host: Host, change: str, concerns_us: bool) -> None:
+def test_only_relevant_changes_are_noticed(host: Host, change: str, concerns_us: bool) -> None:
     for chain in ("-N WEAVE-FORWARD", "-N DOCKER-FORWARD", "-A FORWARD -j WEAVE-FORWARD"):
         host.run(f"{NFT} -w {chain}")
 
-    assert is_heard(host, lambda: host.run(f"{NFT} -w {change}")) == concerns_us
+    assert is_noticed(host, lambda: host.run(f"{NFT} -w {change}")) == concerns_us

@@ -1,4 +1,4 @@
-"""A container's end of the network, in the namespace of a process, on this machine's kernel."""
+"""A container's interface, in the network namespace of a process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
 from weave_cli.host.firewall.rules import FirewallFacts
-from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace
+from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace, read_interfaces
 from weave_cli.host.network import prepare_bridge
 from weave_cli.net.addresses import Cidr, parse_cidr
 
@@ -25,13 +25,13 @@ ONE, TWO, OTHER = parse_cidr("10.2.1.1/24"), parse_cidr("10.2.1.2/24"), parse_ci
 
 
 class Container:
-    """A process in a namespace of its own, beside a host that has the bridge."""
+    """A process in its own namespace, on a host that has the bridge."""
 
     def __init__(self, host: Host, name: str) -> None:
         self.host = host
         self.namespace = host.underlay.namespace(name)
         self.process = subprocess.Popen(["ip", "netns", "exec", self.namespace, "sleep", "1000"])
-        # `ip` enters the namespace before it becomes sleep.
+        # `ip` enters the namespace before it executes sleep.
         while not self._sleeps():
             time.sleep(0.01)
 
@@ -64,15 +64,15 @@ class Container:
 def container(underlay: Underlay) -> Iterator[Container]:
     host = underlay.host()
     call_in(host.namespace, lambda: prepare_bridge(None, FirewallFacts()))
-    made = Container(host, "guest")
-    yield made
-    made.end()
+    container = Container(host, "guest")
+    yield container
+    container.end()
 
 
 def host_end(container: Container) -> dict[str, object]:
-    (found,) = json.loads(container.host.run(f"ip -j -d link show vethwepl{container.pid}"))
-    assert isinstance(found, dict)
-    return found
+    (link,) = json.loads(container.host.run(f"ip -j -d link show vethwepl{container.pid}"))
+    assert isinstance(link, dict)
+    return link
 
 
 def test_a_container_gets_several_addresses_on_one_interface(container: Container) -> None:
@@ -87,7 +87,7 @@ def test_a_container_gets_several_addresses_on_one_interface(container: Containe
     assert end["linkinfo"]["info_slave_data"]["hairpin"] is True  # type: ignore[index]
 
 
-def test_neighbours_are_forgotten_soon_in_the_container(container: Container) -> None:
+def test_neighbour_entries_expire_quickly_in_the_container(container: Container) -> None:
     container.attach(ONE)
     read = [
         container.run(f"cat /proc/sys/net/ipv4/neigh/ethwe/{sysctl}").strip()
@@ -96,7 +96,7 @@ def test_neighbours_are_forgotten_soon_in_the_container(container: Container) ->
     assert read == ["5", "2", "1"]
 
 
-def test_the_multicast_route_is_made_unless_there_is_one_or_none_is_wanted(container: Container) -> None:
+def test_multicast_route_is_added_unless_present_or_unwanted(container: Container) -> None:
     container.attach(ONE, multicast=False)
     assert "224.0.0.0/4" not in container.run("ip route")
     container.run("ip route add 224.0.0.0/4 dev lo")
@@ -108,7 +108,7 @@ def test_the_multicast_route_is_made_unless_there_is_one_or_none_is_wanted(conta
 
 
 def test_the_interface_ignores_router_advertisements(container: Container) -> None:
-    """Also on a kernel without the filter of the bridge port."""
+    """This also holds on a kernel without the bridge port filter."""
     container.attach(ONE)
     assert container.run("sysctl -n net.ipv6.conf.ethwe.accept_ra").strip() == "0"
 
@@ -119,14 +119,14 @@ def test_a_moved_address_is_announced(container: Container) -> None:
         neighbour.attach(OTHER)
 
         def listen() -> socket.socket:
-            made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
-            made.bind(("ethwe", 0x0806))
-            made.settimeout(5)
-            return made
+            sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+            sock.bind(("ethwe", 0x0806))
+            sock.settimeout(5)
+            return sock
 
-        with call_in(neighbour.namespace, listen) as heard:
+        with call_in(neighbour.namespace, listen) as listener:
             container.attach(ONE)
-            frame = heard.recv(100)
+            frame = listener.recv(100)
         (link,) = json.loads(container.run("ip -j link show ethwe"))
         mac, address = bytes.fromhex(link["address"].replace(":", "")), bytes([10, 2, 1, 1])
         assert frame[:12] == b"\xff" * 6 + mac
@@ -135,7 +135,7 @@ def test_a_moved_address_is_announced(container: Container) -> None:
         neighbour.end()
 
 
-def test_detaching_leaves_the_other_addresses_and_the_last_takes_the_interface(container: Container) -> None:
+def test_detach_keeps_other_addresses_and_removes_the_interface_with_the_last(container: Container) -> None:
     container.attach(ONE, TWO, OTHER)
     container.from_host(lambda: detach_guest(container.pid, [ONE, parse_cidr("10.9.9.9/24")]))
     assert container.read() == (TWO, OTHER) or container.read() == (OTHER, TWO)
@@ -146,13 +146,13 @@ def test_detaching_leaves_the_other_addresses_and_the_last_takes_the_interface(c
     container.from_host(lambda: detach_guest(container.pid, [TWO]))
 
 
-def test_a_prefix_of_an_address_is_another_address(container: Container) -> None:
+def test_address_that_is_a_substring_of_another_is_added(container: Container) -> None:
     container.attach(parse_cidr("110.2.1.1/24"))
     container.attach(ONE)
     assert container.read() == (parse_cidr("110.2.1.1/24"), ONE)
 
 
-def test_what_failed_is_undone(container: Container) -> None:
+def test_failed_attach_is_rolled_back(container: Container) -> None:
     refused = Cidr(TWO.address, 33)
     with pytest.raises(HostError, match=r"cannot add address 10\.2\.1\.2/33 to ethwe"):
         container.attach(ONE, refused)
@@ -166,14 +166,14 @@ def test_what_failed_is_undone(container: Container) -> None:
     assert container.read() == (ONE,)
 
 
-def test_a_dead_container_is_told_and_undoing_minds_none(container: Container) -> None:
+def test_dead_container_fails_attach_but_not_rollback(container: Container) -> None:
     container.end()
     with pytest.raises(ProcessLookupError):
         container.attach(ONE)
     container.from_host(lambda: restore_guest(container.pid, None))
 
 
-def test_our_own_threads_stay_at_home(container: Container) -> None:
+def test_calling_thread_keeps_its_namespace(container: Container) -> None:
     def links() -> str:
         return " ".join(name for _, name in socket.if_nameindex())
 
@@ -183,8 +183,14 @@ def test_our_own_threads_stay_at_home(container: Container) -> None:
     assert container.from_host(lambda: is_in_our_namespace(container.pid)) is False
 
 
-def test_a_bridge_before_any_router_is_left_alone_the_second_time(container: Container) -> None:
+def test_prepare_bridge_leaves_an_existing_bridge_unchanged(container: Container) -> None:
     before = container.host.run("ip -o link show weave")
     container.from_host(lambda: prepare_bridge(600, FirewallFacts()))
     assert container.host.run("ip -o link show weave") == before
     assert "mtu 1450" in before and "UP" in before
+
+
+def test_interfaces_are_read_in_the_namespace_of_a_process(container: Container) -> None:
+    interfaces = {interface.name: interface for interface in read_interfaces(container.pid)}
+    assert parse_cidr("127.0.0.1/8") in interfaces["lo"].addresses
+    assert interfaces["lo"].mac == "00:00:00:00:00:00"

@@ -1,4 +1,4 @@
-"""The devices, entries, sysctls and rules of a host, on this machine's kernel in namespaces of the tests."""
+"""A host's devices, forwarding entries, sysctls and rules, in test namespaces."""
 
 from __future__ import annotations
 
@@ -17,16 +17,11 @@ from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices import veth
 from weave_cli.host.devices.bridge import ensure_bridge
-from weave_cli.host.devices.veth import (
-    create_endpoint_veth,
-    delete_link,
-    encode_pair,
-    join_bridges,
-    list_links,
-)
+from weave_cli.host.devices.veth import create_endpoint_veth, encode_pair, join_bridges, list_link_names
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.iptables import DEFAULT, list_rules
 from weave_cli.host.firewall.rules import NAT, FirewallFacts
+from weave_cli.host.netlink.messages import remove_link
 from weave_cli.host.network import (
     HostNetwork,
     HostNetworkConfig,
@@ -56,12 +51,12 @@ def ensure(host: Host, config: HostNetworkConfig = CONFIG) -> HostNetwork:
 
 
 def link(host: Host, name: str) -> dict[str, object]:
-    (found,) = json.loads(host.run(f"ip -j -d link show {name}"))
-    assert isinstance(found, dict)
-    return found
+    (details,) = json.loads(host.run(f"ip -j -d link show {name}"))
+    assert isinstance(details, dict)
+    return details
 
 
-def refusal(host: Host, config: HostNetworkConfig = CONFIG) -> HostError:
+def ensure_error(host: Host, config: HostNetworkConfig = CONFIG) -> HostError:
     with pytest.raises(HostError) as caught:
         ensure(host, config)
     return caught.value
@@ -79,7 +74,7 @@ def test_devices_are_as_configured(host: Host) -> None:
     assert "UP" in bridge["flags"] and "UP" in vxlan["flags"]  # type: ignore[operator]
 
 
-def test_a_second_time_changes_nothing(host: Host) -> None:
+def test_second_call_changes_nothing(host: Host) -> None:
     first = ensure(host)
     second = ensure(host)
     assert first.rules_changed and not second.rules_changed
@@ -91,7 +86,7 @@ def test_the_mtu_follows_the_underlay(host: Host) -> None:
     assert ensure(host).mtu == 1350
 
 
-def test_without_a_default_route_the_narrowest_way_out_counts(host: Host) -> None:
+def test_without_a_default_route_the_smallest_uplink_mtu_is_used(host: Host) -> None:
     host.run("ip route del default")
     host.run("ip link set eth0 mtu 1300")
     host.run("ip link add docker0 mtu 1200 type bridge")
@@ -101,13 +96,7 @@ def test_without_a_default_route_the_narrowest_way_out_counts(host: Host) -> Non
 
 def test_the_operators_mtu_wins_and_may_change(host: Host) -> None:
     ensure(host)
-    config = HostNetworkConfig(
-        bridge_mac=CONFIG.bridge_mac,
-        vxlan_mac=CONFIG.vxlan_mac,
-        udp_port=7784,
-        mtu=1300,
-        firewall=CONFIG.firewall,
-    )
+    config = replace(CONFIG, udp_port=7784, mtu=1300)
     assert ensure(host, config).mtu == 1300
     assert link(host, "weave")["mtu"] == link(host, "weave-vxlan")["mtu"] == 1300
     assert link(host, "weave-vxlan")["linkinfo"]["info_data"]["port"] == 7784  # type: ignore[index]
@@ -142,11 +131,11 @@ def test_host_is_not_reached_by_ipv6_from_the_network(host: Host) -> None:
     assert "fd00::1/64" in host.run("ip -6 -o address show dev weave")
 
 
-def test_a_taken_port_is_named(host: Host) -> None:
+def test_port_in_use_is_reported(host: Host) -> None:
     with udp_socket(host.namespace, port=6784):
-        problem = refusal(host)
-    assert problem.message == "UDP port 6784 is taken: the VXLAN device weave-vxlan cannot use it"
-    assert problem.hint is not None and "ss -lunp" in problem.hint
+        error = ensure_error(host)
+    assert error.message == "UDP port 6784 is already in use, so the VXLAN device weave-vxlan cannot use it"
+    assert error.hint is not None and "ss -lunp" in error.hint
 
 
 @pytest.mark.parametrize(
@@ -154,9 +143,9 @@ def test_a_taken_port_is_named(host: Host) -> None:
 )
 def test_devices_of_another_weave_are_refused(host: Host, name: str, kind: str) -> None:
     host.run(f"ip link add {name} type {kind}")
-    problem = refusal(host)
-    assert f"network device {name} " in problem.message
-    assert problem.hint is not None and "weave reset" in problem.hint
+    error = ensure_error(host)
+    assert f"network device {name} " in error.message
+    assert error.hint is not None and "weave reset" in error.hint
 
 
 def test_tear_down_leaves_nothing_of_ours(host: Host) -> None:
@@ -167,8 +156,8 @@ def test_tear_down_leaves_nothing_of_ours(host: Host) -> None:
     host.run("ip link add vethother type veth peer name vethpeer")
     removed = call_in(host.namespace, tear_down)
     assert {"weave", "weave-vxlan"} < set(removed)
-    assert call_in(host.namespace, lambda: list_links("weave") + list_links("vethw")) == []
-    assert call_in(host.namespace, lambda: list_links("vethother")) == ["vethother"]
+    assert call_in(host.namespace, lambda: list_link_names("weave") + list_link_names("vethw")) == []
+    assert call_in(host.namespace, lambda: list_link_names("vethother")) == ["vethother"]
     host.run("ip link del vethother")
     after = host.run("ip -o link"), host.run("iptables-save -t filter").count("WEAVE")
     assert before == after
@@ -177,24 +166,24 @@ def test_tear_down_leaves_nothing_of_ours(host: Host) -> None:
 
 def test_a_pair_replaces_an_old_one_and_has_the_bridges_mtu(host: Host) -> None:
     ensure(host)
-    made = [
+    pairs = [
         call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1", mac="02:00:00:00:00:09"))
         for _ in range(2)
     ]
-    assert [(info.mac, info.mtu) for info in made] == [("02:00:00:00:00:09", 1450)] * 2
+    assert [(info.mac, info.mtu) for info in pairs] == [("02:00:00:00:00:09", 1450)] * 2
     host_end, guest_end = link(host, "vethwl1"), link(host, "vethwg1")
     assert host_end["master"] == "weave" and "UP" in host_end["flags"]  # type: ignore[operator]
     assert "UP" not in guest_end["flags"]  # type: ignore[operator]
 
 
-def test_bridge_has_mtu_and_mac_from_its_first_moment(host: Host) -> None:
-    """A container that starts now copies the MTU; a MAC address that comes later is a race with udev."""
+def test_bridge_is_created_with_its_mtu_and_mac(host: Host) -> None:
+    """A container that starts now copies the MTU, and setting the MAC address later races with udev."""
 
     def listen() -> socket.socket:
-        opened = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
-        opened.bind((0, RTMGRP_LINK))
-        opened.settimeout(5)
-        return opened
+        sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+        sock.bind((0, RTMGRP_LINK))
+        sock.settimeout(5)
+        return sock
 
     with call_in(host.namespace, listen) as events:
         ensure(host)
@@ -203,7 +192,7 @@ def test_bridge_has_mtu_and_mac_from_its_first_moment(host: Host) -> None:
             message.decode()
             if message.get_attr("IFLA_IFNAME") == "weave":
                 break
-    assert message.get_attr("IFLA_MTU") in (1449, 1450)  # less by one harms nobody
+    assert message.get_attr("IFLA_MTU") in (1449, 1450)  # one byte less is harmless
     assert message.get_attr("IFLA_ADDRESS") == CONFIG.bridge_mac
 
 
@@ -216,7 +205,7 @@ def test_bridge_keeps_its_mtu_whatever_its_ports_have(host: Host) -> None:
     assert link(host, "weave")["mtu"] == 1450
 
 
-def test_a_pair_has_the_mtu_that_the_bridge_gets_meanwhile(
+def test_pair_follows_a_concurrent_change_of_the_bridge_mtu(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ensure(host)
@@ -232,11 +221,11 @@ def test_a_pair_has_the_mtu_that_the_bridge_gets_meanwhile(
     assert link(host, "vethwg1")["mtu"] == 1300
 
 
-def test_a_pair_that_cannot_be_made_leaves_nothing(host: Host) -> None:
+def test_failed_pair_leaves_nothing_behind(host: Host) -> None:
     ensure(host)
     with pytest.raises(HostError, match="vethwg1"):
         call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1", mac="01:00:00:00:00:09"))
-    assert call_in(host.namespace, lambda: list_links("vethw")) == []
+    assert call_in(host.namespace, lambda: list_link_names("vethw")) == []
 
 
 def test_a_pair_without_a_bridge_asks_for_a_launch(host: Host) -> None:
@@ -247,40 +236,40 @@ def test_a_pair_without_a_bridge_asks_for_a_launch(host: Host) -> None:
 def test_links_are_deleted_once(host: Host) -> None:
     ensure(host)
     call_in(host.namespace, lambda: create_endpoint_veth("vethwl1", "vethwg1"))
-    assert [call_in(host.namespace, lambda: delete_link("vethwl1")) for _ in range(2)] == [True, False]
+    assert [call_in(host.namespace, lambda: remove_link("vethwl1")) for _ in range(2)] == [True, False]
 
 
-def test_refused_sysctls_are_told(host: Host, tmp_path: Path) -> None:
+def test_failed_sysctls_are_reported(host: Host, tmp_path: Path) -> None:
     from weave_cli.host.system.sysctls import ensure_sysctls
 
     sysctl = tmp_path / "ipv6/conf/weave/accept_ra"
-    sysctl.mkdir(parents=True)  # reading a directory is refused, whoever asks
+    sysctl.mkdir(parents=True)  # reading a directory fails even for root
     assert ensure_sysctls(root=tmp_path) == ["ipv6/conf/weave/accept_ra"]
 
 
-def test_another_bridge_is_tied_to_ours_once_and_translated_no_more(host: Host) -> None:
+def test_another_bridge_is_joined_once_and_not_translated(host: Host) -> None:
     ensure(host)
     host.run("ip link add docker0 type bridge")
-    tie = ("vethwebldocker0", "vethwebgdocker0", "docker0")
-    assert [call_in(host.namespace, lambda: join_bridges(*tie)) for _ in range(2)] == [True, False]
+    names = ("vethwebldocker0", "vethwebgdocker0", "docker0")
+    assert [call_in(host.namespace, lambda: join_bridges(*names)) for _ in range(2)] == [True, False]
     assert link(host, "vethwebldocker0")["master"] == "weave"
     assert link(host, "vethwebgdocker0")["master"] == "docker0"
     assert ensure(host).rules_changed
-    assert link(host, "weave-vxlan")["mtu"] == 1500, "what containers on the other bridge send"
+    assert link(host, "weave-vxlan")["mtu"] == 1500, "the MTU of the other bridge"
     assert "-A WEAVE -o weave -j ACCEPT" in call_in(host.namespace, lambda: list_rules(DEFAULT, NAT))
-    with pytest.raises(HostError, match="there is no bridge nowhere"):
+    with pytest.raises(HostError, match="bridge nowhere not found"):
         call_in(host.namespace, lambda: join_bridges("vethweblx", "vethwebgx", "nowhere"))
     call_in(host.namespace, tear_down)
     assert "vethweb" not in host.run("ip -o link")
 
 
-def test_devices_of_an_earlier_run_leave_the_port_that_wireguard_gets(underlay: Underlay) -> None:
-    """A launch without a password leaves VXLAN devices there, also those of isolated networks."""
+def test_devices_of_an_earlier_run_release_the_wireguard_port(underlay: Underlay) -> None:
+    """A launch without a password leaves VXLAN devices on that port, including those of isolated networks."""
     host, shop = underlay.host(), derive_isolated_network("shop")
     tunnel = TunnelSettings(address="240.0.0.1", udp_port=6784)
 
     def devices() -> set[str]:
-        return set(list_links("weave")) & {"weave-vxlan", shop.vxlan}
+        return set(list_link_names("weave")) & {"weave-vxlan", shop.vxlan}
 
     def relaunch() -> tuple[set[str], set[str]]:
         ensure_network(CONFIG)

@@ -1,4 +1,4 @@
-"""What users of a host without root may do to its router."""
+"""What unprivileged users of a host may do to its router."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ except ConnectionResetError:
 """
 
 
-def test_only_root_of_the_host_may_be_a_peer_there(underlay: Underlay, tmp_path: Path) -> None:
-    """Without a password, that is: every peer registers names and takes addresses."""
+def test_only_root_may_connect_locally_as_a_peer(underlay: Underlay, tmp_path: Path) -> None:
+    """Without a password, any peer can register names and take addresses."""
     host = underlay.host()
     router = Router(host, tmp_path)
     router.start()
@@ -30,15 +30,15 @@ def test_only_root_of_the_host_may_be_a_peer_there(underlay: Underlay, tmp_path:
     program.write_text(_CONNECT)
     try:
         for address in ("127.0.0.1", host.address):
-            answers = [
+            outputs = [
                 host.run(f"{sys.executable} {program} {user} {address}").strip() for user in (0, 65534)
             ]
-            assert answers == ["b'weave'", "refused"]
+            assert outputs == ["b'weave'", "refused"]
     finally:
         router.kill()
 
 
-_LOOK_OUTSIDE = """
+_CHECK_PARENT_ROOT = """
 import os
 from weave_cli.host.system.privileges import isolate_from_other_processes
 print(os.path.isdir(f"/proc/{os.getppid()}/root/run"))
@@ -48,6 +48,6 @@ print(os.path.isdir(f"/proc/{os.getppid()}/root/run"))
 
 
 def test_isolated_process_gets_no_files_through_other_processes() -> None:
-    has_landlock = ctypes.CDLL(None).syscall(444, None, None, 1) > 0  # asks for its version
-    seen = subprocess.check_output([sys.executable, "-c", _LOOK_OUTSIDE], text=True).split()
+    has_landlock = ctypes.CDLL(None).syscall(444, None, None, 1) > 0  # queries its version
+    seen = subprocess.check_output([sys.executable, "-c", _CHECK_PARENT_ROOT], text=True).split()
     assert seen == ["True", str(not has_landlock)]

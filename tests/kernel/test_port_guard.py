@@ -12,9 +12,9 @@ import pytest
 from pytest_mock import MockerFixture
 
 from tests.kernel.namespaces import Host, Underlay, call_in
+from tests.kernel.passwords import connections
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.kernel.test_passwords import connections
 from tests.lab.isolation_probes import (
     LINK_LOCAL_MACS,
     Namespace,
@@ -35,7 +35,7 @@ _MAC = "7a:00:00:00:00:01"
 
 
 def plug(host: Host, bridge: str, port: str, namespace: str | None = None) -> str:
-    """Connect a namespace to a bridge as Docker or an earlier release does; returns the namespace."""
+    """Connect a namespace to a bridge without a guard, as Docker or 0.2.0 does, and return the namespace."""
     namespace = namespace or host.underlay.namespace(f"h{host.number}{port}")
     host.run(f"ip link add {port} master {bridge} up type veth peer name eth-{port} netns {namespace}")
     host.underlay.run_in(namespace, f"ip link set eth-{port} up")
@@ -74,14 +74,14 @@ def test_new_ports_are_guarded_without_a_router(underlay: Underlay) -> None:
     assert probe_frames(inside, victim, LINK_LOCAL_MACS[1:]) == set()
     assert probe_router_advertisement(inside, victim) == set()
     assert probe_router_advertisement(inside, Namespace.named(host.namespace)) == set()
-    # Only the firewall keeps IPv4 broadcasts out of the bridge's own stack.
+    # Only the firewall keeps IPv4 broadcasts out of the bridge's own IP stack.
     assert probe_host_entry(inside, Namespace.named(host.namespace)) <= {f"udp4 on {network.bridge}"}
-    # How docs/security.md lets a container use a router.
+    # The way that docs/security.md lets a container accept router advertisements.
     host.run("tc filter del dev vethwl2 egress")
     assert probe_router_advertisement(inside, victim) == {"eth0"}
 
 
-def test_the_host_is_closed_on_a_kernel_without_the_filter(underlay: Underlay, mocker: MockerFixture) -> None:
+def test_host_is_protected_on_a_kernel_without_the_filter(underlay: Underlay, mocker: MockerFixture) -> None:
     mocker.patch(
         "weave_cli.host.devices.port_guard.add_filter", side_effect=OSError(errno.ENOENT, "no classifier")
     )
@@ -93,7 +93,7 @@ def test_the_host_is_closed_on_a_kernel_without_the_filter(underlay: Underlay, m
 
 
 def test_the_port_in_a_joined_bridge_is_guarded(underlay: Underlay) -> None:
-    """A bridge that runs spanning tree, as libvirt's does, passes those frames to the port's stack, too."""
+    """A bridge with spanning tree, such as libvirt's, also delivers link-local frames to the port's stack."""
     host = underlay.host()
     call_in(host.namespace, lambda: ensure_bridge(_MAC, 1450))
     host.run("ip link add virbr0 up type bridge stp_state 1")
@@ -125,14 +125,14 @@ def test_large_multicast_dns_datagrams_pass(underlay: Underlay) -> None:
 
 
 def test_the_router_guards_old_and_foreign_ports(router: Callable[[], Router]) -> None:
-    here = router()
-    host = here.host
+    local = router()
+    host = local.host
     for bridge in ("weave", "docker0"):
         add_bridge(host, bridge)
     containers = {"vethwl7": plug(host, "weave", "vethwl7"), "veth1": plug(host, "docker0", "veth1")}
     entered = probe_host_entry(Namespace.named(containers["vethwl7"]), Namespace.named(host.namespace))
     assert entered == {f"{kind} on vethwl7" for kind in ("udp4", "udp6", "arp")}
-    here.start()
+    local.start()
     add_bridge(host, "docker_gwbridge")
     containers |= {"veth2": plug(host, "weave", "veth2"), "veth3": plug(host, "docker_gwbridge", "veth3")}
     for port, container in containers.items():
@@ -149,7 +149,7 @@ def test_link_local_frames_do_not_cross_hosts(router: Callable[[], Router]) -> N
     near, far = one.host.container(), two.host.container()
     sender, receiver = Namespace.named(near), Namespace.named(far)
     eventually(lambda: "vxlan" in connections(one) and bool(probe_frames(sender, receiver)), one.log)
-    # Hosts with earlier releases would let them in.
+    # Hosts that run 0.2.0 would accept them.
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:]) == set()
     one.host.run("tc filter del dev weave-vxlan egress")
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:])
@@ -159,21 +159,23 @@ def test_link_local_frames_do_not_cross_hosts(router: Callable[[], Router]) -> N
 
 
 def test_containers_of_any_docker_network_do_not_reach_the_vxlan_port(router: Callable[[], Router]) -> None:
-    here = router()
-    host = here.host
+    local = router()
+    host = local.host
     add_bridge(host, "br-0123456789ab")
-    here.start()
+    local.start()
     victim, container = host.container(), plug(host, "br-0123456789ab", "veth1")
     assert not probe_vxlan_from_container(Namespace.named(container), Namespace.named(victim))
 
 
 @pytest.mark.parametrize("br_netfilter", [0, 1])
-def test_containers_are_apart_on_the_gateway_bridge(router: Callable[[], Router], br_netfilter: int) -> None:
-    here = router()
-    host = here.host
+def test_containers_are_isolated_on_the_gateway_bridge(
+    router: Callable[[], Router], br_netfilter: int
+) -> None:
+    local = router()
+    host = local.host
     host.run(f"sysctl -w net.bridge.bridge-nf-call-ip6tables={br_netfilter}")
     add_bridge(host, "docker_gwbridge")
-    here.start()
+    local.start()
     network = derive_isolated_network("shop")
     call_in(host.namespace, lambda: ensure_bridge(_MAC, 1450, network))
     # Docker connects the two interfaces in either order.
@@ -186,7 +188,7 @@ def test_containers_are_apart_on_the_gateway_bridge(router: Callable[[], Router]
     reached = probe_frames(Namespace.named(shop), Namespace.named(swarm))
     assert "ipv4" in reached, "a swarm's published ports are behind such a port"
     assert ("ipv6" in reached) == (not br_netfilter)
-    here.kill()
+    local.kill()
     call_in(host.namespace, tear_down)
     for port in ("veth1", "veth2", "veth3"):
         assert read_port(host, port).items() >= {("isolated", False), ("group_fwd_mask", "0")}
@@ -216,12 +218,12 @@ def test_the_host_does_not_route_ipv6_between_containers_on_the_gateway_bridge(u
 
 
 def test_hairpin_mode_on_ports_to_other_hosts_is_logged_and_turned_off(router: Callable[[], Router]) -> None:
-    here = router()
-    here.start()
+    local = router()
+    local.start()
     for port, command in (
         ("weave-vxlan", "ip link set weave-vxlan type bridge_slave hairpin on"),
         ("weave-tap", "bridge link set dev weave-tap hairpin on"),
     ):
-        here.host.run(command)
-        wait_for_port(here.host, port, hairpin=False)
-        assert f'Hairpin mode enabled on "{port}"' in here.log()
+        local.host.run(command)
+        wait_for_port(local.host, port, hairpin=False)
+        assert f'Hairpin mode enabled on "{port}"' in local.log()

@@ -1,4 +1,4 @@
-"""The TAP port of the bridge and its entries, on this machine's kernel."""
+"""The bridge's TAP port and its forwarding entries."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ MACS = [bytes.fromhex(f"0a000000000{number}") for number in range(3)]
 
 @pytest.fixture
 def host(underlay: Underlay) -> Host:
-    made = underlay.host()
-    call_in(made.namespace, lambda: ensure_bridge("7a:00:00:00:00:01", 1450))
-    return made
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge("7a:00:00:00:00:01", 1450))
+    return host
 
 
 @pytest.fixture
@@ -42,15 +42,15 @@ def tap(host: Host) -> Iterator[int]:
 def entries(host: Host, tap: int) -> Iterator[TapEntries]:
     port = call_in(host.namespace, lambda: ensure_tap_port(1450))
     assert port is not None
-    made = call_in(host.namespace, lambda: TapEntries(port.index))
-    yield made
-    made.close()
+    entries = call_in(host.namespace, lambda: TapEntries(port.index))
+    yield entries
+    entries.close()
 
 
 def port_by_mac(host: Host) -> dict[str, str]:
-    """Devices of the bridge's entries for our MAC addresses."""
+    """Map our MAC addresses to their ports in the bridge's table."""
     listed = json.loads(host.run("bridge -j fdb show br weave"))
-    return {one["mac"]: one["ifname"] for one in listed if one["mac"].startswith("0a:00:00:00:00")}
+    return {entry["mac"]: entry["ifname"] for entry in listed if entry["mac"].startswith("0a:00:00:00:00")}
 
 
 def test_device_that_is_closed_while_it_is_set_up_counts_as_absent(
@@ -67,14 +67,14 @@ def test_device_that_is_closed_while_it_is_set_up_counts_as_absent(
 
 
 def test_port_is_isolated_learns_nothing_and_is_flooded(host: Host, tap: int) -> None:
-    (found,) = json.loads(host.run("ip -j -d link show weave-tap"))
-    port = found["linkinfo"]["info_slave_data"]
-    assert (found["mtu"], found["master"]) == (1450, "weave")
+    (link,) = json.loads(host.run("ip -j -d link show weave-tap"))
+    port = link["linkinfo"]["info_slave_data"]
+    assert (link["mtu"], link["master"]) == (1450, "weave")
     assert (port["isolated"], port["learning"], port["flood"]) == (True, False, True)
-    assert "UP" in found["flags"]
+    assert "UP" in link["flags"]
 
 
-def test_nothing_is_left_when_it_is_closed(host: Host) -> None:
+def test_device_disappears_when_closed(host: Host) -> None:
     descriptor = call_in(host.namespace, open_tap)
     assert "weave-tap" in host.run("ip -br link")
     os.close(descriptor)
@@ -82,7 +82,7 @@ def test_nothing_is_left_when_it_is_closed(host: Host) -> None:
     assert call_in(host.namespace, lambda: ensure_tap_port(1450)) is None
 
 
-def test_one_that_closes_soon_is_waited_for(host: Host) -> None:
+def test_open_waits_for_a_busy_device(host: Host) -> None:
     first = call_in(host.namespace, open_tap)
 
     def replace_it() -> int:
@@ -92,14 +92,14 @@ def test_one_that_closes_soon_is_waited_for(host: Host) -> None:
     os.close(call_in(host.namespace, replace_it))
 
 
-def test_something_else_of_that_name_is_told(host: Host) -> None:
+def test_conflicting_device_is_reported(host: Host) -> None:
     host.run("ip link add weave-tap type veth peer name other")
     with pytest.raises(HostError, match="weave-tap") as caught:
         call_in(host.namespace, open_tap)
-    assert caught.value.hint == "Something else has that name: remove it with `ip link del weave-tap`."
+    assert caught.value.hint == "Another device has that name. Remove it with `ip link del weave-tap`."
 
 
-def test_machine_without_the_driver_is_told(host: Host, tmp_path: Path) -> None:
+def test_missing_tun_driver_is_reported(host: Host, tmp_path: Path) -> None:
     control = str(tmp_path / "tun")
     assert not is_tun_present(control)
     with pytest.raises(HostError, match="cannot open") as caught:
@@ -107,12 +107,12 @@ def test_machine_without_the_driver_is_told(host: Host, tmp_path: Path) -> None:
     assert caught.value.hint is not None and "modprobe tun" in caught.value.hint
 
 
-def test_reset_removes_it_even_while_it_is_open(host: Host, tap: int) -> None:
+def test_reset_removes_the_device_while_it_is_open(host: Host, tap: int) -> None:
     assert "weave-tap" in call_in(host.namespace, tear_down)
     assert "weave-tap" not in host.run("ip -br link")
 
 
-def test_entries_come_and_go_and_may_do_so_twice(host: Host, entries: TapEntries) -> None:
+def test_put_and_drop_are_idempotent(host: Host, entries: TapEntries) -> None:
     for _ in range(2):
         entries.put(MACS)
         assert port_by_mac(host) == {mac.hex(":"): "weave-tap" for mac in MACS}
@@ -121,7 +121,7 @@ def test_entries_come_and_go_and_may_do_so_twice(host: Host, entries: TapEntries
         assert port_by_mac(host) == {MACS[2].hex(":"): "weave-tap"}
 
 
-def test_hundreds_at_once_are_no_trouble_even_when_all_are_refused(host: Host, entries: TapEntries) -> None:
+def test_large_batches_work_even_if_every_request_fails(host: Host, entries: TapEntries) -> None:
     many = [number.to_bytes(6, "big") for number in range(0x0A0000000000, 0x0A0000000000 + 1000)]
     entries.put(many)
     assert len(port_by_mac(host)) == 256  # those that begin with 0a:00:00:00:00
@@ -130,7 +130,7 @@ def test_hundreds_at_once_are_no_trouble_even_when_all_are_refused(host: Host, e
     assert port_by_mac(host) == {}
 
 
-def test_a_container_that_moves_here_takes_its_entry_over(host: Host, entries: TapEntries) -> None:
+def test_container_that_moves_to_this_host_takes_over_its_entry(host: Host, entries: TapEntries) -> None:
     container = host.container()
     entries.put(MACS)
     frame = b"\xff" * 6 + MACS[0] + b"\x88\xb5" + bytes(50)
@@ -142,18 +142,18 @@ def test_a_container_that_moves_here_takes_its_entry_over(host: Host, entries: T
             assert time.monotonic() < deadline
             time.sleep(0.01)
     entries.drop(MACS)
-    assert port_by_mac(host) == {MACS[0].hex(":"): "vethwl1"}, "what another port has is not ours to drop"
+    assert port_by_mac(host) == {MACS[0].hex(":"): "vethwl1"}, "entries on other ports are kept"
     entries.put(MACS[:1])
     assert port_by_mac(host) == {MACS[0].hex(":"): "weave-tap"}, "it moved away again"
 
 
-def test_refusals_are_told(host: Host, entries: TapEntries) -> None:
+def test_kernel_errors_are_reported(host: Host, entries: TapEntries) -> None:
     host.run("ip link del weave")
     with pytest.raises(HostError, match="cannot change the bridge's entries"):
         entries.put(MACS)
 
 
-def test_frames_from_the_tap_teach_the_bridge_nothing(host: Host, tap: int, entries: TapEntries) -> None:
+def test_bridge_does_not_learn_from_the_tap_port(host: Host, tap: int, entries: TapEntries) -> None:
     no_offload = bytes(10)
     os.write(tap, no_offload + b"\xff" * 6 + MACS[0] + b"\x88\xb5" + bytes(50))
     assert port_by_mac(host) == {}

@@ -13,14 +13,14 @@ REMOTE = "tcp://10.0.0.1:2376"
 
 
 def make_context(
-    home: Path, name: str, host: str, *, files: tuple[str, ...] = (), skips: bool = False
+    home: Path, name: str, host: str, *, files: tuple[str, ...] = (), skip_verify: bool = False
 ) -> None:
-    """As `docker context create` writes it."""
+    """Write a context as `docker context create` does."""
     directory = hashlib.sha256(name.encode()).hexdigest()
     meta = home / ".docker/contexts/meta" / directory
     meta.mkdir(parents=True)
-    found = {"Name": name, "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": skips}}}
-    (meta / "meta.json").write_text(json.dumps(found))
+    document = {"Name": name, "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": skip_verify}}}
+    (meta / "meta.json").write_text(json.dumps(document))
     tls = home / ".docker/contexts/tls" / directory / "docker"
     tls.mkdir(parents=True)
     for file in files:
@@ -32,7 +32,7 @@ def choose_context(home: Path, name: str) -> None:
     (home / ".docker/config.json").write_text(json.dumps({"currentContext": name}))
 
 
-def test_nobody_says_anything() -> None:
+def test_default_is_the_local_socket() -> None:
     assert find_endpoint({}) == Endpoint()
     assert find_endpoint({}).is_socket
 
@@ -48,10 +48,10 @@ def test_nobody_says_anything() -> None:
         f"-D --host='{REMOTE}'",
     ],
 )
-def test_client_arguments_count_before_docker_host(arguments: str) -> None:
-    found = find_endpoint({"DOCKER_CLIENT_ARGS": arguments, "DOCKER_HOST": "tcp://10.9.9.9:1"})
-    assert found == Endpoint(host=REMOTE)
-    assert not found.is_socket
+def test_client_arguments_override_docker_host(arguments: str) -> None:
+    endpoint = find_endpoint({"DOCKER_CLIENT_ARGS": arguments, "DOCKER_HOST": "tcp://10.9.9.9:1"})
+    assert endpoint == Endpoint(host=REMOTE)
+    assert not endpoint.is_socket
 
 
 @pytest.mark.parametrize(
@@ -63,12 +63,12 @@ def test_client_arguments_count_before_docker_host(arguments: str) -> None:
         ("-H x --context y", "both a host and a context"),
     ],
 )
-def test_client_arguments_that_make_no_sense_are_refused(arguments: str, reason: str) -> None:
+def test_invalid_client_arguments_are_rejected(arguments: str, reason: str) -> None:
     with pytest.raises(UsageError, match=reason):
         find_endpoint({"DOCKER_CLIENT_ARGS": arguments})
 
 
-def test_docker_host_counts_before_contexts(tmp_path: Path) -> None:
+def test_docker_host_overrides_contexts(tmp_path: Path) -> None:
     make_context(tmp_path, "far", "tcp://10.0.0.2:2375")
     choose_context(tmp_path, "far")
     environment = {"HOME": str(tmp_path), "DOCKER_CONTEXT": "far"}
@@ -76,7 +76,7 @@ def test_docker_host_counts_before_contexts(tmp_path: Path) -> None:
     assert find_endpoint(environment) == Endpoint(host="tcp://10.0.0.2:2375")
 
 
-def test_named_context_counts_before_the_chosen_one(tmp_path: Path) -> None:
+def test_named_context_overrides_the_current_one(tmp_path: Path) -> None:
     make_context(tmp_path, "far", "tcp://10.0.0.2:2375")
     make_context(tmp_path, "near", "unix:///srv/docker.sock")
     choose_context(tmp_path, "far")
@@ -89,7 +89,7 @@ def test_named_context_counts_before_the_chosen_one(tmp_path: Path) -> None:
     assert named.host == "unix:///srv/docker.sock"
 
 
-def test_context_brings_its_certificates(tmp_path: Path) -> None:
+def test_context_provides_its_certificates(tmp_path: Path) -> None:
     make_context(tmp_path, "far", REMOTE, files=("ca.pem", "cert.pem", "key.pem"))
     tls = find_endpoint({"DOCKER_CONFIG": str(tmp_path / ".docker"), "DOCKER_CONTEXT": "far"}).tls
     assert tls is not None and tls.verifies
@@ -100,25 +100,25 @@ def test_context_brings_its_certificates(tmp_path: Path) -> None:
     ]
 
 
-def test_context_may_trust_anybody(tmp_path: Path) -> None:
-    make_context(tmp_path, "far", REMOTE, skips=True)
+def test_context_can_skip_verification(tmp_path: Path) -> None:
+    make_context(tmp_path, "far", REMOTE, skip_verify=True)
     assert find_endpoint({"HOME": str(tmp_path), "DOCKER_CONTEXT": "far"}).tls == TlsFiles(verifies=False)
 
 
 @pytest.mark.parametrize("home", ["", "/nonexistent"])
-def test_context_that_is_not_there_is_named(home: str) -> None:
-    with pytest.raises(UsageError, match="no Docker context 'far'") as caught:
+def test_unknown_context_is_reported(home: str) -> None:
+    with pytest.raises(UsageError, match="Docker context 'far' not found") as caught:
         find_endpoint({"HOME": home, "DOCKER_CONTEXT": "far"})
     assert "docker context ls" in (caught.value.hint or "")
 
 
-def test_broken_configuration_of_docker_is_no_choice(tmp_path: Path) -> None:
+def test_broken_configuration_selects_no_context(tmp_path: Path) -> None:
     (tmp_path / ".docker").mkdir()
     (tmp_path / ".docker/config.json").write_text("{")
     assert find_endpoint({"HOME": str(tmp_path)}) == Endpoint()
 
 
-def test_tls_takes_the_files_that_are_there(tmp_path: Path) -> None:
+def test_tls_uses_the_files_that_exist(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_text("PEM")
     environment = {"DOCKER_HOST": REMOTE, "DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(tmp_path)}
     assert find_endpoint(environment).tls == TlsFiles(ca=str(tmp_path / "ca.pem"))
@@ -131,7 +131,7 @@ def test_certificates_alone_do_not_switch_tls_on(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("variables", "host", "tls"),
     [
-        # As the docker command 20.10.24 and 28.2.2 says where it looks.
+        # As reported by the Docker CLI 20.10.24 and 28.2.2.
         ({"DOCKER_TLS_VERIFY": "1"}, "tcp://localhost:2376", TlsFiles()),
         ({"DOCKER_TLS": "1"}, "tcp://localhost:2376", TlsFiles(verifies=False)),
         ({"DOCKER_CLIENT_ARGS": "--tlsverify=false"}, "tcp://localhost:2376", TlsFiles(verifies=False)),
@@ -144,15 +144,38 @@ def test_certificates_alone_do_not_switch_tls_on(tmp_path: Path) -> None:
         ({"DOCKER_HOST": "tcp://[::1]:7"}, "tcp://[::1]:7", None),
     ],
 )
-def test_what_is_not_said_is_as_the_docker_command_has_it(
+def test_defaults_match_the_docker_cli(
     variables: dict[str, str], host: str | None, tls: TlsFiles | None
 ) -> None:
     assert find_endpoint(variables) == Endpoint(host=host, tls=tls)
 
 
 def test_tls_by_client_arguments() -> None:
-    words = "--tls --tlscacert=/c/ca --tlscert /c/cert --tlskey /c/key"
-    found = find_endpoint({"DOCKER_HOST": REMOTE, "DOCKER_CLIENT_ARGS": words})
-    assert found.tls == TlsFiles(ca="/c/ca", certificate="/c/cert", key="/c/key", verifies=False)
+    arguments = "--tls --tlscacert=/c/ca --tlscert /c/cert --tlskey /c/key"
+    endpoint = find_endpoint({"DOCKER_HOST": REMOTE, "DOCKER_CLIENT_ARGS": arguments})
+    assert endpoint.tls == TlsFiles(ca="/c/ca", certificate="/c/cert", key="/c/key", verifies=False)
     unverified = find_endpoint({"DOCKER_HOST": REMOTE, "DOCKER_CLIENT_ARGS": "--tlsverify=false"})
     assert unverified.tls == TlsFiles(verifies=False)
+
+
+def _headers(directory: Path, text: str, **variables: str) -> dict[str, str]:
+    (directory / "config.json").write_text(text)
+    return dict(find_endpoint({"DOCKER_CONFIG": str(directory), **variables}).headers)
+
+
+def test_headers_are_read_from_the_configuration(tmp_path: Path) -> None:
+    text = '{"HttpHeaders": {"X-User": "me", "X-Null": null, "X-Number": 1}} what follows is ignored'
+    assert _headers(tmp_path, text) == {"X-User": "me"}
+    assert _headers(tmp_path, text, DOCKER_HOST="tcp://10.0.0.1:2375") == {"X-User": "me"}
+
+
+def test_variable_replaces_the_headers_of_the_configuration(tmp_path: Path) -> None:
+    text = '{"HttpHeaders": {"X-User": "me"}}'
+    assert _headers(tmp_path, text, DOCKER_CUSTOM_HEADERS='A=1,"B= x,y",A=2') == {"A": "2", "B": " x,y"}
+    with pytest.raises(UsageError, match="DOCKER_CUSTOM_HEADERS"):
+        _headers(tmp_path, text, DOCKER_CUSTOM_HEADERS="A")
+
+
+@pytest.mark.parametrize("text", ["[1]", '{"HttpHeaders": []}', "\ufeff{}", '{"a": 1'])
+def test_broken_configuration_has_no_headers(text: str, tmp_path: Path) -> None:
+    assert _headers(tmp_path, text) == {}

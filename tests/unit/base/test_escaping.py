@@ -16,7 +16,7 @@ USUAL = ["host-1.example.com", "Büro Süd", "ホスト", "хост_2", "web ser
 
 
 @pytest.mark.parametrize("name", USUAL)
-def test_usual_names_stay_as_they_are(name: str) -> None:
+def test_ordinary_names_are_unchanged(name: str) -> None:
     assert escape_line(name) == escape_terminal(name) == name
 
 
@@ -32,27 +32,15 @@ def test_terminals_get_lines_tabs_and_colours_only() -> None:
 
 
 @given(st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"]), min_size=1, max_size=20))
-def test_whatever_is_quoted_is_one_word(text: str) -> None:
-    ran = subprocess.run(["sh", "-c", f"printf %s {quote_word(text)}"], capture_output=True, check=True)
-    assert ran.stdout.decode() == text
+def test_any_quoted_text_is_one_shell_word(text: str) -> None:
+    result = subprocess.run(["sh", "-c", f"printf %s {quote_word(text)}"], capture_output=True, check=True)
+    assert result.stdout.decode() == text
 
 
 def test_shells_are_offered_plain_words() -> None:
-    words = [
-        "a;b",
-        "$(id)",
-        "a b",
-        "`id`",
-        "-rf",
-        "a'b",
-        "web",
-        "Büro",
-        "7a:00:00:00:00:01",
-        "10.0.0.1/8",
-        "~x",
-        "a\nb",
-    ]
+    plain = ["web", "Büro", "7a:00:00:00:00:01", "10.0.0.1/8"]
+    words = ["a;b", "$(id)", "a b", "`id`", "-rf", "a'b", *plain, "~x", "a\nb"]
     offered = [item.value for item in _offer([(word, "a\nplain,b") for word in words], "")]
-    assert offered == ["web", "Büro", "7a:00:00:00:00:01", "10.0.0.1/8"]
+    assert offered == plain
     assert all(is_plain_word(word) for word in offered)
     assert _offer([("web", "a\nplain,b")], "")[0].help == "a\\nplain,b"

@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.host_files import on_host
-from weave_cli.base.symbolic_links import follow_links
+from weave_cli.base.host_files import follow_links, on_host
 
 
 def test_host_paths_depend_on_the_host_root(monkeypatch: pytest.MonkeyPatch) -> None:

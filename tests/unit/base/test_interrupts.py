@@ -5,11 +5,19 @@ import signal
 import pytest
 
 from weave_cli.base import interrupts
-from weave_cli.base.interrupts import FINISHED, HALF, NOTHING, UNDONE, Interrupted, undoing, uninterruptible
+from weave_cli.base.interrupts import (
+    FINISHED,
+    INCOMPLETE,
+    NOTHING,
+    UNDONE,
+    Interrupted,
+    undoing,
+    uninterruptible,
+)
 
 
 class Clock:
-    """Stands for time.monotonic."""
+    """Replaces time.monotonic."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -20,16 +28,16 @@ class Clock:
 
 @pytest.fixture(autouse=True)
 def clock(heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> Clock:
-    made = Clock()
-    monkeypatch.setattr("weave_cli.base.interrupts.time.monotonic", made)
-    return made
+    clock = Clock()
+    monkeypatch.setattr("weave_cli.base.interrupts.time.monotonic", clock)
+    return clock
 
 
 def interrupt(number: signal.Signals = signal.SIGINT) -> None:
     signal.raise_signal(number)
 
 
-def test_outside_of_steps_a_signal_ends_at_once() -> None:
+def test_signal_interrupts_immediately_by_default() -> None:
     for number, status in ((signal.SIGINT, 130), (signal.SIGTERM, 143), (signal.SIGHUP, 129)):
         interrupts.listen()
         with pytest.raises(Interrupted) as caught:
@@ -37,7 +45,7 @@ def test_outside_of_steps_a_signal_ends_at_once() -> None:
         assert (caught.value.status, caught.value.outcome) == (status, NOTHING)
 
 
-def test_a_step_is_brought_to_its_end_first() -> None:
+def test_uninterruptible_step_completes_first() -> None:
     done = []
     with pytest.raises(Interrupted) as caught, uninterruptible(FINISHED):
         interrupt(signal.SIGTERM)
@@ -47,7 +55,7 @@ def test_a_step_is_brought_to_its_end_first() -> None:
     assert (done, caught.value.status, caught.value.outcome) == (["inner", "outer"], 143, FINISHED)
 
 
-def test_after_a_step_a_signal_ends_at_once_again_and_knows_of_it() -> None:
+def test_signal_after_a_step_reports_its_outcome() -> None:
     with uninterruptible(FINISHED):
         pass
     with pytest.raises(Interrupted) as caught:
@@ -55,13 +63,13 @@ def test_after_a_step_a_signal_ends_at_once_again_and_knows_of_it() -> None:
     assert caught.value.outcome == FINISHED
 
 
-def test_a_step_that_fails_says_why_instead() -> None:
+def test_error_in_a_step_takes_precedence_over_a_signal() -> None:
     with pytest.raises(ZeroDivisionError), uninterruptible():
         interrupt()
         raise ZeroDivisionError
 
 
-def test_what_is_undone_is_undone_whole_and_said() -> None:
+def test_rollback_completes_and_is_reported() -> None:
     done = []
     with pytest.raises(Interrupted) as caught:
         try:
@@ -75,7 +83,7 @@ def test_what_is_undone_is_undone_whole_and_said() -> None:
     assert (done, caught.value.outcome) == (["undone"], UNDONE)
 
 
-def test_an_error_that_is_undone_stays_an_error(clock: Clock) -> None:
+def test_signal_during_rollback_does_not_replace_the_error(clock: Clock) -> None:
     with pytest.raises(ZeroDivisionError):
         try:
             raise ZeroDivisionError
@@ -85,33 +93,33 @@ def test_an_error_that_is_undone_stays_an_error(clock: Clock) -> None:
             raise
 
 
-def test_who_insists_breaks_even_a_step(clock: Clock) -> None:
+def test_later_signal_interrupts_an_uninterruptible_step(clock: Clock) -> None:
     done = []
     with pytest.raises(Interrupted) as caught, uninterruptible(FINISHED):
         interrupt()
         clock.now += 0.9
         interrupt()
-        done.append("the same impatience")
+        done.append("second signal ignored")
         clock.now += 0.2
         interrupt()
-        done.append("too much")
-    assert (done, caught.value.outcome) == (["the same impatience"], HALF)
+        done.append("not reached")
+    assert (done, caught.value.outcome) == (["second signal ignored"], INCOMPLETE)
 
 
-def test_after_all_work_a_signal_says_that_it_was_done() -> None:
+def test_signal_after_finish_reports_completion() -> None:
     interrupts.finish()
     with pytest.raises(Interrupted) as caught:
         interrupt()
     assert caught.value.outcome == FINISHED
 
 
-def test_what_is_ignored_stays_ignored() -> None:
+def test_ignored_signal_stays_ignored() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     interrupts.listen()
     interrupt(signal.SIGHUP)
 
 
-def test_at_the_end_nothing_is_heard() -> None:
+def test_ignore_signals_ignores_all_signals() -> None:
     interrupts.ignore_signals()
     for number in interrupts.SIGNALS:
         interrupt(number)

@@ -30,10 +30,10 @@ with lock:
 
 @contextmanager
 def held(path: Path, program: Path, owner: str = "") -> Iterator[subprocess.Popen[str]]:
-    """Another process, which looks like `weave attach`, has the lock until the end or its stdin closes."""
+    """Hold the lock in a process named `weave`, until the block ends or its stdin closes."""
     program.write_text(_HOLD)
-    words = [sys.executable, str(program), str(path), owner, "--flag", "secret"]
-    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+    command = [sys.executable, str(program), str(path), owner, "--flag", "secret"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None and process.stdin is not None
         assert process.stdout.readline() == "held\n"
         yield process
@@ -57,18 +57,18 @@ def test_lock_holder_is_named_without_its_arguments(path: Path, program: Path) -
         assert find_holder(path, 7) is None
     with host_lock(FakeReporter(), path=path) as has_waited:
         assert not has_waited
-        assert find_holder(path, None) is None, "that is us"
+        assert find_holder(path, None) is None, "our own process is skipped"
 
 
 def test_waiting_names_the_lock_holder(path: Path, program: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lock, "_QUIET_S", 0.0)
+    monkeypatch.setattr(lock, "_NOTICE_AFTER_S", 0.0)
     for owner in ("", "4711"):
         with held(path, program, owner) as process:
-            reporter = _Ending(process)
+            reporter = _ReleasingReporter(process)
             waiting = owner_lock(owner, reporter, path=path) if owner else host_lock(reporter, path=path)
             with waiting as has_waited:
                 pass
-            assert reporter.notices == [f"waiting for 'weave {path}' (pid {process.pid}) to end"]
+            assert reporter.notices == [f"waiting for 'weave {path}' (pid {process.pid}) to finish"]
             assert has_waited or owner
 
 
@@ -79,11 +79,11 @@ def test_short_wait_gives_no_notice(
     if not is_seen:
         monkeypatch.setattr(lock, "find_holder", lambda *_: None)
     with held(path, program) as process:
-        reporter = _Ending(process, at_progress=True)
+        reporter = _ReleasingReporter(process, at_progress=True)
         with host_lock(reporter, path=path) as has_waited:
             assert has_waited
     holder = f"'weave {path}' (pid {process.pid})" if is_seen else "another weave command"
-    assert (reporter.steps, reporter.notices) == ([f"waiting for {holder} to end"], [])
+    assert (reporter.steps, reporter.notices) == ([f"waiting for {holder} to finish"], [])
 
 
 def test_owner_locks_are_independent(path: Path, program: Path) -> None:
@@ -110,8 +110,8 @@ def test_unopenable_lock_is_reported(tmp_path: Path) -> None:
         pass
 
 
-class _Ending(FakeReporter):
-    """Lets the holder end once somebody waits for it."""
+class _ReleasingReporter(FakeReporter):
+    """Makes the holder exit as soon as a wait is reported."""
 
     def __init__(self, process: subprocess.Popen[str], *, at_progress: bool = False) -> None:
         super().__init__()

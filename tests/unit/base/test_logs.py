@@ -13,7 +13,7 @@ from weave_cli.plugin.server import DriverServer
 
 @pytest.fixture
 def restored() -> Iterator[None]:
-    """Our handlers go when the test ends, pytest's come back."""
+    """Restore pytest's log handlers after the test."""
     root = logging.getLogger()
     before, before_level = list(root.handlers), root.level
     yield
@@ -30,10 +30,10 @@ def restored() -> Iterator[None]:
         b"POST /x HTTP/1.1\r\nA: " + b"a" * 100_000,
     ],
 )
-async def test_malformed_http_is_one_line_without_a_trace(
+async def test_malformed_http_is_logged_without_a_traceback(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], garbage: bytes
 ) -> None:
-    start_logging("info")  # onto the stderr of this test
+    start_logging("info")  # to this test's stderr
     server = DriverServer(str(tmp_path / "weave.sock"), {})
     await server.start()
     reader, writer = await asyncio.open_unix_connection(server.path)
@@ -43,4 +43,4 @@ async def test_malformed_http_is_one_line_without_a_trace(
     await server.stop()
     lines = [line for line in capsys.readouterr().err.splitlines() if "Listening on" not in line]
     assert len(lines) == 1
-    assert "a request that is no HTTP" in lines[0]
+    assert "malformed HTTP request" in lines[0]

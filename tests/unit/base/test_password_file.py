@@ -10,9 +10,9 @@ from weave_cli.base.password_file import describe_unseen, read_password_file
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    made = tmp_path / "password"
-    made.touch(mode=0o600)
-    return made
+    path = tmp_path / "password"
+    path.touch(mode=0o600)
+    return path
 
 
 @pytest.mark.parametrize(
@@ -27,21 +27,19 @@ def file(tmp_path: Path) -> Path:
         (b"\xff\0\xfe", b"\xff\0\xfe"),
     ],
 )
-def test_password_is_what_the_file_holds_but_for_one_newline(
-    file: Path, data: bytes, password: bytes
-) -> None:
+def test_password_is_the_file_content_without_one_newline(file: Path, data: bytes, password: bytes) -> None:
     file.write_bytes(data)
     assert read_password_file(str(file)) == password
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o644, 0o660, 0o601])
-def test_file_that_is_open_to_others_is_refused_with_the_remedy(file: Path, mode: int) -> None:
+def test_file_accessible_to_others_is_rejected_with_a_hint(file: Path, mode: int) -> None:
     file.write_bytes(b"wEaVe")
     file.chmod(mode)
     with pytest.raises(UsageError) as refused:
         read_password_file(str(file))
-    assert str(refused.value) == f"password file {file} is open to others (mode {mode:04o})"
-    assert refused.value.hint == f"Make it its owner's alone: chmod 600 {file}"
+    assert str(refused.value) == f"password file {file} is accessible to other users (mode {mode:04o})"
+    assert refused.value.hint == f"Restrict it to its owner: chmod 600 {file}"
 
 
 @pytest.mark.parametrize("data", [b"", b"\n", b"\r\n"])
@@ -51,7 +49,7 @@ def test_empty_file_is_refused(file: Path, data: bytes) -> None:
         read_password_file(str(file))
 
 
-def test_file_that_is_no_password_is_refused(file: Path, tmp_path: Path) -> None:
+def test_oversized_or_unreadable_file_is_rejected(file: Path, tmp_path: Path) -> None:
     file.write_bytes(bytes(100_000))
     with pytest.raises(UsageError, match="longer than"):
         read_password_file(str(file))
@@ -72,15 +70,18 @@ def test_file_that_is_no_password_is_refused(file: Path, tmp_path: Path) -> None
         (b"\xef\xbb\xbfwEaVe", "begins with a byte-order mark"),
         ("wEaVe".encode("utf-16"), "is saved as UTF-16"),
         ("wEaVe".encode("utf-16-be"), "is saved as UTF-16"),
-        (b"wEaVe ", "ends with blanks"),
-        (b"\twEaVe", "begins with blanks"),
+        (b"wEaVe ", "ends with whitespace"),
+        (b"\twEaVe", "begins with whitespace"),
         (b"wEaVe\n", "ends with empty lines"),
         (b"wEaVe\r\n\r", "ends with empty lines"),
         (b"wEaVe\n   ", "ends with empty lines"),
         (b"wEaVe\nhorse", "has several lines"),
-        (b"\xef\xbb\xbf wEaVe ", "begins with a byte-order mark and begins with blanks and ends with blanks"),
-        (b" ", "begins with blanks and ends with blanks"),
+        (
+            b"\xef\xbb\xbf wEaVe ",
+            "begins with a byte-order mark and begins with whitespace and ends with whitespace",
+        ),
+        (b" ", "begins with whitespace and ends with whitespace"),
     ],
 )
-def test_what_editors_add_or_hide_is_named(data: bytes, expected: str | None) -> None:
+def test_invisible_content_is_described(data: bytes, expected: str | None) -> None:
     assert describe_unseen(data) == expected

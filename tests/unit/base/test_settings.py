@@ -6,7 +6,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_settings, wants_trace
 
 
-def test_empty_environment_gives_the_defaults_of_the_specification() -> None:
+def test_empty_environment_gives_the_defaults() -> None:
     settings = read_settings({})
     assert (settings.port, settings.http_address, settings.docker_bridge) == (
         6783,
@@ -20,7 +20,7 @@ def test_empty_environment_gives_the_defaults_of_the_specification() -> None:
     assert settings.ignored == ()
 
 
-def test_values_are_taken_over() -> None:
+def test_values_are_read() -> None:
     settings = read_settings(
         {
             "WEAVE_PORT": "7000",
@@ -39,7 +39,7 @@ def test_values_are_taken_over() -> None:
     assert settings.ignored == ("WEAVE_NO_BRIDGED_FASTDP",)
 
 
-def test_password_does_not_show_itself() -> None:
+def test_password_is_not_in_the_repr() -> None:
     assert "secret" not in repr(read_settings({"WEAVE_PASSWORD": "secret"}))
 
 
@@ -64,7 +64,7 @@ def test_empty_original_docker_host_differs_from_none() -> None:
     ("name", "value"),
     [
         ("WEAVE_PORT", "weave"),
-        ("WEAVE_PORT", "65535"),  # data needs the port after it
+        ("WEAVE_PORT", "65535"),  # data needs the next port
         ("WEAVE_PORT", "²"),
         ("WEAVE_MTU", "100"),
         ("WEAVE_HTTP_ADDR", "127.0.0.1"),
@@ -74,7 +74,7 @@ def test_empty_original_docker_host_differs_from_none() -> None:
         ("WEAVE_CONTAINER_NAME", "weaveplugin"),
     ],
 )
-def test_bad_value_is_refused_by_name_and_value(name: str, value: str) -> None:
+def test_invalid_value_is_reported_with_its_variable(name: str, value: str) -> None:
     with pytest.raises(UsageError) as caught:
         read_settings({name: value})
     assert name in caught.value.message
@@ -86,30 +86,30 @@ def test_http_address_without_host_means_loopback() -> None:
     assert read_settings({"WEAVE_HTTP_ADDR": ":7001"}).http_address == "127.0.0.1:7001"
 
 
-def test_trace_is_asked_for_even_when_other_variables_are_wrong(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_debug_works_even_if_other_variables_are_invalid(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WEAVE_PORT", "nonsense")
     monkeypatch.setenv("WEAVE_DEBUG", "1")
     assert wants_trace()
 
 
-def test_words_for_the_docker_command_are_kept() -> None:
+def test_docker_client_arguments_are_kept() -> None:
     settings = read_settings({"DOCKER_CLIENT_ARGS": "-H tcp://10.0.0.1:2375 --debug"})
     assert settings.client_arguments == ("-H", "tcp://10.0.0.1:2375", "--debug")
     assert settings.docker_place == "tcp://10.0.0.1:2375"
 
 
 @pytest.mark.parametrize(("value", "version"), [("1.41", "1.41"), ("v1.44", "1.44"), ("", None)])
-def test_version_of_the_engine_s_api_is_the_user_s(value: str, version: str | None) -> None:
+def test_api_version_is_read(value: str, version: str | None) -> None:
     assert read_settings({"DOCKER_API_VERSION": value}).api_version == version
 
 
-def test_volume_is_called_after_the_router_s_container() -> None:
+def test_volume_is_named_after_the_router_container() -> None:
     assert (read_settings({}).router_container, read_settings({}).state_volume) == ("weave", "weavedb")
     assert read_settings({"WEAVE_CONTAINER_NAME": "w2"}).state_volume == "w2db"
 
 
-def test_blanks_and_line_breaks_around_values_are_removed() -> None:
-    found = read_settings(
+def test_whitespace_around_values_is_stripped() -> None:
+    settings = read_settings(
         {"WEAVE_HTTP_ADDR": "127.0.0.1:7001\r\n", "WEAVE_PORT": "7000 ", "WEAVE_PASSWORD": " p\n"}
     )
-    assert (found.http_address, found.port, found.password) == ("127.0.0.1:7001", 7000, " p\n")
+    assert (settings.http_address, settings.port, settings.password) == ("127.0.0.1:7001", 7000, " p\n")

@@ -24,7 +24,7 @@ from weave_cli.net.addresses import (
 
 
 @given(st.integers(0, (1 << 32) - 1))
-def test_every_address_survives_its_text(address: int) -> None:
+def test_every_address_round_trips_through_text(address: int) -> None:
     assert format_address(address) == str(ipaddress.IPv4Address(address))
     assert parse_address(format_address(address)) == address
 
@@ -36,14 +36,14 @@ def test_every_address_survives_its_text(address: int) -> None:
         *("a.b.c.d", "0x10.0.0.1", "::1", "10.0.0.010", "00.0.0.0", "1٣.0.0.1", "10..0.1", "1000.0.0.1"),
     ],
 )
-def test_text_that_is_no_address_is_named(text: str) -> None:
-    with pytest.raises(UsageError) as problem:
+def test_invalid_address_is_reported(text: str) -> None:
+    with pytest.raises(UsageError) as caught:
         parse_address(text)
-    assert str(problem.value) == f"invalid IP Address: {text}"
+    assert str(caught.value) == f"invalid IP Address: {text}"
 
 
 @given(st.integers(0, (1 << 32) - 1), st.integers(0, 32))
-def test_networks_are_the_library_s(address: int, prefix_len: int) -> None:
+def test_networks_match_the_ipaddress_module(address: int, prefix_len: int) -> None:
     cidr = Cidr(address, prefix_len)
     assert parse_cidr(str(cidr)) == cidr
     network = ipaddress.IPv4Network((address, prefix_len), strict=False)
@@ -53,10 +53,10 @@ def test_networks_are_the_library_s(address: int, prefix_len: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["10.0.0.0", "10.0.0.0/", "10.0.0.0/33", "10.0.0.0/-1", "10.0.0/8", "/8"])
-def test_text_that_is_no_cidr_is_named(text: str) -> None:
-    with pytest.raises(UsageError) as problem:
+def test_invalid_cidr_is_reported(text: str) -> None:
+    with pytest.raises(UsageError) as caught:
         parse_cidr(text)
-    assert str(problem.value) == f"invalid CIDR address: {text}"
+    assert str(caught.value) == f"invalid CIDR address: {text}"
 
 
 def test_first_and_last_address_are_not_usable() -> None:
@@ -65,7 +65,7 @@ def test_first_and_last_address_are_not_usable() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "problem"),
+    ("text", "message"),
     [
         ("10.0.0.1/24", "invalid subnet - bits after network prefix are not all zero: 10.0.0.1/24"),
         ("10.0.0.0/31", "invalid subnet - smaller than minimum size 4: 10.0.0.0/31"),
@@ -73,13 +73,13 @@ def test_first_and_last_address_are_not_usable() -> None:
         ("ten/8", "invalid CIDR address: ten/8"),
     ],
 )
-def test_subnets_are_checked(text: str, problem: str) -> None:
+def test_subnets_are_checked(text: str, message: str) -> None:
     with pytest.raises(UsageError) as raised:
         parse_subnet(text)
-    assert str(raised.value) == problem
+    assert str(raised.value) == message
 
 
-def test_smallest_and_largest_subnet_are_fine() -> None:
+def test_smallest_and_largest_subnets_are_accepted() -> None:
     assert parse_subnet("10.0.0.252/30") == Cidr(parse_address("10.0.0.252"), 30)
     assert parse_subnet("0.0.0.0/0") == Cidr(0, 0)
 
@@ -106,19 +106,19 @@ def test_range_is_written_with_its_last_address() -> None:
         ("0.0.0.0/0", ["0.0.0.0/0"]),
     ],
 )
-def test_trusted_subnets_are_networks_with_commas(text: str, networks: list[str]) -> None:
-    assert [str(one) for one in parse_trusted_subnets(text)] == networks
+def test_trusted_subnets_are_comma_separated(text: str, networks: list[str]) -> None:
+    assert [str(subnet) for subnet in parse_trusted_subnets(text)] == networks
 
 
 @pytest.mark.parametrize("text", ["10.0.0.0", "10.0.0.0/8,", ",", "10.0.0.0/33", "10.0.0.0/8;10.1.0.0/16"])
-def test_what_is_no_list_of_networks_is_refused(text: str) -> None:
+def test_invalid_subnet_list_is_rejected(text: str) -> None:
     with pytest.raises(UsageError, match="invalid CIDR address"):
         parse_trusted_subnets(text)
 
 
-def test_wishes_end_at_the_first_word_that_is_none() -> None:
-    words = ["10.2.1.1/24", "ip:10.2.2.1/24", "net:10.2.3.0/24", "net:default", "box", "10.9.9.9/8"]
-    specs, rest = split_address_specs(words)
+def test_address_specs_end_at_the_first_other_argument() -> None:
+    arguments = ["10.2.1.1/24", "ip:10.2.2.1/24", "net:10.2.3.0/24", "net:default", "box", "10.9.9.9/8"]
+    specs, rest = split_address_specs(arguments)
     assert specs == (
         Fixed(parse_cidr("10.2.1.1/24")),
         Fixed(parse_cidr("10.2.2.1/24")),
@@ -129,20 +129,20 @@ def test_wishes_end_at_the_first_word_that_is_none() -> None:
 
 
 @pytest.mark.parametrize(
-    "words",
+    "arguments",
     [(), ("box",), ("10.2.1.1", "box"), ("ip:default",), ("net:",), ("ip:10.2.1.1",), ("a10.2.1.1/24",)],
 )
-def test_no_wish_is_one_for_the_default_subnet(words: tuple[str, ...]) -> None:
-    assert split_address_specs(words) == ((FromSubnet(None),), words)
+def test_no_address_spec_means_the_default_subnet(arguments: tuple[str, ...]) -> None:
+    assert split_address_specs(arguments) == ((FromSubnet(None),), arguments)
 
 
-@pytest.mark.parametrize("word", ["999.0.0.1/99", "ip:10.2.1.1/33", "net:10.2.1.1/24", "net:10.2.1.0/31"])
-def test_what_looks_like_a_wish_and_is_none_is_named(word: str) -> None:
-    with pytest.raises(UsageError, match=word.rpartition(":")[2]):
-        split_address_specs([word, "box"])
+@pytest.mark.parametrize("argument", ["999.0.0.1/99", "ip:10.2.1.1/33", "net:10.2.1.1/24", "net:10.2.1.0/31"])
+def test_invalid_address_spec_is_reported(argument: str) -> None:
+    with pytest.raises(UsageError, match=argument.rpartition(":")[2]):
+        split_address_specs([argument, "box"])
 
 
-def test_plain_addresses_end_at_the_first_word_that_is_none() -> None:
+def test_plain_addresses_end_at_the_first_other_argument() -> None:
     assert split_addresses(["10.2.1.1", "10.2.1.2", "box", "10.9.9.9"]) == (
         (parse_address("10.2.1.1"), parse_address("10.2.1.2")),
         ("box", "10.9.9.9"),
@@ -152,10 +152,10 @@ def test_plain_addresses_end_at_the_first_word_that_is_none() -> None:
 
 
 @pytest.mark.parametrize(
-    ("word", "kind"),
+    ("argument", "kind"),
     [
         ("127.0.0.1/8", "a loopback address"),
-        ("0.0.0.1/24", "means no host"),
+        ("0.0.0.1/24", "a reserved address"),
         ("224.0.0.1/24", "a multicast address"),
         ("10.2.1.0/24", "the network address of 10.2.1.0/24"),
         ("10.2.1.255/24", "the broadcast address of 10.2.1.0/24"),
@@ -163,14 +163,14 @@ def test_plain_addresses_end_at_the_first_word_that_is_none() -> None:
         ("255.255.255.255/0", "the broadcast address of 0.0.0.0/0"),
     ],
 )
-def test_addresses_that_nobody_can_have_are_refused(word: str, kind: str) -> None:
-    specs, _ = split_address_specs([word])
+def test_unassignable_addresses_are_rejected(argument: str, kind: str) -> None:
+    specs, _ = split_address_specs([argument])
     with pytest.raises(UsageError, match=kind):
         check_assignable(specs)
 
 
 @pytest.mark.parametrize(
-    "word", ["10.2.1.0/31", "10.2.1.1/31", "10.2.1.0/32", "10.2.1.255/16", "net:10.2.1.0/24"]
+    "argument", ["10.2.1.0/31", "10.2.1.1/31", "10.2.1.0/32", "10.2.1.255/16", "net:10.2.1.0/24"]
 )
-def test_other_addresses_can_be_assigned(word: str) -> None:
-    check_assignable(split_address_specs([word])[0])
+def test_other_addresses_can_be_assigned(argument: str) -> None:
+    check_assignable(split_address_specs([argument])[0])

@@ -1,20 +1,13 @@
-"""IPv6 as values: addresses and targets as users type them, subnets, firewall rules, packets."""
+"""IPv6 peer addresses, subnets and firewall rules."""
 
 from __future__ import annotations
 
-import json
-import struct
-from ipaddress import ip_address
-
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.host_port import join_host_port
 from weave_cli.host.firewall.rules import FirewallFacts, wanted_chains, with_router_facts
-from weave_cli.net.addresses import join_host_port, parse_any_cidr, parse_cidr, parse_trusted_subnets
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.addresses import parse_any_cidr, parse_cidr, parse_trusted_subnets, split_target
 from weave_cli.net.ipv6 import (
     Ipv6Subnets,
     choose_address6,
@@ -23,14 +16,6 @@ from weave_cli.net.ipv6 import (
     find_ipv4,
     parse_subnet6,
 )
-from weave_cli.net.peer_targets import split_target
-from weave_cli.router.datapath.forwarder.fragmentation import fit_frame
-from weave_cli.router.echo.echo_host6 import EchoHost6
-from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
-from weave_cli.router.mesh.name_conflicts import NameConflict, decode_conflicts, encode_conflicts
-
-US, THEM = ip_address("fd00::1").packed, ip_address("fd00::2").packed
-OUR_MAC, THEIR_MAC = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
 
 
 @pytest.mark.parametrize(
@@ -46,7 +31,7 @@ OUR_MAC, THEIR_MAC = bytes.fromhex("020000000001"), bytes.fromhex("020000000002"
         ("cafe:7000", "cafe:7000"),
     ],
 )
-def test_peers_are_read_as_users_type_them(typed: str, meant: str) -> None:
+def test_peer_addresses_are_normalized(typed: str, meant: str) -> None:
     assert join_host_port(*split_target(typed)) == meant
 
 
@@ -57,7 +42,7 @@ def test_mistyped_peers_are_refused(typed: str) -> None:
 
 
 def test_default_subnet_is_the_same_in_every_release() -> None:
-    """Hosts of different releases derive it on their own."""
+    """Hosts of different releases derive it independently."""
     subnet = derive_subnet6(parse_cidr("10.32.0.7/12"))
     assert str(subnet) == "fd63:2b30:78d8:6163::/64"
     assert str(derive_address6(subnet, 0x0A200007)) == "fd63:2b30:78d8:6163:0:ea7e:a20:7/64"
@@ -94,64 +79,3 @@ def test_each_family_has_the_rules_for_its_trusted_subnets(trusted: str) -> None
     rules, rules6 = list_rules(facts, ipv6=False), list_rules(facts, ipv6=True)
     assert "::" not in "".join(rules) and "." not in "".join(rules6)
     assert with_router_facts(FirewallFacts(), rules, rules6) == facts
-
-
-def test_notice_of_ipv6_is_passed_on_once() -> None:
-    uses = []
-    notice = Ipv6Notice(is_in_use=False, on_first_use=lambda: uses.append(1))
-    assert notice.complete_state(0) is None and notice.on_gossip(b"", 0) is None
-    told = b"\x01"
-    news = notice.on_gossip(told, 0)
-    assert news is not None and news.encode(0) == told
-    assert notice.on_broadcast(PeerName(2), told, 0) is None
-    assert uses == [1] and notice.is_in_use
-
-
-def test_name_conflict_with_ipv6_is_readable_for_earlier_releases() -> None:
-    conflict = NameConflict(name=PeerName(2), nickname="b", original="2001:db8::2", copy="10.0.0.4", since=1)
-    text = encode_conflicts({conflict: 5}, 5)
-    assert json.loads(text)[0]["original"] == "0.0.0.0"
-    assert list(decode_conflicts(text.encode(), 5)) == [conflict]
-
-
-def make_frame(protocol: int, payload: bytes) -> bytes:
-    header = struct.pack(">IHBB", 6 << 28, len(payload), protocol, 64) + THEM + US
-    return OUR_MAC + THEIR_MAC + b"\x86\xdd" + header + payload
-
-
-def read_reply(frame: bytes | None) -> bytes:
-    """The payload of a reply with the right addresses, length and checksum."""
-    assert frame is not None
-    assert frame[:14] == THEIR_MAC + OUR_MAC + b"\x86\xdd" and frame[22:54] == US + THEM
-    payload = frame[54:]
-    assert int.from_bytes(frame[18:20], "big") == len(payload)
-    assert internet_checksum(US + THEM + struct.pack(">II", len(payload), frame[20]) + payload) == 0
-    return payload
-
-
-def test_packet_above_the_path_mtu_is_answered_unless_it_is_an_error_itself() -> None:
-    frame = make_frame(17, bytes(1400))
-    assert fit_frame(frame, mtu=1440, fragments_pass=False, is_flooded=False).frames == (frame,)
-    fitted = fit_frame(frame, mtu=1400, fragments_pass=False, is_flooded=False)
-    message = read_reply(fitted.answer)
-    assert not fitted.frames and len(message) == 1240
-    assert (message[0], message[4:8], message[8:]) == (2, (1400).to_bytes(4, "big"), frame[14:1246])
-    error = make_frame(58, b"\x01" + bytes(1400))
-    assert fit_frame(error, mtu=1400, fragments_pass=False, is_flooded=False).answer is None
-
-
-def test_echo_host_answers_solicitations_and_pings() -> None:
-    host = EchoHost6(OUR_MAC, int.from_bytes(US, "big"), 1450)
-    advertisement = read_reply(host.receive(make_frame(58, b"\x87" + bytes(7) + US)))
-    assert (advertisement[0], advertisement[8:]) == (136, US + b"\x02\x01" + OUR_MAC)
-    assert host.receive(make_frame(58, b"\x87" + bytes(7) + THEM)) is None
-    reply = read_reply(host.receive(make_frame(58, b"\x80\0\0\0" + b"abcdefg")))
-    assert (reply[0], reply[4:]) == (129, b"abcdefg")
-
-
-@given(st.sampled_from([6, 17, 44, 58]), st.binary(max_size=60), st.integers(0, 120))
-def test_echo_host_survives_any_packet(protocol: int, payload: bytes, length: int) -> None:
-    reply = EchoHost6(OUR_MAC, int.from_bytes(US, "big"), 1450).receive(
-        make_frame(protocol, payload)[:length]
-    )
-    assert reply is None or read_reply(reply)

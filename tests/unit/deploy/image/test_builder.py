@@ -14,7 +14,13 @@ from tests.fakes.docker_client import refusal
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import image_name
 from weave_cli.deploy.image import builder, recipe
-from weave_cli.deploy.image.builder import build_image, find_image, parse_import_answer, quote, restore_image
+from weave_cli.deploy.image.builder import (
+    build_image,
+    find_image,
+    parse_import_response,
+    quote,
+    restore_image,
+)
 from weave_cli.deploy.image.collect import FileTree
 from weave_cli.deploy.image.recipe import CONTENT_FILE
 from weave_cli.engine.client import Docker
@@ -22,10 +28,10 @@ from weave_cli.engine.client import Docker
 
 @dataclass
 class FakeImages:
-    """The engine's images, name to id and labels; plays the SDK's `client.images` and `client.api`."""
+    """Fakes the SDK's `client.images` and `client.api`."""
 
     images: dict[str, SimpleNamespace] = field(default_factory=dict)
-    """By name, and by id."""
+    """By name and by ID."""
     removed: list[str] = field(default_factory=list)
     changes: list[str] = field(default_factory=list)
     received: int = 0
@@ -33,14 +39,14 @@ class FakeImages:
     error: str | None = None
     tagged: list[tuple[str, ...]] = field(default_factory=list)
     tree: FileTree = field(default_factory=FileTree)
-    """What is packed."""
+    """The files that go into the image."""
 
     @property
     def client(self) -> Docker:
         return cast(Docker, SimpleNamespace(images=self, api=self))
 
     def add(self, content: str, *other_names: str) -> None:
-        """The image of an earlier launch; its tags are those that it has once another one has our name."""
+        """Add the image of an earlier launch. `other_names` are the tags left once it has lost our name."""
         image = SimpleNamespace(
             id="sha256:old", labels={"works.weave.content": content}, tags=list(other_names)
         )
@@ -50,6 +56,9 @@ class FakeImages:
         if name not in self.images:
             raise ImageNotFound(f"No such image: {name}")
         return self.images[name]
+
+    def find_id(self, name: str) -> str | None:
+        return str(self.images[name].id) if name in self.images else None
 
     def import_image_from_stream(
         self, stream: Iterator[bytes], repository: str, tag: str, changes: list[str]
@@ -64,18 +73,20 @@ class FakeImages:
             raise refusal("conflict: image is being used", 409)
         self.removed.append(image)
 
-    def list(self, filters: dict[str, str]) -> Sequence[SimpleNamespace]:  # as the SDK calls it
+    def list(self, filters: dict[str, str]) -> Sequence[SimpleNamespace]:  # the SDK's name
         key, _, value = filters["label"].partition("=")
         return [image for image in self.images.values() if image.labels.get(key) == value]
 
 
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeImages:
-    """An engine without our image, and an installation that is quick to pack."""
+    """An engine without our image, and a small installation."""
     tree = FileTree(environment={"PATH": "/weave/bin:/bin", "PYTHONHOME": "/home/$x"})
     monkeypatch.setattr(builder, "collect_tree", lambda: tree)
     monkeypatch.setattr(builder, "content_id", lambda: "c0ffee")
-    return FakeImages(tree=tree)
+    engine = FakeImages(tree=tree)
+    monkeypatch.setattr(builder, "find_image_id", lambda _, name: engine.find_id(name))
+    return engine
 
 
 def test_image_is_missing_stale_or_current(engine: FakeImages) -> None:
@@ -86,7 +97,7 @@ def test_image_is_missing_stale_or_current(engine: FakeImages) -> None:
     assert find_image(engine.client) == "current"
 
 
-def test_image_with_a_replaced_library_is_made_again(engine: FakeImages, tmp_path: Path) -> None:
+def test_image_with_a_replaced_library_is_aged(engine: FakeImages, tmp_path: Path) -> None:
     library = tmp_path / "libssl.so"
     library.write_text("1")
     engine.add("c0ffee")
@@ -98,7 +109,7 @@ def test_image_with_a_replaced_library_is_made_again(engine: FakeImages, tmp_pat
     assert not restore_image(engine.client)
 
 
-def test_image_of_this_installation_gets_its_name_back(engine: FakeImages) -> None:
+def test_image_of_this_installation_is_retagged(engine: FakeImages) -> None:
     engine.add("of another installation")
     assert not restore_image(engine.client)
     engine.images["sha256:ours"] = SimpleNamespace(
@@ -110,7 +121,7 @@ def test_image_of_this_installation_gets_its_name_back(engine: FakeImages) -> No
     assert engine.tagged == [tuple(image_name().split(":"))]
 
 
-def test_image_says_of_what_it_is_to_commands_in_it(
+def test_image_contains_its_content_digest(
     engine: FakeImages, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     build_image(engine.client, lambda text: None)
@@ -136,7 +147,7 @@ def test_image_is_imported_with_environment_and_label(engine: FakeImages) -> Non
     [((), False, ["sha256:old"]), ((), True, []), (("weave-cli:yesterday",), False, [])],
     ids=["unused", "in use", "with another name"],
 )
-def test_image_before_goes_unless_somebody_has_it(
+def test_previous_image_is_removed_unless_used_or_tagged(
     engine: FakeImages, other_names: tuple[str, ...], in_use: bool, removed: list[str]
 ) -> None:
     engine.add("of another installation", *other_names)
@@ -145,7 +156,7 @@ def test_image_before_goes_unless_somebody_has_it(
     assert engine.removed == removed
 
 
-def test_refusal_in_the_answer_is_an_error(engine: FakeImages) -> None:
+def test_failed_import_keeps_the_previous_image(engine: FakeImages) -> None:
     engine.add("of another installation")
     engine.error = "no space left on device"
     with pytest.raises(DockerError, match="no space left on device"):
@@ -153,9 +164,9 @@ def test_refusal_in_the_answer_is_an_error(engine: FakeImages) -> None:
     assert engine.removed == []
 
 
-def test_empty_answer_is_an_error() -> None:
-    with pytest.raises(DockerError, match="answered nothing"):
-        parse_import_answer("")
+def test_empty_response_is_an_error() -> None:
+    with pytest.raises(DockerError, match="empty response"):
+        parse_import_response("")
 
 
 @pytest.mark.parametrize(
@@ -166,9 +177,9 @@ def test_empty_answer_is_an_error() -> None:
         ('{"errorDetail":{}}', "errorDetail"),
     ],
 )
-def test_error_in_the_answer_is_told_however_it_comes(line: str, reason: str) -> None:
+def test_every_error_format_is_reported(line: str, reason: str) -> None:
     with pytest.raises(DockerError, match=f"cannot import the image: .*{reason}"):
-        parse_import_answer(f'{{"status":"Importing"}}\n{line}\n')
+        parse_import_response(f'{{"status":"Importing"}}\n{line}\n')
 
 
 def test_values_are_quoted_for_docker() -> None:

@@ -7,10 +7,10 @@ import pytest
 from weave_cli.base.errors import HostError
 from weave_cli.deploy.image import collect, installation
 from weave_cli.deploy.image.collect import FileTree, collect_tree
-from weave_cli.deploy.image.libraries import Found
+from weave_cli.deploy.image.libraries import Libraries
 
 
-def test_plain_file_stays_where_it_is(tmp_path: Path) -> None:
+def test_plain_file_keeps_its_path(tmp_path: Path) -> None:
     file = tmp_path / "directory" / "file"
     file.parent.mkdir()
     file.write_text("")
@@ -19,8 +19,8 @@ def test_plain_file_stays_where_it_is(tmp_path: Path) -> None:
     assert (tree.files, tree.links) == ({file}, {})
 
 
-def test_every_link_on_the_way_is_kept(tmp_path: Path) -> None:
-    """As /sbin/iptables on Debian: a directory's link, one to alternatives, one to the program."""
+def test_every_symlink_in_the_path_is_kept(tmp_path: Path) -> None:
+    """Like /sbin/iptables on Debian: symlinks for the directory, to alternatives, and to the program."""
     (tmp_path / "usr" / "sbin").mkdir(parents=True)
     (tmp_path / "etc").mkdir()
     program = tmp_path / "usr" / "sbin" / "multi"
@@ -38,7 +38,7 @@ def test_every_link_on_the_way_is_kept(tmp_path: Path) -> None:
     }
 
 
-def test_dots_behind_a_link_lead_up_from_where_it_ends(tmp_path: Path) -> None:
+def test_parent_of_a_symlink_is_the_parent_of_its_target(tmp_path: Path) -> None:
     (tmp_path / "real" / "deep").mkdir(parents=True)
     file = tmp_path / "real" / "file"
     file.write_text("")
@@ -48,12 +48,12 @@ def test_dots_behind_a_link_lead_up_from_where_it_ends(tmp_path: Path) -> None:
 
 @pytest.fixture
 def no_iptables(monkeypatch: pytest.MonkeyPatch) -> None:
-    """These tests are of Python alone; not every machine that runs them has iptables."""
+    """These tests cover only Python, and the test machine may lack iptables."""
     monkeypatch.setattr(installation, "find_host_programs", list)
 
 
 @pytest.mark.usefixtures("no_iptables")
-def test_tree_holds_interpreter_library_packages_and_ourselves() -> None:
+def test_tree_contains_interpreter_library_dependencies_and_weave() -> None:
     import aiohttp
     import multidict
 
@@ -70,14 +70,14 @@ def test_tree_holds_interpreter_library_packages_and_ourselves() -> None:
 @pytest.mark.usefixtures("no_iptables")
 def test_interpreter_without_its_library_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     python = installation.find_interpreter().resolve()
-    lacking = Found(paths=frozenset(), missing={"libnowhere.so.1": python})
-    monkeypatch.setattr(collect, "find_libraries", lambda *_: lacking)
+    incomplete = Libraries(paths=frozenset(), missing={"libnowhere.so.1": python})
+    monkeypatch.setattr(collect, "find_libraries", lambda *_: incomplete)
     with pytest.raises(HostError, match=r"libnowhere\.so\.1"):
         collect_tree()
 
 
 @pytest.mark.usefixtures("no_iptables")
-def test_module_that_lacks_a_library_is_of_no_use_here_either(monkeypatch: pytest.MonkeyPatch) -> None:
-    lacking = Found(paths=frozenset(), missing={"libnowhere.so.1": Path("/usr/lib/python3/rare.so")})
-    monkeypatch.setattr(collect, "find_libraries", lambda *_: lacking)
+def test_extension_module_with_a_missing_library_is_tolerated(monkeypatch: pytest.MonkeyPatch) -> None:
+    incomplete = Libraries(paths=frozenset(), missing={"libnowhere.so.1": Path("/usr/lib/python3/rare.so")})
+    monkeypatch.setattr(collect, "find_libraries", lambda *_: incomplete)
     assert collect_tree().files

@@ -15,7 +15,7 @@ from weave_cli.deploy.image.elf import parse_elf, trim_elf
 
 @pytest.mark.parametrize("is_64_bit", [True, False])
 @pytest.mark.parametrize("order", ["<", ">"])
-def test_every_form_tells_what_it_needs(is_64_bit: bool, order: str) -> None:
+def test_dependencies_are_parsed_in_every_format(is_64_bit: bool, order: str) -> None:
     data = make_elf(
         needed=["libc.so.6", "libz.so.1"],
         runpath="$ORIGIN/../lib:/opt/lib",
@@ -39,7 +39,7 @@ def test_rpath_counts_only_without_runpath() -> None:
     assert both.search_path == ("/new",)
 
 
-def test_the_running_interpreter_is_understood() -> None:
+def test_the_running_interpreter_is_parsed() -> None:
     elf = parse_elf(Path(sys.executable).read_bytes())
     assert elf is not None
     assert elf.kind[0] == (2 if sys.maxsize > 2**32 else 1)
@@ -47,14 +47,14 @@ def test_the_running_interpreter_is_understood() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"#!/bin/sh\n", b"\x7fELF", b"/* GNU ld script */ INPUT(-lc)"])
-def test_other_files_are_no_elf_files(data: bytes) -> None:
+def test_other_files_are_not_elf(data: bytes) -> None:
     assert parse_elf(data) is None
     assert trim_elf(data) == data
 
 
 @pytest.mark.parametrize("is_64_bit", [True, False])
 @pytest.mark.parametrize("order", ["<", ">"])
-def test_trimming_loses_what_lies_behind_the_segments_and_nothing_else(is_64_bit: bool, order: str) -> None:
+def test_trimming_removes_only_data_after_the_segments(is_64_bit: bool, order: str) -> None:
     data = make_elf(needed=["libc.so.6"], is_64_bit=is_64_bit, order=order)
     trimmed = trim_elf(data)
     assert len(trimmed) < data.index(DEBUG_DATA) + 1
@@ -73,14 +73,14 @@ def test_a_trimmed_program_runs(tmp_path: Path) -> None:
     assert subprocess.run([copy, "--any-argument"], check=False).returncode == 0
 
 
-def test_numbers_beyond_all_bounds_are_damage() -> None:
+def test_out_of_range_offset_is_invalid() -> None:
     data = bytearray(make_elf())
-    data[32:40] = b"\xff" * 8  # where the table of segments is
+    data[32:40] = b"\xff" * 8  # the offset of the segment table
     assert parse_elf(bytes(data)) is None
     assert trim_elf(bytes(data)) == data
 
 
-def test_segments_that_end_within_the_header_are_damage() -> None:
+def test_segments_that_end_within_the_header_are_invalid() -> None:
     data = bytearray(make_elf())
     for segment in (64, 64 + 56):
         data[segment + 8 : segment + 40] = bytes(32)  # offset, addresses, size
@@ -89,10 +89,10 @@ def test_segments_that_end_within_the_header_are_damage() -> None:
 
 @settings(max_examples=150, deadline=None)
 @given(st.data())
-def test_damage_is_noticed_or_harmless(data: st.DataObject) -> None:
-    sound = bytearray(make_elf(needed=["libc.so.6"], interpreter="/lib/ld.so.2"))
+def test_damaged_files_never_raise(data: st.DataObject) -> None:
+    original = bytearray(make_elf(needed=["libc.so.6"], interpreter="/lib/ld.so.2"))
     for _ in range(data.draw(st.integers(1, 8))):
-        sound[data.draw(st.integers(4, len(sound) - 1))] = data.draw(st.integers(0, 255))
-    damaged = bytes(sound[: data.draw(st.integers(0, len(sound)))])
+        original[data.draw(st.integers(4, len(original) - 1))] = data.draw(st.integers(0, 255))
+    damaged = bytes(original[: data.draw(st.integers(0, len(original)))])
     parse_elf(damaged)
     assert len(trim_elf(damaged)) <= len(damaged)

@@ -41,7 +41,7 @@ def _names(root: Path, distribution: metadata.Distribution) -> set[str]:
     return {str(path.relative_to(root)) for path in find_files(distribution)}
 
 
-def test_requirements_without_extras_by_their_normal_names() -> None:
+def test_requirements_are_normalized_and_exclude_extras() -> None:
     lines = [
         "aiohttp>=3.9",
         "Charset_Normalizer (<4,>=2)",
@@ -53,51 +53,51 @@ def test_requirements_without_extras_by_their_normal_names() -> None:
     assert parse_requirements(lines) == ["aiohttp", "charset-normalizer", "zope-interface", "pywin32"]
 
 
-def test_requirements_of_requirements_come_along_and_tools_of_developers_do_not() -> None:
-    names = {one.name.lower() for one in find_distributions()}
+def test_indirect_dependencies_are_included_but_development_tools_are_not() -> None:
+    names = {item.name.lower() for item in find_distributions()}
     assert {"aiohttp", "multidict", "docker", "urllib3", "pyroute2"} <= names
     assert not {"pytest", "mypy", "weave-cli"} & names
 
 
-def test_facts_are_what_the_metadata_says() -> None:
+def test_facts_match_the_metadata() -> None:
     for distribution in find_distributions():
         facts = read_facts(distribution)
         assert (facts.name, facts.version) == (distribution.name, distribution.version)
         assert facts.requirements == (distribution.requires or [])
-        listed = [one for one in distribution.files or () if one.name == "RECORD"]
+        listed = [item for item in distribution.files or () if item.name == "RECORD"]
         record = find_record(distribution, facts)
         assert record == (Path(str(distribution.locate_file(listed[0]))) if listed else None)
 
 
-def test_older_packages_have_requirements_in_a_file_of_their_own(tmp_path: Path) -> None:
+def test_egg_requirements_are_read_from_requires_txt(tmp_path: Path) -> None:
     facts = read_facts(_distribution(tmp_path, "egg", {"requires.txt": "six\n\n[extra]\nyaml\n"}))
     assert parse_requirements(facts.requirements) == ["six"]
     assert find_record(_distribution(tmp_path / "x", "egg", {}), facts) is None
 
 
 def test_source_tree_without_installation_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(installation, "_OURSELVES", "weave-cli-that-nobody-installed")
+    monkeypatch.setattr(installation, "_OWN_DISTRIBUTION", "weave-cli-that-nobody-installed")
     with pytest.raises(HostError) as caught:
         find_distributions()
     assert "pip install" in str(caught.value.hint)
 
 
-def test_listed_files_are_taken_but_for_programs_tests_and_headers(tmp_path: Path) -> None:
+def test_listed_files_are_included_except_programs_tests_and_sources(tmp_path: Path) -> None:
     record = ["some/__init__.py", "some/fast.so", "some/fast.pyx", "some/tests/test_it.py", "../../bin/some"]
     _touch(tmp_path, *record[:4])
     distribution = _distribution(tmp_path, "dist", {"RECORD": "".join(f"{name},,\n" for name in record)})
     assert _names(tmp_path, distribution) == {"some/__init__.py", "some/fast.so"}
 
 
-def test_installation_may_lie_below_a_directory_called_tests(tmp_path: Path) -> None:
+def test_installation_may_be_under_a_directory_named_tests(tmp_path: Path) -> None:
     root = tmp_path / "tests" / "site-packages"
     _touch(root, "some/__init__.py")
     distribution = _distribution(root, "dist", {"RECORD": "some/__init__.py,,\n"})
     assert _names(root, distribution) == {"some/__init__.py"}
 
 
-def test_packages_of_debian_are_found_by_their_modules(tmp_path: Path) -> None:
-    """They list no files; directories among them are no files either."""
+def test_debian_packages_are_found_by_their_modules(tmp_path: Path) -> None:
+    """They have no file list. Subdirectories are not returned as files."""
     _touch(
         tmp_path, "some/__init__.py", "some/sub/deep.py", "_some.cpython-311-x86_64-linux-gnu.so", "other.py"
     )
@@ -109,7 +109,7 @@ def test_packages_of_debian_are_found_by_their_modules(tmp_path: Path) -> None:
     }
 
 
-def test_module_of_one_file_without_any_list_goes_by_its_name(tmp_path: Path) -> None:
+def test_single_file_module_is_found_by_the_distribution_name(tmp_path: Path) -> None:
     _touch(tmp_path, "Some_Thing.py")
     assert _names(tmp_path, _distribution(tmp_path, "egg", {})) == {"Some_Thing.py"}
 
@@ -122,14 +122,14 @@ def test_standard_library_comes_with_extension_modules_and_without_its_tests() -
     assert not any(unwanted & set(path.parts[-3:]) for path in files)
 
 
-def test_interpreter_behind_a_virtual_environment_is_found() -> None:
+def test_base_interpreter_of_a_virtual_environment_is_found() -> None:
     path = find_interpreter().resolve()
     assert path.is_relative_to(Path(sys.base_prefix).resolve())
 
 
-def test_interpreter_that_went_away_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_interpreter_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "_base_executable", "/nowhere/python3")
-    with pytest.raises(HostError, match="/nowhere/python3 is gone"):
+    with pytest.raises(HostError, match="/nowhere/python3 no longer exists"):
         find_interpreter()
 
 
@@ -146,14 +146,14 @@ def test_our_own_package_comes_first_on_the_path() -> None:
     assert len(set(path)) == len(path)
 
 
-def test_missing_iptables_is_said_with_the_command_that_helps(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_iptables_is_reported_with_a_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "_PROGRAM_PATH", "/nowhere")
     with pytest.raises(HostError) as caught:
         find_host_programs()
     assert "apt-get install iptables" in str(caught.value.hint)
 
 
-def test_nft_goes_along_if_it_is_there(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_nft_is_included_if_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(installation, "_PROGRAM_PATH", str(tmp_path))
     for name in ("iptables", "nft"):
         (tmp_path / name).touch(0o755)
@@ -163,7 +163,7 @@ def test_nft_goes_along_if_it_is_there(monkeypatch: pytest.MonkeyPatch, tmp_path
         find_host_programs()
 
 
-def test_content_changes_with_any_source_and_only_then(
+def test_content_id_changes_only_when_a_source_changes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     source = tmp_path / "source.py"
@@ -176,7 +176,7 @@ def test_content_changes_with_any_source_and_only_then(
     assert recipe.content_id() != before
 
 
-def test_only_libraries_that_are_in_the_image_make_it_old(tmp_path: Path) -> None:
+def test_only_libraries_in_the_image_count_as_changed(tmp_path: Path) -> None:
     _touch(tmp_path, "libssl.so", "libz.so", "libother.so")
     described = recipe.describe_libraries([tmp_path / "libz.so", tmp_path / "libssl.so"])
     (tmp_path / "libother.so").write_text("updated")

@@ -14,7 +14,7 @@ from weave_cli.deploy.image.libraries import expand_search_path, find_libraries,
 
 @pytest.fixture
 def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The only directory where libraries are looked for."""
+    """The only system library directory."""
     directory = tmp_path / "system"
     directory.mkdir()
     monkeypatch.setattr(libraries, "system_directories", lambda: [directory])
@@ -27,7 +27,7 @@ def _write(path: Path, data: bytes) -> Path:
     return path
 
 
-def test_needs_of_needs_are_found(system: Path, tmp_path: Path) -> None:
+def test_indirect_dependencies_are_found(system: Path, tmp_path: Path) -> None:
     python = _write(tmp_path / "bin" / "python", make_elf(needed=["libone.so"]))
     one = _write(system / "libone.so", make_elf(needed=["libtwo.so"]))
     two = _write(system / "libtwo.so", make_elf(needed=["libone.so"]))
@@ -45,22 +45,22 @@ def test_own_search_path_comes_first(system: Path, tmp_path: Path) -> None:
     assert find_libraries([module], python).paths == {own}
 
 
-def test_libraries_of_another_machine_do_not_count(system: Path, tmp_path: Path) -> None:
+def test_libraries_of_another_architecture_are_ignored(system: Path, tmp_path: Path) -> None:
     python = _write(tmp_path / "bin" / "python", make_elf(needed=["libone.so"]))
     _write(system / "libone.so", make_elf(machine=3, is_64_bit=False))
-    found = find_libraries([], python)
-    assert found.paths == frozenset()
-    assert found.missing == {"libone.so": python}
+    result = find_libraries([], python)
+    assert result.paths == frozenset()
+    assert result.missing == {"libone.so": python}
 
 
-def test_the_loader_and_what_is_opened_at_run_time_are_found(system: Path, tmp_path: Path) -> None:
+def test_loader_and_dlopened_libraries_are_found(system: Path, tmp_path: Path) -> None:
     loader = _write(tmp_path / "ld.so", make_elf())
-    end_of_threads = _write(system / "libgcc_s.so.1", make_elf())
+    libgcc = _write(system / "libgcc_s.so.1", make_elf())
     python = _write(tmp_path / "bin" / "python", make_elf(interpreter=str(loader)))
-    assert find_libraries([], python).paths == {loader, end_of_threads}
+    assert find_libraries([], python).paths == {loader, libgcc}
 
 
-def test_the_name_is_kept_and_the_link_followed(system: Path, tmp_path: Path) -> None:
+def test_symlink_is_kept_and_followed(system: Path, tmp_path: Path) -> None:
     python = _write(tmp_path / "bin" / "python", make_elf(needed=["libone.so.1"]))
     _write(system / "libone.so.1.2", make_elf(needed=["libtwo.so"]))
     (system / "libone.so.1").symlink_to("libone.so.1.2")
@@ -78,13 +78,13 @@ def test_search_paths_are_relative_to_the_file() -> None:
     ]
 
 
-def test_nothing_that_this_python_maps_is_forgotten() -> None:
+def test_every_library_that_python_maps_is_found() -> None:
     import _sqlite3
     import _ssl
 
     modules = [Path(module.__file__) for module in (_ssl, _sqlite3) if module.__file__ is not None]
-    found = find_libraries(modules, installation.find_interpreter())
-    real = {path.resolve() for path in found.paths} | {path.resolve() for path in modules}
+    result = find_libraries(modules, installation.find_interpreter())
+    real = {path.resolve() for path in result.paths} | {path.resolve() for path in modules}
     script = "import _ssl, _sqlite3; print(open('/proc/self/maps').read())"
     maps = subprocess.run([sys.executable, "-I", "-c", script], check=True, capture_output=True, text=True)
     mapped = {line.split()[-1] for line in maps.stdout.splitlines() if ".so" in line}
@@ -94,7 +94,7 @@ def test_nothing_that_this_python_maps_is_forgotten() -> None:
     assert {Path(name) for name in mapped - extensions} <= real
 
 
-def test_system_directories_are_real_and_named_once() -> None:
+def test_system_directories_are_resolved_and_unique() -> None:
     directories = system_directories()
     assert directories
     assert all(path == path.resolve() and path.is_dir() for path in directories)

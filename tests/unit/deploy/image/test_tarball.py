@@ -13,11 +13,11 @@ import pytest
 from tests.fakes.elf_files import make_elf
 from weave_cli.base.errors import HostError
 from weave_cli.deploy.image.collect import FileTree
-from weave_cli.deploy.image.tarball import find_cached_code, tar_pieces
+from weave_cli.deploy.image.tarball import find_cached_code, tar_chunks
 
 
 def _tar(tree: FileTree) -> bytes:
-    return b"".join(tar_pieces(tree, lambda done, total: None))
+    return b"".join(tar_chunks(tree, lambda done, total: None))
 
 
 def _open(data: bytes) -> tarfile.TarFile:
@@ -31,7 +31,7 @@ def _tree(*files: Path) -> FileTree:
     return tree
 
 
-def test_same_files_give_the_same_bytes_whatever_their_times(tmp_path: Path) -> None:
+def test_same_files_give_the_same_bytes_regardless_of_mtime(tmp_path: Path) -> None:
     one, two = tmp_path / "one", tmp_path / "two"
     one.write_text("1")
     two.write_text("2")
@@ -42,7 +42,7 @@ def test_same_files_give_the_same_bytes_whatever_their_times(tmp_path: Path) -> 
     assert _tar(_tree(one, two)) != before
 
 
-def test_all_belongs_to_root_and_has_no_time(tmp_path: Path) -> None:
+def test_members_belong_to_root_and_have_no_mtime(tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.write_text("")
     members = _open(_tar(_tree(file))).getmembers()
@@ -71,8 +71,8 @@ def test_programs_stay_executable_and_lose_debug_data(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("has_cache", [True, False])
-def test_compiled_code_is_taken_without_a_look_at_the_source(tmp_path: Path, has_cache: bool) -> None:
-    """Times in an image mean nothing: code that Python would check against them would be compiled again."""
+def test_bytecode_is_not_checked_against_its_source(tmp_path: Path, has_cache: bool) -> None:
+    """Files in an image have no meaningful mtime, so checked bytecode would be recompiled."""
     source = tmp_path / "module.py"
     source.write_text("print('first')")
     if has_cache:
@@ -84,8 +84,8 @@ def test_compiled_code_is_taken_without_a_look_at_the_source(tmp_path: Path, has
     copy = unpacked / str(source)[1:]
     copy.write_text("print('second')")
     script = f"import sys; sys.path.insert(0, {str(copy.parent)!r}); import module"
-    done = subprocess.run([sys.executable, "-IB", "-c", script], check=True, capture_output=True, text=True)
-    assert done.stdout == "first\n"
+    result = subprocess.run([sys.executable, "-IB", "-c", script], check=True, capture_output=True, text=True)
+    assert result.stdout == "first\n"
 
 
 def test_compiled_code_of_an_older_source_is_not_used(tmp_path: Path) -> None:
@@ -97,14 +97,14 @@ def test_compiled_code_of_an_older_source_is_not_used(tmp_path: Path) -> None:
     assert find_cached_code(source, source.stat()) is None
 
 
-def test_what_only_looks_like_python_goes_uncompiled(tmp_path: Path) -> None:
+def test_invalid_python_is_not_compiled(tmp_path: Path) -> None:
     source = tmp_path / "template.py"
     source.write_text("{% not python %}")
     with _open(_tar(_tree(source))) as tar:
         assert not any(member.name.endswith(".pyc") for member in tar.getmembers())
 
 
-def test_file_that_vanishes_meanwhile_is_said(tmp_path: Path) -> None:
+def test_file_removed_during_the_build_is_reported(tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.write_text("")
     tree = _tree(file)
@@ -114,11 +114,11 @@ def test_file_that_vanishes_meanwhile_is_said(tmp_path: Path) -> None:
     assert "weave setup" in str(caught.value.hint)
 
 
-def test_large_trees_come_in_pieces_and_progress_is_told(tmp_path: Path) -> None:
+def test_large_tree_is_chunked_and_progress_is_reported(tmp_path: Path) -> None:
     for number in range(3):
         (tmp_path / str(number)).write_bytes(os.urandom(1 << 20))
-    told: list[tuple[int, int]] = []
+    progress: list[tuple[int, int]] = []
     tree = _tree(*tmp_path.iterdir())
-    pieces = list(tar_pieces(tree, lambda done, total: told.append((done, total))))
-    assert len(pieces) >= 3
-    assert told == [(1, 3), (2, 3), (3, 3)]
+    chunks = list(tar_chunks(tree, lambda result, total: progress.append((result, total))))
+    assert len(chunks) >= 3
+    assert progress == [(1, 3), (2, 3), (3, 3)]

@@ -1,4 +1,4 @@
-"""How the peers of the WireGuard device are read; the kernel's answers are made up."""
+"""Reading the peers of the WireGuard device, from fake kernel responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def allowed(address: str) -> list[dict[str, str]]:
 
 
 class Device:
-    """Answers with these messages; before, the kernel interrupts so many dumps."""
+    """Responds with these messages, after the given number of interrupted dumps."""
 
     def __init__(self, messages: list[Attributes], interruptions: int = 0) -> None:
         self._messages = messages
@@ -44,10 +44,10 @@ class Device:
 
 def read(monkeypatch: pytest.MonkeyPatch, device: Device) -> dict[str, str]:
     @contextmanager
-    def opened() -> Iterator[Device]:
+    def open_device() -> Iterator[Device]:
         yield device
 
-    monkeypatch.setattr(wireguard, "_open_wireguard", opened)
+    monkeypatch.setattr(wireguard, "_open_wireguard", open_device)
     return wireguard.read_endpoints()
 
 
@@ -59,8 +59,8 @@ def test_reading_peers_is_repeated_when_they_change_meanwhile(monkeypatch: pytes
     assert read(monkeypatch, Device(messages, 3)) == {"10.0.0.1": "::1", "10.0.0.2": "::2"}
 
 
-def test_a_peer_that_is_told_in_two_messages_is_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_peer_split_across_two_messages_is_merged(monkeypatch: pytest.MonkeyPatch) -> None:
     first = peer(1, endpoint={"addr": "192.0.2.1"}, preshared_key=b64encode(bytes(32)))
     second = peer(1, allowedips=allowed("10.0.0.1"))
-    messages = [Attributes(WGDEVICE_A_PEERS=[one]) for one in (first, second)]
+    messages = [Attributes(WGDEVICE_A_PEERS=[part]) for part in (first, second)]
     assert read(monkeypatch, Device(messages)) == {"10.0.0.1": "192.0.2.1"}

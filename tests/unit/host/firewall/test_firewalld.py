@@ -1,4 +1,4 @@
-"""The permanent zones of firewalld, as files; what it does with them is tried in the lab."""
+"""The permanent zone files of firewalld. The lab tests cover firewalld's behaviour."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OURS = {"weave", "weavebr-+", "weave-wg"}
 
 @pytest.fixture
 def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The host's root directory, with a firewalld that does not run."""
+    """The host's root directory, with firewalld installed but not running."""
     monkeypatch.setenv(HOST_ROOT, str(tmp_path))
     shipped = tmp_path / "usr/lib/firewalld/zones"
     shipped.mkdir(parents=True)
@@ -46,7 +46,7 @@ def test_bridges_are_in_the_trusted_zone_until_they_are_released(root: Path) -> 
     assert list((root / "etc/firewalld/zones").iterdir()) == []
 
 
-def test_dockers_zone_is_taken_where_there_is_one_and_keeps_what_others_put_there(root: Path) -> None:
+def test_dockers_zone_is_preferred_and_keeps_its_other_interfaces(root: Path) -> None:
     before = TRUSTED.replace("</zone>", '  <interface name="docker0"/>\n</zone>')
     own(root, "docker").write_text(before)
     firewalld.accept_bridges()
@@ -68,7 +68,7 @@ def test_a_zone_that_the_operator_has_chosen_stays(root: Path) -> None:
     assert own(root, "containers").read_text() == chosen
 
 
-def test_a_zone_that_cannot_be_changed_is_told_with_what_to_do(root: Path) -> None:
+def test_unchangeable_zone_is_reported_with_a_hint(root: Path) -> None:
     own(root, "docker").write_text("<zone>")
     with pytest.raises(HostError, match="firewalld's zone docker") as caught:
         firewalld.accept_bridges()

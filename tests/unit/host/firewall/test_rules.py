@@ -1,4 +1,4 @@
-"""Firewall rules as values, and the plans that make them so; a table kept as text applies the plans."""
+"""The ruleset, and the plans that apply it, against a simulated table."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from weave_cli.host.firewall.rules import (
     Exposure,
     FirewallFacts,
     is_masqueraded,
+    removable_chains,
     wanted_chains,
 )
 from weave_cli.net.addresses import parse_cidr
@@ -23,7 +24,7 @@ CHAINS = wanted_chains(FirewallFacts())
 
 
 def apply(listing: list[str], lines: list[str]) -> list[str]:
-    """What `iptables-restore --noflush` would make of a table; refuses what it would refuse."""
+    """Simulate `iptables-restore --noflush` on a table, including its errors."""
     if not lines:
         return listing
     assert lines[0] == "*filter" and lines[-1] == "COMMIT"
@@ -59,7 +60,7 @@ def apply(listing: list[str], lines: list[str]) -> list[str]:
     return [*EMPTY, *own, *(f"-A {name} {rule}" for name, rules in chains.items() for rule in rules)]
 
 
-#: What comes from an isolated network stays there.
+#: Traffic from an isolated network stays in it.
 ISOLATED_NETWORKS = (
     "-i weavebr-+ -o weavebr-+ -j ACCEPT",
     "-i weavebr-+ -j DROP",
@@ -67,14 +68,14 @@ ISOLATED_NETWORKS = (
 )
 
 
-#: What only the hosts themselves have to say to each other.
+#: Ports that only hosts may use.
 MESH_PORTS = [
     "-p tcp -m tcp --dport 6783 -j DROP",
     "-p udp -m udp --dport 6783 -j DROP",
     "-p udp -m udp --dport 6784 -j DROP",
 ]
 LINK_LOCAL_FRAMES = "-i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS"
-#: Docker's bridges have no way to ours, and nobody but the hosts speaks with the mesh.
+#: Docker's bridges cannot reach ours, and containers cannot reach the mesh ports.
 OTHERS = (
     "-i docker0 -o weave -j DROP",
     "-i docker_gwbridge -o weave -j DROP",
@@ -87,12 +88,12 @@ def rules_of(listing: list[str], chain: str) -> list[str]:
 
 
 def chain(name: str, facts: FirewallFacts) -> Chain:
-    """The wanted one of that name."""
-    (found,) = (one for one in wanted_chains(facts) if one.name == name)
-    return found
+    """Return the wanted chain with this name."""
+    (wanted,) = (candidate for candidate in wanted_chains(facts) if candidate.name == name)
+    return wanted
 
 
-def test_from_nothing_to_all() -> None:
+def test_rules_are_created_in_an_empty_table_and_removed() -> None:
     after = apply(EMPTY, plan_repair(EMPTY, CHAINS))
     assert rules_of(after, "FORWARD") == ["-j WEAVE-FORWARD"]
     assert rules_of(after, "INPUT") == ["-j WEAVE-INPUT"]
@@ -123,15 +124,15 @@ def test_rules_follow_the_facts() -> None:
     assert entering.rules[0].startswith("-d 127.0.0.1/32 -p tcp -m tcp --dport 7001 ")
 
 
-def test_questions_for_names_are_welcome_from_both_docker_bridges() -> None:
+def test_dns_queries_are_accepted_from_both_docker_bridges() -> None:
     rules = chain("WEAVE-FROM-CONTAINERS", FirewallFacts()).rules
     for bridge in ("docker0", "docker_gwbridge"):
         for protocol in ("udp", "tcp"):
             assert f"-i {bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT" in rules
 
 
-def test_containers_of_other_docker_networks_may_ask_weavedns_only() -> None:
-    """Those that the proxy attaches have it as their name server."""
+def test_containers_of_other_docker_networks_may_query_only_weavedns() -> None:
+    """Containers attached by the proxy use it as their name server."""
     facts = FirewallFacts(docker_bridges=("docker0", "br-0123456789ab"), dns_listens="172.17.0.1")
     rules = chain("WEAVE-FROM-CONTAINERS", facts).rules
     assert rules[-2:] == (
@@ -181,7 +182,7 @@ def test_a_control_address_open_to_others_is_the_operators_choice() -> None:
     ],
     ids=["everybody trusted", "nobody trusted", "some trusted"],
 )
-def test_frames_in_clear_come_from_trusted_hosts_only(
+def test_unencrypted_frames_are_accepted_only_from_trusted_hosts(
     sources: tuple[str, ...], port: int, rules: tuple[str, ...]
 ) -> None:
     facts = FirewallFacts(clear_sources=tuple(map(parse_cidr, sources)))
@@ -191,7 +192,9 @@ def test_frames_in_clear_come_from_trusted_hosts_only(
 
 
 def test_frames_in_the_tunnel_are_not_tracked() -> None:
-    arriving, leaving = (one for one in wanted_chains(FirewallFacts(clear_sources=())) if one.table == RAW)
+    arriving, leaving = (
+        wanted for wanted in wanted_chains(FirewallFacts(clear_sources=())) if wanted.table == RAW
+    )
     assert "-i weave-wg -p udp -m udp --dport 6785 -j CT --notrack" in arriving.rules
     kept_inside = "-d 240.0.0.0/4 ! -o weave-wg -p udp -m udp --dport 6785 -j DROP"
     assert (leaving.entered_from, leaving.rules[1:]) == (
@@ -204,32 +207,32 @@ def test_frames_in_the_tunnel_are_not_tracked() -> None:
 def test_frames_from_hosts_that_have_vxlan_on_the_other_port_arrive(
     trusted: tuple[str, ...], ports: tuple[int, int]
 ) -> None:
-    found = chain("WEAVE-TUNNEL", FirewallFacts(clear_sources=tuple(map(parse_cidr, trusted))))
+    tunnel = chain("WEAVE-TUNNEL", FirewallFacts(clear_sources=tuple(map(parse_cidr, trusted))))
     redirection = "-i weave-wg -p udp -m udp --dport {} -j REDIRECT --to-ports {}".format(*ports)
-    assert (found.table, found.entered_from, found.rules) == ("nat", "PREROUTING", (redirection,))
+    assert (tunnel.table, tunnel.entered_from, tunnel.rules) == ("nat", "PREROUTING", (redirection,))
 
 
-def test_nobody_in_the_tunnel_gets_through_this_host_to_others() -> None:
+def test_tunnel_traffic_is_not_forwarded() -> None:
     forward, *_ = wanted_chains(FirewallFacts(clear_sources=()))
     assert "-i weave-wg -j DROP" in forward.rules
 
 
-def test_ours_come_before_dockers_again() -> None:
-    whole = apply(EMPTY, plan_repair(EMPTY, CHAINS))
-    restarted = apply(whole, ["*filter", ":DOCKER-USER - [0:0]", "-I FORWARD 1 -j DOCKER-USER", "COMMIT"])
+def test_our_jump_is_moved_ahead_of_dockers() -> None:
+    intact = apply(EMPTY, plan_repair(EMPTY, CHAINS))
+    restarted = apply(intact, ["*filter", ":DOCKER-USER - [0:0]", "-I FORWARD 1 -j DOCKER-USER", "COMMIT"])
     repaired = apply(restarted, plan_repair(restarted, CHAINS))
     assert rules_of(repaired, "FORWARD") == ["-j WEAVE-FORWARD", "-j DOCKER-USER"]
 
 
-def test_a_doubled_jump_is_made_single() -> None:
-    whole = apply(EMPTY, plan_repair(EMPTY, CHAINS))
-    doubled = apply(whole, ["*filter", "-I FORWARD 1 -j WEAVE-FORWARD", "COMMIT"])
+def test_duplicate_jump_is_removed() -> None:
+    intact = apply(EMPTY, plan_repair(EMPTY, CHAINS))
+    doubled = apply(intact, ["*filter", "-I FORWARD 1 -j WEAVE-FORWARD", "COMMIT"])
     assert rules_of(apply(doubled, plan_repair(doubled, CHAINS)), "FORWARD") == ["-j WEAVE-FORWARD"]
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_whatever_others_do_one_repair_is_enough_and_a_removal_leaves_theirs(seed: int) -> None:
-    chance = random.Random(seed)
+def test_one_repair_fixes_any_damage_and_removal_keeps_other_rules(seed: int) -> None:
+    rng = random.Random(seed)
     chains = (
         Chain("WEAVE-FORWARD", "FORWARD", ("-j WEAVE-PART", "-j ACCEPT")),
         Chain("WEAVE-INPUT", "INPUT", ("-j DROP",)),
@@ -242,7 +245,7 @@ def test_whatever_others_do_one_repair_is_enough_and_a_removal_leaves_theirs(see
         assert rules_of(table, "WEAVE-FORWARD") == ["-j WEAVE-PART", "-j ACCEPT"]
         assert rules_of(table, "WEAVE-PART") == ["-j DROP"]
         assert rules_of(table, "FORWARD")[0] == "-j WEAVE-FORWARD"
-        harm = chance.choice(
+        damage = rng.choice(
             [
                 "-F FORWARD",
                 "-F INPUT",
@@ -255,14 +258,14 @@ def test_whatever_others_do_one_repair_is_enough_and_a_removal_leaves_theirs(see
                 "-F WEAVE-PART",
             ]
         )
-        table = apply(table, ["*filter", harm, "COMMIT"])
+        table = apply(table, ["*filter", damage, "COMMIT"])
     removed = apply(table, plan_removal(table, chains))
     assert not any("WEAVE" in line for line in removed)
     assert removed == [line for line in table if "WEAVE" not in line]
     assert plan_removal(removed, chains) == []
 
 
-def test_exposed_subnets_are_let_through_and_translated() -> None:
+def test_exposed_subnets_are_accepted_and_translated() -> None:
     exposures = (
         Exposure(parse_cidr("10.2.1.7/24")),
         Exposure(parse_cidr("10.2.1.8/24")),
@@ -302,12 +305,12 @@ def test_hosts_that_may_translate_track_connections(facts: FirewallFacts) -> Non
     assert chain("WEAVE-NOTRACK", facts).rules == spared[:1]
 
 
-def test_hosts_without_br_netfilter_need_no_rules_against_tracking() -> None:
-    assert not any(one.table == RAW for one in wanted_chains(FirewallFacts(has_br_netfilter=False)))
+def test_hosts_without_br_netfilter_need_no_notrack_rules() -> None:
+    assert not any(wanted.table == RAW for wanted in wanted_chains(FirewallFacts(has_br_netfilter=False)))
 
 
 def test_no_rule_loads_br_netfilter() -> None:
-    """xt_physdev asks the kernel for it, and all frames between containers would then pass iptables."""
+    """xt_physdev loads it, and all frames between containers would then pass through iptables."""
     exposures = (Exposure(parse_cidr("10.2.1.7/24")),)
     nat = chain("WEAVE", FirewallFacts(exposures=exposures, has_br_netfilter=False))
     assert "MASQUERADE" in nat.rules[-1] and not any("physdev" in rule for rule in nat.rules)
@@ -317,18 +320,47 @@ def test_no_rule_loads_br_netfilter() -> None:
 def test_each_table_has_a_transaction_of_its_own() -> None:
     lines = plan_repair(["-P POSTROUTING ACCEPT"], CHAINS, NAT)
     assert lines == ["*nat", ":WEAVE - [0:0]", "-A POSTROUTING -j WEAVE", "COMMIT"]
-    there = [
+    listing = [
         "-P POSTROUTING ACCEPT",
         "-N WEAVE",
         "-A POSTROUTING -s 172.18.0.0/16 ! -o docker_gwbridge -j MASQUERADE",
         "-A POSTROUTING -j WEAVE",
         "-A WEAVE -j RETURN",
     ]
-    assert plan_repair(there, CHAINS, NAT) == ["*nat", ":WEAVE - [0:0]", "COMMIT"]
-    assert plan_removal(there, CHAINS, NAT) == [
+    assert plan_repair(listing, CHAINS, NAT) == ["*nat", ":WEAVE - [0:0]", "COMMIT"]
+    assert plan_removal(listing, CHAINS, NAT) == [
         "*nat",
         "-D POSTROUTING -j WEAVE",
         "-F WEAVE",
         "-X WEAVE",
         "COMMIT",
     ]
+
+
+def test_no_docker_bridge_reaches_the_mesh() -> None:
+    forward, entering, inner, *_ = wanted_chains(FirewallFacts(docker_bridges=("docker0", "shop0")))
+    for bridge, pattern in (("docker0", "docker+"), ("shop0", "shop0")):
+        assert entering.rules.count(f"-i {pattern} -j {inner.name}") == 1
+        assert inner.rules.count(f"-i {bridge} -j WEAVE-MESH-PORTS") == 1
+        assert forward.rules.count(f"-i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS") == 1
+
+
+def test_dns_is_open_only_to_containers_and_this_host() -> None:
+    facts = FirewallFacts(docker_bridges=("shop0",), dns_listens="172.17.0.1")
+    (guard,) = (chain for chain in wanted_chains(facts) if chain.name == "WEAVE-DNS-GUARD")
+    for inner in ("lo", "docker0", "docker_gwbridge", "weave", "shop0"):
+        assert f"-i {inner} -j RETURN" in guard.rules
+    assert guard.rules[0] == "! -d 172.17.0.1/32 -j RETURN"
+    assert guard.rules[-2:] == (
+        "-p udp -m udp --dport 53 -j DROP",
+        "-p tcp -m tcp --dport 53 -j DROP",
+    )
+    assert guard.name in {chain.name for chain in removable_chains()}
+
+
+def test_queries_to_a_former_address_are_redirected_from_all_bridges_of_docker() -> None:
+    facts = FirewallFacts(dns_address="10.2.0.1", former_dns_addresses=("172.17.0.1",))
+    (redirection,) = (chain for chain in wanted_chains(facts) if chain.name == "WEAVE-DNS")
+    for bridge in ("docker0", "docker_gwbridge", "br-+", "weave"):
+        rule = f"-d 172.17.0.1/32 -i {bridge} -p udp -m udp --dport 53 -j DNAT --to-destination 10.2.0.1"
+        assert rule in redirection.rules

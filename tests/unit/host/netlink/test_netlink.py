@@ -1,9 +1,10 @@
 from __future__ import annotations
 
+import errno
 import socket
 
 import pytest
-from pyroute2.netlink.exceptions import NetlinkDumpInterrupted
+from pyroute2.netlink.exceptions import NetlinkDumpInterrupted, NetlinkError
 
 from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.messages import dump, explained
@@ -11,11 +12,11 @@ from weave_cli.host.netlink.netlink_socket import GETLINK, HEADER, dump_objects
 
 
 def test_inconsistent_dump_is_repeated() -> None:
-    asked: list[int] = []
+    calls: list[int] = []
 
     def request() -> list[str]:
-        asked.append(1)
-        if len(asked) < 4:
+        calls.append(1)
+        if len(calls) < 4:
             raise NetlinkDumpInterrupted
         return ["weave"]
 
@@ -30,8 +31,8 @@ def test_dump_fails_after_too_many_inconsistencies() -> None:
         dump(request)
 
 
-def test_a_list_of_devices_that_changed_meanwhile_is_asked_for_again() -> None:
-    """As the kernel tells it: a flag at any message of the list, the last one included."""
+def test_interrupted_raw_dump_is_repeated() -> None:
+    """The kernel may set the flag on any message of the dump, including the last."""
 
     def message(kind: int, flags: int, body: bytes) -> bytes:
         return HEADER.pack(HEADER.size + len(body), kind, flags, 0, 0) + body
@@ -46,11 +47,18 @@ def test_a_list_of_devices_that_changed_meanwhile_is_asked_for_again() -> None:
         assert dump_objects(ours, GETLINK, b"") == [b"new!"]
 
 
-def test_a_list_that_keeps_changing_is_an_error_where_it_must_be_whole(
+def test_dump_that_must_be_consistent_fails_if_always_interrupted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("weave_cli.host.netlink.netlink_socket.MAX_DUMPS", 1)
     ours, kernel = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
-    with ours, kernel, pytest.raises(OSError, match="keep changing"):
+    with ours, kernel, pytest.raises(OSError, match="concurrent changes"):
         kernel.send(HEADER.pack(HEADER.size + 4, 3, 0x12, 0, 0) + bytes(4))
-        dump_objects(ours, GETLINK, b"", must_be_whole=True)
+        dump_objects(ours, GETLINK, b"", must_be_consistent=True)
+
+
+def test_kernel_without_vxlan_is_reported_with_a_hint() -> None:
+    with pytest.raises(HostError, match="cannot create the VXLAN device: Operation not supported") as caught:
+        with explained("create the VXLAN device"):
+            raise NetlinkError(errno.EOPNOTSUPP, "Unknown device type")
+    assert caught.value.hint is not None and "kernel" in caught.value.hint

@@ -1,4 +1,4 @@
-"""Interfaces of a process's network namespace; here of our own, which always has a loopback."""
+"""Reading the interfaces of a network namespace, here our own, which always has a loopback."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import parse_cidr
 
 
-@pytest.mark.parametrize("pid", [None, os.getpid()], ids=["own", "of a process"])
-def test_loopback_has_its_address(pid: int | None) -> None:
-    found = {interface.name: interface for interface in read_interfaces(pid)}
-    assert parse_cidr("127.0.0.1/8") in found["lo"].addresses
-    assert found["lo"].mac == "00:00:00:00:00:00"
+def test_loopback_has_its_address() -> None:
+    interfaces = {interface.name: interface for interface in read_interfaces()}
+    assert parse_cidr("127.0.0.1/8") in interfaces["lo"].addresses
+    assert interfaces["lo"].mac == "00:00:00:00:00:00"
 
 
-def test_ended_process_raises_process_lookup_error() -> None:
+def test_exited_process_raises_process_lookup_error() -> None:
     child = os.fork()
     if child == 0:
         os._exit(0)
@@ -28,7 +27,7 @@ def test_ended_process_raises_process_lookup_error() -> None:
         read_interfaces(child)
 
 
-def test_missing_permission_is_not_an_ended_process() -> None:
+def test_missing_permission_is_not_mistaken_for_an_exited_process() -> None:
     def refuse(_: str) -> os.stat_result:
         raise PermissionError(errno.EACCES, "Permission denied")
 

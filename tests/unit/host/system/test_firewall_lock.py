@@ -10,7 +10,7 @@ from weave_cli.host.system.firewall_lock import SHARED_LOCK, share_lock
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Of a host that has just booted."""
+    """The root directory of a host that has just booted."""
     (tmp_path / "run").mkdir(parents=True)
     return tmp_path
 
@@ -19,7 +19,7 @@ def _files(root: Path) -> tuple[Path, Path]:
     return root / IPTABLES_LOCK.lstrip("/"), root / SHARED_LOCK.lstrip("/")
 
 
-def test_lock_is_made_and_shared(root: Path) -> None:
+def test_lock_is_created_and_shared(root: Path) -> None:
     lock, shared = _files(root)
     for _ in range(2):
         share_lock(root)
@@ -28,8 +28,8 @@ def test_lock_is_made_and_shared(root: Path) -> None:
     assert [each.name for each in shared.parent.iterdir()] == ["xtables.lock"]
 
 
-def test_lock_of_other_programs_counts(root: Path) -> None:
-    """The router may have made one of its own, before anybody could share the host's."""
+def test_hosts_lock_replaces_the_routers(root: Path) -> None:
+    """The router may have created its own lock file before the host's was shared."""
     lock, shared = _files(root)
     shared.parent.mkdir(parents=True)
     shared.touch()
@@ -42,14 +42,14 @@ def test_lock_of_other_programs_counts(root: Path) -> None:
     assert lock.samefile(shared)
 
 
-def test_container_with_the_second_name_only_makes_nothing(root: Path) -> None:
+def test_nothing_is_created_in_a_container(root: Path) -> None:
     lock, shared = _files(root)
     lock.symlink_to(SHARED_LOCK)
     share_lock(root)
     assert lock.is_symlink() and not shared.exists()
 
 
-def test_directory_in_the_place_of_the_lock_stays(root: Path) -> None:
+def test_directory_in_place_of_the_lock_is_an_error(root: Path) -> None:
     lock, shared = _files(root)
     lock.mkdir(parents=True)
     with pytest.raises(OSError):

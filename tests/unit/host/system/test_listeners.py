@@ -1,4 +1,4 @@
-"""find_listener against sockets of our own and against a /proc made by hand."""
+"""find_listener against real sockets and a fake /proc."""
 
 from __future__ import annotations
 
@@ -16,30 +16,30 @@ from weave_cli.host.system.listeners import UNSEEN_OWNER, find_listener
 
 @contextmanager
 def listening(protocol: str, address: str, family: int = socket.AF_INET) -> Iterator[int]:
-    """The port of a socket that listens for as long as the context lasts."""
+    """Listen for the duration of the block, and yield the port."""
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
-    with socket.socket(family, kind) as opened:
-        opened.bind((address, 0))
+    with socket.socket(family, kind) as sock:
+        sock.bind((address, 0))
         if protocol == "tcp":
-            opened.listen()
-        yield opened.getsockname()[1]
+            sock.listen()
+        yield sock.getsockname()[1]
 
 
-def ourselves() -> str:
+def this_process() -> str:
     return f"{Path('/proc/self/comm').read_text().strip()} (pid {os.getpid()})"
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 def test_our_own_listener_is_found_until_it_closes(protocol: Literal["tcp", "udp"]) -> None:
     with listening(protocol, "127.0.0.1") as port:
-        assert find_listener(protocol, port) == ourselves()
+        assert find_listener(protocol, port) == this_process()
         other: Literal["tcp", "udp"] = "udp" if protocol == "tcp" else "tcp"
         assert find_listener(other, port) is None
     assert find_listener(protocol, port) is None
 
 
 @pytest.mark.parametrize(
-    ("listens_on", "wanted", "is_in_the_way"),
+    ("listens_on", "wanted", "conflicts"),
     [
         ("127.0.0.1", "127.0.0.1", True),
         ("127.0.0.1", "127.0.0.2", False),
@@ -47,9 +47,9 @@ def test_our_own_listener_is_found_until_it_closes(protocol: Literal["tcp", "udp
         ("0.0.0.0", "127.0.0.2", True),
     ],
 )
-def test_only_conflicting_listeners_count(listens_on: str, wanted: str, is_in_the_way: bool) -> None:
+def test_only_conflicting_listeners_count(listens_on: str, wanted: str, conflicts: bool) -> None:
     with listening("udp", listens_on) as port:
-        assert (find_listener("udp", port, wanted) is not None) == is_in_the_way
+        assert (find_listener("udp", port, wanted) is not None) == conflicts
 
 
 def test_dual_stack_listener_conflicts_but_ipv6_does_not(tmp_path: Path) -> None:
@@ -79,7 +79,7 @@ def test_listener_is_described_by_its_process(tmp_path: Path) -> None:
 
 
 def fake_proc(proc: Path, tables: dict[str, list[tuple[str, int, str, int]]]) -> None:
-    """Socket tables with (hex address, port, state, inode), in the kernel's columns."""
+    """Write socket tables from (hex address, port, state, inode), in the kernel's format."""
     directory = proc / "thread-self" / "net"
     directory.mkdir(parents=True, exist_ok=True)
     for table, rows in tables.items():

@@ -1,4 +1,4 @@
-"""The files for systemd-networkd and NetworkManager; that they help is tried in the lab."""
+"""The configuration files for systemd-networkd and NetworkManager. The lab tests cover their effect."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_only_managers_that_the_host_has_are_told(root: Path) -> None:
+def test_only_managers_on_the_host_are_configured(root: Path) -> None:
     network_managers.configure()
     assert list(root.iterdir()) == []
     (root / "run/systemd/netif").mkdir(parents=True)
@@ -32,8 +32,8 @@ def test_only_managers_that_the_host_has_are_told(root: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["weave", "weave*"])
-def test_the_bridge_stays_theirs_if_the_operator_configured_it(root: Path, name: str) -> None:
-    """As for `dockerd --bridge=weave`, which needs its address at boot."""
+def test_bridge_stays_managed_if_the_operator_configured_it(root: Path, name: str) -> None:
+    """`dockerd --bridge=weave` needs the bridge's address at boot."""
     for directory in ("run/systemd/netif", "run/NetworkManager"):
         (root / directory).mkdir(parents=True)
     files = {
@@ -49,7 +49,7 @@ def test_the_bridge_stays_theirs_if_the_operator_configured_it(root: Path, name:
     assert "interface-name:weave?*;interface-name:vethw*" in written[1]
 
 
-def test_what_the_operator_wrote_stays_until_reset(root: Path) -> None:
+def test_existing_file_is_kept_until_reset(root: Path) -> None:
     (root / "run/systemd/netif").mkdir(parents=True)
     file = root / "etc/systemd/network/00-weave.network"
     file.parent.mkdir(parents=True)
@@ -61,9 +61,9 @@ def test_what_the_operator_wrote_stays_until_reset(root: Path) -> None:
     assert network_managers.list_files() == []
 
 
-def test_a_file_that_cannot_be_written_is_told_with_what_to_do(root: Path) -> None:
+def test_unwritable_file_is_reported_with_a_hint(root: Path) -> None:
     (root / "run/systemd/netif").mkdir(parents=True)
     (root / "etc").write_text("")
-    with pytest.raises(HostError, match=r"cannot keep .* away") as caught:
+    with pytest.raises(HostError, match=r"cannot configure .* to ignore") as caught:
         network_managers.configure()
     assert caught.value.hint is not None and "networkctl reload" in caught.value.hint

@@ -30,7 +30,7 @@ def test_device_and_loopback_addresses_are_own(
     assert is_own_address(address) is expected
 
 
-def test_loopback_is_own_without_kernel_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_loopback_is_own_even_if_netlink_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse() -> None:
         raise HostError("cannot list network devices")
 
@@ -43,9 +43,9 @@ def test_loopback_is_own_without_kernel_answer(monkeypatch: pytest.MonkeyPatch) 
     [
         ("192.0.2.1", "127.0.0.1", True),
         ("127.0.0.1", "127.0.0.1", False),
-        # it is still there, though the way to that peer begins at another one
+        # still assigned, although the route to that peer uses another source
         ("10.0.0.1", "127.0.0.1", False),
-        # refused, as without a route
+        # connect fails, as it does without a route
         ("192.0.2.1", "255.255.255.255", False),
     ],
 )

@@ -10,8 +10,8 @@ from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 
 @pytest.mark.parametrize("mode", [0o600, 0o666])
-def test_a_socket_is_open_to_whom_it_is_for(tmp_path: Path, mode: int) -> None:
-    """Whatever the umask: connecting takes the right to write."""
+def test_socket_gets_the_requested_mode(tmp_path: Path, mode: int) -> None:
+    """Connecting needs write permission, which the umask must not remove."""
     before = os.umask(0o022)
     try:
         with bind_unix_socket(tmp_path / "s", mode=mode):

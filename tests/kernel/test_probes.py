@@ -1,4 +1,4 @@
-"""The trial's packets and devices in this kernel: probes against a server, and a kernel tried out."""
+"""The probes of `weave connectivity` against an echo server, and the probe of kernel features."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.kernel
 
 @pytest.fixture
 def pair() -> Iterator[tuple[int, int]]:
-    """Processes in two namespaces that a pair of devices joins: 10.9.0.1 and 10.9.0.2."""
+    """Processes in two namespaces joined by a veth pair: 10.9.0.1 and 10.9.0.2."""
     children = [subprocess.Popen(["unshare", "--net", "sleep", "300"]) for _ in range(2)]
     try:
         home = os.readlink("/proc/self/ns/net")
@@ -43,51 +43,54 @@ def _in(pid: int, command: str) -> None:
     subprocess.run(["nsenter", "-t", str(pid), "-n", *command.split()], check=True)
 
 
-def test_every_probe_passes_where_the_way_is_free(pair: tuple[int, int]) -> None:
+def test_every_probe_passes_on_an_open_path(pair: tuple[int, int]) -> None:
     first, second = pair
     prober = Prober(first, "10.9.0.1")
     with echoing(second, "10.9.0.2"):
-        found = [
+        results = [
             prober.ping("10.9.0.2"),
             prober.udp("10.9.0.2"),
             prober.tcp("10.9.0.2"),
             prober.full_size("10.9.0.2", 1400),
             *prober.multicast(["10.9.0.2"]).values(),
         ]
-    assert [(one.probe, one.passed) for one in found] == [
+    assert [(result.probe, result.passed) for result in results] == [
         (probe, True) for probe in ("address", "udp", "tcp", "mtu", "multicast")
-    ], found
+    ], results
     assert prober.knows_mac("10.9.0.2")
 
 
-def test_what_is_dropped_fails_and_the_rest_passes(pair: tuple[int, int]) -> None:
+def test_only_probes_of_dropped_traffic_fail(pair: tuple[int, int]) -> None:
     first, second = pair
     prober = Prober(first, "10.9.0.1")
     _in(second, "iptables-nft -A INPUT -p tcp --dport 6785 -j REJECT")
     with echoing(second, "10.9.0.2"):
         assert prober.udp("10.9.0.2").passed
         assert not prober.tcp("10.9.0.2").passed
-        told = prober.full_size("10.9.0.2", 1401)
-        assert told.passed and "1400 bytes" in told.detail
+        oversized = prober.full_size("10.9.0.2", 1401)
+        assert oversized.passed and "1400 bytes" in oversized.detail
         _in(second, "iptables-nft -A INPUT -m length --length 1301: -j DROP")
         assert not prober.full_size("10.9.0.2", 1400).passed
-        answers = prober.multicast(["10.9.0.2", "10.9.0.3"])
-    assert {address: one.passed for address, one in answers.items()} == {"10.9.0.2": True, "10.9.0.3": False}
+        responses = prober.multicast(["10.9.0.2", "10.9.0.3"])
+    assert {address: result.passed for address, result in responses.items()} == {
+        "10.9.0.2": True,
+        "10.9.0.3": False,
+    }
     assert not prober.udp("10.9.0.2").passed
     assert not prober.knows_mac("10.9.0.3")
 
 
-def test_an_answer_to_multicast_that_nobody_expects_ends_no_wait(pair: tuple[int, int]) -> None:
+def test_unexpected_multicast_response_does_not_end_the_wait(pair: tuple[int, int]) -> None:
     first, second = pair
     _in(first, "ip link set lo up")
     with ThreadPoolExecutor() as pool, echoing(first, "10.9.0.1"):
-        answers = pool.submit(Prober(first, "10.9.0.1").multicast, ["10.9.0.2"])
-        time.sleep(0.3)  # for the first datagram, which the stranger alone answers
+        responses = pool.submit(Prober(first, "10.9.0.1").multicast, ["10.9.0.2"])
+        time.sleep(0.3)  # for the first datagram, to which only the unexpected host responds
         with echoing(second, "10.9.0.2"):
-            assert answers.result()["10.9.0.2"].passed
+            assert responses.result()["10.9.0.2"].passed
 
 
-def test_kernel_is_tried_out_without_a_trace() -> None:
+def test_kernel_probe_leaves_no_devices() -> None:
     before = sorted(os.listdir("/sys/class/net"))
     assert try_kernel() == dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
     assert sorted(os.listdir("/sys/class/net")) == before

@@ -12,11 +12,12 @@ _PORT = Link(index=7, name="weave-vxlan", kind="vxlan", mac="", mtu=1450, is_up=
 
 
 def test_kernel_without_isolated_ports_is_refused_with_the_reason(mocker: MockerFixture) -> None:
-    """One before Linux 4.19 ignores the request, and does not know the attribute."""
-    mocker.patch("weave_cli.host.devices.bridge_ports.changing")
+    """Kernels before 4.19 ignore the request and do not report the attribute."""
+    mocker.patch("weave_cli.host.devices.bridge_ports.netlink_call")
+    mocker.patch("weave_cli.host.devices.bridge_ports.guard_port")
     mocker.patch("weave_cli.host.devices.bridge_ports.get_link", return_value=_PORT)
     with pytest.raises(HostError, match="this kernel has no isolated bridge ports") as caught:
         isolate_port(_PORT)
     assert caught.value.hint == "Use Linux 4.19 or newer."
-    found = [*check_kernel("4.15.0-20-generic", {"vxlan": caught.value.message})][-1]
-    assert (found.code, found.mend) == ("kernel.vxlan", caught.value.hint)
+    finding = [*check_kernel("4.15.0-20-generic", {"vxlan": caught.value.message})][-1]
+    assert (finding.code, finding.mend) == ("kernel.vxlan", caught.value.hint)
