@@ -31,6 +31,8 @@ class Option(NamedTuple):
     normalize: Callable[[str], str | None] | None = None
     """Validates the argument in `weave launch`, and returns the text to pass on, or None to omit the option.
     Without it, launch validates with `parse` and passes the text unchanged."""
+    prefixes_errors: bool = True
+    """Whether `weave launch` puts the flag in front of a validation error."""
     limits: tuple[int, int | None] | None = None
     """Makes the value an integer, with the minimum and maximum that `weave launch` accepts."""
     choices: Sequence[str] | None = None

@@ -147,6 +147,7 @@ class Options(DaemonOptions):
         "HOW",
         "How hosts first divide the range: consensus[=N], seed=NAME,... or observer (default consensus)",
         normalize=lambda text: str(parse_ipam_init(text)) if text else None,
+        prefixes_errors=False,  # they have Weave Net's text
     )
     ipv6: bool = switch("--ipv6", "Also assign IPv6 addresses to containers")
     ipv6_subnet: Cidr6 | None = option(

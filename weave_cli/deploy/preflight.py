@@ -38,7 +38,7 @@ _OTHER_PORT: Final = "choose another port with WEAVE_PORT, the same on all hosts
 class NeededPort(NamedTuple):
     """A port that the router listens on; address: None for all addresses.
 
-    instead: what the user can do if the port is in use. is_optional: the router works without it.
+    remedy: what the user can do if the port is in use. is_optional: the router works without it.
     """
 
     protocol: Protocol

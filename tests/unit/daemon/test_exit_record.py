@@ -22,7 +22,7 @@ def test_proxy_with_a_missing_certificate() -> None:
     lines = run_program("proxy", "-H", "tcp://127.0.0.1:9", "--tlscert=/missing", "--tlskey=/missing")
     assert find_exit_record(lines) == (
         "cannot use certificate /missing with key /missing: No such file or directory",
-        "Give a pair of PEM files with --tlscert and --tlskey.",
+        "Specify a pair of PEM files with --tlscert and --tlskey.",
     )
 
 

@@ -11,6 +11,7 @@ from weave_cli.daemon.sqlite_wal import _LOG_BYTES, reserve_log
 def open_database(path: Path) -> sqlite3.Connection:
     database = sqlite3.connect(path, isolation_level=None)
     database.execute("PRAGMA journal_mode = WAL")
+    database.execute("PRAGMA synchronous = OFF")  # these tests do not depend on fsync
     return database
 
 

@@ -108,7 +108,7 @@ class LaunchCommand(WeaveCommand):
         )
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        warn = get_output(ctx).tell
+        warn = get_output(ctx).notice
         original_count = len(args)
         if args and _CIDR.fullmatch(args[0]):
             warn(f"WARNING: {args[0]} is ignored: the router takes no address.", NoticeCode.IGNORED)

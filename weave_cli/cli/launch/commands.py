@@ -113,7 +113,7 @@ def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
         from weave_cli.router_api.sync import RouterClient
 
         api, port = RouterClient(settings.http_address), options.apply_to(settings).port
-        with Progress(get_output().tell) as progress:
+        with Progress(get_output().notice) as progress:
             wait_until_joined(api, options.peers, port=port, limit_s=options.wait, reporter=progress)
 
 

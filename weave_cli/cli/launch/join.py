@@ -17,7 +17,7 @@ from weave_cli.base.names import DEFAULT_RANGE, MESH_PORT
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.own_addresses import find_default_source, list_outer_addresses
-from weave_cli.router_api.report.report_states import is_ourself
+from weave_cli.router_api.report.connections import is_self
 from weave_cli.router_api.report.reports import Ipam, Report
 from weave_cli.router_api.sync import RouterClient
 
@@ -42,6 +42,13 @@ class AwaitedPeer(NamedTuple):
     port: int
 
 
+class _Obstacle(NamedTuple):
+    """Why a peer is not connected."""
+
+    reason: str
+    is_permanent: bool = False
+
+
 def wait_until_joined(
     api: RouterClient, peers: Sequence[str], *, port: int, limit_s: float, reporter: Reporter
 ) -> None:
@@ -53,17 +60,18 @@ def wait_until_joined(
     is_primed = False
     while True:
         missing: Mapping[str, str] = {"the router": "not responding"}
+        obstacles: list[_Obstacle | None] = []
         with suppress(RouterError):
             report: Report = json.loads(api.get_report())
-            missing = find_missing(report, [resolve(peer, port) for peer in peers])
+            awaited = [resolve(peer, port) for peer in peers]
+            missing = find_missing(report, awaited)
+            obstacles = [_find_obstacle(report, peer) for peer in awaited]
             if _RING in missing and not is_primed:
                 is_primed = True  # the range is divided only on the first request
                 threading.Thread(target=_request_ring, args=(api,), daemon=True).start()
         if not missing:
             return
-        if time.monotonic() >= deadline or any(
-            reason.endswith("retry: never") for reason in missing.values()
-        ):
+        if time.monotonic() >= deadline or any(obstacle and obstacle.is_permanent for obstacle in obstacles):
             raise _not_joined(missing, limit_s)
         reporter.progress(f"waiting for {', '.join(missing)}")
         time.sleep(min(_POLL_S, max(0.0, deadline - time.monotonic())))
@@ -81,31 +89,29 @@ def resolve(peer: str, port: int) -> AwaitedPeer:
 
 def find_missing(report: Report, peers: Sequence[AwaitedPeer]) -> dict[str, str]:
     """Return the missing peers with the reason that the router reports; empty if all are connected."""
-    missing = {peer.text: reason for peer in peers if (reason := _find_obstacle(report, peer)) is not None}
+    missing = {peer.text: obstacle.reason for peer in peers if (obstacle := _find_obstacle(report, peer))}
     if "IPAM" in report and not report["IPAM"]["Entries"]:
         missing[_RING] = _describe_election(report["IPAM"])
     return missing
 
 
-def _find_obstacle(report: Report, peer: AwaitedPeer) -> str | None:
+def _find_obstacle(report: Report, peer: AwaitedPeer) -> _Obstacle | None:
     """Return why the peer is not connected; None if it is, in either direction, or if it is this host."""
     if not peer.ips:
-        return "its name cannot be resolved"
-    obstacles = dict.fromkeys(peer.ips, "not tried yet")
+        return _Obstacle("its name cannot be resolved")
+    obstacles = dict.fromkeys(peer.ips, _Obstacle("not tried yet"))
     for connection in report["Router"]["Connections"]:
         host, port = split_host_port(connection["Address"])
         if host not in peer.ips or (connection["Outbound"] and port != str(peer.port)):
             continue
         if connection["State"] == "established":
             return None
-        if is_ourself(connection["Info"]):
+        if is_self(connection):
             obstacles.pop(host, None)
+        elif connection["State"] == "failed":
+            obstacles[host] = _Obstacle(connection["Info"], is_permanent="RetrySeconds" not in connection)
         else:
-            obstacles[host] = (
-                connection["Info"]
-                if connection["State"] == "failed"
-                else f"{connection['State']} {connection['Info']}".strip()
-            )
+            obstacles[host] = _Obstacle(f"{connection['State']} {connection['Info']}".strip())
     return next(iter(obstacles.values()), None)
 
 

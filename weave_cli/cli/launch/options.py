@@ -35,7 +35,9 @@ def stack(*options: _Decorator) -> Callable[[Function], Function]:
 
 
 def _make_click_option(option: Option) -> _Decorator:
-    def validate(text: str) -> str:
+    def normalize(text: str) -> str | None:
+        if option.normalize:
+            return option.normalize(text)
         option.parse(text)
         return text
 
@@ -46,8 +48,10 @@ def _make_click_option(option: Option) -> _Decorator:
         details["type"] = click.IntRange(*option.limits)
     elif option.choices:
         details["type"] = click.Choice(option.choices)
+    elif option.prefixes_errors:
+        details["callback"] = parsed_by(normalize)
     else:
-        details["callback"] = parsed_by(option.normalize or validate)
+        details["callback"] = lambda _context, _parameter, text: None if text is None else normalize(text)
     return click.option(
         option.flag,
         metavar=option.metavar,

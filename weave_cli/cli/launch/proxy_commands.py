@@ -51,14 +51,14 @@ def env(*, restore: bool) -> None:
     except WeaveError as error:
         if error.code is not Code.PROXY_ABSENT:
             raise
-        output.tell("\n".join(filter(None, (error.message, error.hint))), NoticeCode.PROXY_ABSENT)
-        output.answer("Environment", {"variables": {}})
+        output.notice("\n".join(filter(None, (error.message, error.hint))), NoticeCode.PROXY_ABSENT)
+        output.emit("Environment", {"variables": {}})
         return
     variables = {"DOCKER_HOST": address}
     if settings.client_host != address:
         variables["ORIG_DOCKER_HOST"] = settings.client_host
     text = " ".join(f"{name}={quote_word(value)}" for name, value in variables.items())
-    output.answer("Environment", {"variables": variables}, text=f"export {text}\n")
+    output.emit("Environment", {"variables": variables}, text=f"export {text}\n")
 
 
 def _restore(settings: Settings) -> None:
@@ -70,7 +70,7 @@ def _restore(settings: Settings) -> None:
             code=Code.BAD_SETTING,
         )
     variables = {"DOCKER_HOST": original}
-    get_output().answer("Environment", {"variables": variables}, text=f"DOCKER_HOST={quote_word(original)}\n")
+    get_output().emit("Environment", {"variables": variables}, text=f"DOCKER_HOST={quote_word(original)}\n")
 
 
 @command("config", needs=Needs.NOTHING)
@@ -81,7 +81,7 @@ def config() -> None:
     with status 1.
     """
     option = f"-H={_find_address(read_settings())}"
-    get_output().answer("DockerOptions", {"options": [option]}, text=f"{option}\n")
+    get_output().emit("DockerOptions", {"options": [option]}, text=f"{option}\n")
 
 
 def _find_address(settings: Settings) -> str:
@@ -91,7 +91,7 @@ def _find_address(settings: Settings) -> str:
     if runs_remotely(Needs.ROUTER, settings):
         from weave_cli.cli.framework.remote import run_remotely_as_json
 
-        result = run_remotely_as_json(settings, Needs.ROUTER, ("config",), tell=get_output().tell)
+        result = run_remotely_as_json(settings, Needs.ROUTER, ("config",))
         # Validate the Docker host's response, because a shell evaluates it here.
         address = str(parse_place(str(result["options"][0]).removeprefix("-H=")))
         if address.startswith("unix://") and not settings.endpoint.is_socket:
@@ -113,7 +113,7 @@ def _find_address(settings: Settings) -> str:
 @click.pass_context
 def proxy_env(context: click.Context) -> None:
     """Run 'weave env' (deprecated alias)."""
-    get_output(context).tell("Warning: proxy-env is deprecated; please use env", NoticeCode.DEPRECATED)
+    get_output(context).notice("Warning: proxy-env is deprecated; please use env", NoticeCode.DEPRECATED)
     context.invoke(env, restore=False)
 
 
@@ -121,5 +121,7 @@ def proxy_env(context: click.Context) -> None:
 @click.pass_context
 def proxy_config(context: click.Context) -> None:
     """Run 'weave config' (deprecated alias)."""
-    get_output(context).tell("Warning: proxy-config is deprecated; please use config", NoticeCode.DEPRECATED)
+    get_output(context).notice(
+        "Warning: proxy-config is deprecated; please use config", NoticeCode.DEPRECATED
+    )
     context.invoke(config)

@@ -51,7 +51,7 @@ def test_lookup_names_the_unresponsive_server(
 
     monkeypatch.setattr(dns_question, "ask_addresses", fail)
     with serving({"GET /domain": (200, "weave.local.")}) as api:
-        with pytest.raises(RouterError, match=r"does not answer at 127\.0\.0\.1"):
+        with pytest.raises(RouterError, match=r"does not respond at 127\.0\.0\.1"):
             look_up_name("web", _settings(api.address))
 
 

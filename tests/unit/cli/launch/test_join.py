@@ -122,7 +122,7 @@ def test_impossible_peer_ends_the_wait(api: FakeRouterApi) -> None:
 def test_range_is_requested_once(api: FakeRouterApi) -> None:
     api.answers["GET /report"] = (200, json.dumps(_report(is_divided=False)))
     with pytest.raises(NotJoined, match="the address range: not divided yet"):
-        _wait(api, limit_s=1)
+        _wait(api, limit_s=0.5)
     assert [request for request, _ in api.asked].count("GET /ring") == 1
 
 
@@ -130,3 +130,12 @@ def test_unreachable_router_is_reported_as_missing() -> None:
     api = RouterClient("127.0.0.1:9")
     with pytest.raises(NotJoined, match="the router: not responding"):
         wait_until_joined(api, ["10.0.0.2"], port=6783, limit_s=0.1, reporter=FakeReporter())
+
+
+def test_peer_that_the_router_retries_is_waited_for(api: FakeRouterApi) -> None:
+    report = _report("10.0.0.9:6783")
+    report["Router"]["Connections"][-1]["RetrySeconds"] = 2
+    api.answers["GET /report"] = (200, json.dumps(report))
+    with pytest.raises(NotJoined):
+        _wait(api, "10.0.0.9", limit_s=0.5)
+    assert len(api.asked) > 1

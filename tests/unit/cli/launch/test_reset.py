@@ -228,7 +228,7 @@ def test_reset_continues_after_a_docker_restart(
 
     monkeypatch.setattr(own_containers, "stop_container", stop)
     reporter = apply(plan_reset, engine, settings, force=True)
-    assert reporter.notices == ["Docker does not answer. Waiting for it to come back."]
+    assert reporter.notices == ["Cannot connect to the Docker daemon. Waiting for it to come back."]
     assert engine.containers == {} and engine.calls[-1] == "uninstall services"
 
 
