@@ -53,6 +53,14 @@ class _UnixConnection(http.client.HTTPConnection):
         return json.loads(text)
 
 
+def _list_endpoints(docker: _UnixConnection, networks: Collection[str]) -> set[str]:
+    return {
+        entry["EndpointID"]
+        for name in networks
+        for entry in docker.read(f"/networks/{name}")["Containers"].values()
+    }
+
+
 class Observer:
     """Observes one host, and remembers which addresses its containers have had."""
 
@@ -94,17 +102,16 @@ class Observer:
             owned = router.read("/ip")["owned"] or ()
             report = router.read("/report")
             networks = {one["Name"] for one in docker.read("/networks") if one["Driver"] in _DRIVERS}
-            endpoints = {
-                one["EndpointID"]
-                for name in networks
-                for one in docker.read(f"/networks/{name}")["Containers"].values()
-            }
+            endpoints = _list_endpoints(docker, networks)
             rows = docker.read("/containers/json?all=1")
             containers = [
                 self._container(docker.read(f"/containers/{row['Id']}/json"), networks, endpoints)
                 for row in rows
                 if not _OWN_CONTAINERS.intersection(row["Names"])
             ]
+            # `inspect` waits for a starting container, whose endpoint is then missing from the first list.
+            if _list_endpoints(docker, networks) != endpoints:
+                raise NotReadable(f"{self._host.name}: a container started or stopped during the observation")
         finally:
             docker.close()
             router.close()
