@@ -50,7 +50,9 @@ def _names() -> NameRegistry:
 
 
 def _serve_names(report: Connection) -> None:
-    server = DnsServer("127.0.0.1", 0, _names(), domain=_DOMAIN)
+    server = DnsServer(
+        "127.0.0.1", 0, _names(), domain=_DOMAIN, is_complete=lambda: True, may_recurse=lambda client: True
+    )
     server.start()
     report.send(server.port)
     asyncio.run(_idle())
@@ -61,9 +63,9 @@ def _serve_echo(report: Connection) -> None:
     import random
 
     question = bytes.fromhex("123401000001000000000000") + b"\5name0\5weave\5local\0\0\1\0\1"
-    prepared = Answerer(_names(), domain=_DOMAIN, ttl=1, rng=random.Random(0)).prepare(
-        question, is_limited=True
-    )
+    prepared = Answerer(
+        _names(), domain=_DOMAIN, ttl=1, rng=random.Random(0), is_complete=lambda: True
+    ).prepare(question, is_limited=True, find_subnets=tuple)
     assert isinstance(prepared, Ready)
     body = next(prepared.bodies)
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

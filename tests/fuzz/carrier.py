@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from tests.fakes.sleeve_forwarder import ADDRESS_A, KEY, A, B, C, Host
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.fuzz import sleeve
-from tests.unit.router.datapath.forwarder.test_sleeve_forwarder import ADDRESS_A, KEY, A, B, C, Host
 from weave_cli.base.names import pack_peer_name
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN
 
@@ -31,8 +31,8 @@ def check(data: bytes) -> None:
         host.capture(*(raw[at : at + (size or 64)] for at in range(0, len(raw), size or 64)))
     else:
         host.receive(raw, size=size, address=ADDRESS_A)
-    host.carrier.on_wake(host.now + 1)
-    host.carrier.flush(host.now + 1)
+    host.forwarder.on_wake(host.now + 1)
+    host.forwarder.flush(host.now + 1)
     assert all(len(frame) >= ETHERNET_HEADER_LEN for frame in host.bridge.written)
     if choice != 1:
         for _, _, frames in host.sent():

@@ -24,8 +24,10 @@ def seeds() -> list[bytes]:
 
 def check(data: bytes) -> None:
     is_limited, packet = bool(data and data[0] & 1), data[1:]
-    answerer = Answerer(_Names(), domain="weave.local.", ttl=1, rng=random.Random(0))
-    answer = answerer.prepare(packet, is_limited=is_limited)
+    answerer = Answerer(
+        _Names(), domain="weave.local.", ttl=1, rng=random.Random(0), is_complete=lambda: True
+    )
+    answer = answerer.prepare(packet, is_limited=is_limited, find_subnets=tuple)
     if isinstance(answer, Ready):
         body = next(answer.bodies)
         reply = parse_query(packet[:2] + body)

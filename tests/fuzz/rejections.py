@@ -14,8 +14,8 @@ _SENDER = PeerName(2)
 def seeds() -> list[bytes]:
     lists: tuple[dict[str, object], ...] = (
         {},
-        {"7a:00:00:00:00:03": "clock skew"},
-        {"7a:00:00:00:00:03": "\x1b[2J\ud800" * 200, "::4": ""},
+        {"7a:00:00:00:00:03": {"code": "clock-skew", "message": "clock skew", "skew": 7200}},
+        {"::4": {"code": "unknown", "message": "\x1b[2J\ud800" * 200, "skew": None}},
         {"7a:00:00:00:00:03": 1},
         {"host3": "clock skew"},
     )

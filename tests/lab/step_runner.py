@@ -12,6 +12,7 @@ from tests.lab.box import BoxBroken
 from tests.lab.checks import until
 from tests.lab.consistency import EVENTUAL, Fault, Host, find_faults
 from tests.lab.copies import copy_host
+from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.leftovers import state_of
 from tests.lab.observation import NotReadable, Observer
@@ -20,7 +21,7 @@ from tests.lab.restarts import find_down, find_moved, list_started_together
 from tests.lab.shell import CommandFailed, Result
 
 #: The plugin looks for leftovers every 3 s, instead of each minute.
-_LAUNCH: Final = f"WEAVEPLUGIN_DOCKER_ARGS='-e WEAVE_PLUGIN_LOOK_S=3' weave launch {LAUNCH_OPTIONS}"
+_LAUNCH: Final = f"{plugin_hooks(reconcile_interval_s=3)} weave launch {LAUNCH_OPTIONS}"
 #: How long hosts may take to settle: after commands, after a disruption, and until leftovers are removed.
 _CALM_S: Final = 15.0
 _DISRUPTED_S: Final = 120.0

@@ -12,6 +12,7 @@ import pytest
 
 from tests.lab.asking import connections, launch_joined, report, start
 from tests.lab.checks import is_refused, pings, until
+from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
 from tests.lab.mesh_garbage import PACKETS, STRANGERS
 
@@ -182,7 +183,7 @@ def test_garbage_on_every_port_is_refused_and_breaks_nothing(two_hosts: tuple[La
     one, two = two_hosts
     launch_joined(two_hosts)
     one.run("weave stop-plugin")
-    one.run("WEAVEPLUGIN_DOCKER_ARGS='-e WEAVE_PLUGIN_LOOK_S=5' weave launch-plugin", timeout=120)
+    one.run(f"{plugin_hooks(reconcile_interval_s=5)} weave launch-plugin", timeout=120)
     target = start(one, "target")
     before, devices, owned = _lives(two_hosts), _devices(one), _addresses_in_use(one)
 

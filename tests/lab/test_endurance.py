@@ -16,6 +16,7 @@ import pytest
 
 from tests.lab.asking import address, at_once, launch_joined
 from tests.lab.checks import until
+from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
 from tests.lab.leftovers import leaks, owned, state_of
 from tests.lab.shell import CommandFailed
@@ -26,7 +27,7 @@ _SEED: Final = int(os.environ.get("WEAVE_LAB_SEED", "1"))
 #: Containers at a time on a host.
 _AT_A_TIME: Final = 3
 #: Seconds between two looks of the plugin for what is left.
-_LOOK_S: Final = 3
+_RECONCILE_INTERVAL_S: Final = 3
 _VICTIMS: Final = ("weaveplugin", "weave", "engine")
 
 
@@ -83,7 +84,7 @@ def test_nothing_is_left_of_containers_that_came_and_went_under_fire(
     for host in two_hosts:
         host.run("weave stop-plugin", timeout=60)
         host.run(
-            f"WEAVEPLUGIN_DOCKER_ARGS='-e WEAVE_PLUGIN_LOOK_S={_LOOK_S}' weave launch-plugin", timeout=120
+            f"{plugin_hooks(reconcile_interval_s=_RECONCILE_INTERVAL_S)} weave launch-plugin", timeout=120
         )
         _becomes_whole(host, "launched")
         assert come_and_go(host, "first")  # Docker makes the bridge for the outside for it, and keeps it
