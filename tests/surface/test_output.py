@@ -97,9 +97,7 @@ def _kinds_in_code() -> set[str]:
     kinds = {"Done", "Error"}
     for _, node in _nodes("cli"):
         match node:
-            case ast.Call(
-                func=ast.Attribute(attr="emit" | "answer"), args=[ast.Constant(value=str(kind)), *_]
-            ):
+            case ast.Call(func=ast.Attribute(attr="emit"), args=[ast.Constant(value=str(kind)), *_]):
                 kinds.add(kind)
     return kinds
 

@@ -79,7 +79,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
     },
     "Service": {
         "install-service": Entry(
-            "launch.service_command", "install_service", "Run the router and plugin as systemd services"
+            "launch.commands", "install_service", "Run the router and plugin as systemd services"
         ),
         "setup": Entry("setup", "setup", "Build the image for the router, plugin and proxy"),
         "version": Entry("setup", "version", "Show the versions of weave and its daemons"),

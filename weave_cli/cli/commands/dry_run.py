@@ -16,8 +16,8 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
-from weave_cli.host.devices.bridge import read_exposures
 from weave_cli.host.devices.guest import read_guest
+from weave_cli.host.firewall.iptables import read_exposures
 from weave_cli.host.firewall.rules import wanted_chains
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address

@@ -167,7 +167,7 @@ class HostBridge:
         return tuple(read_exposed() or ())
 
     def list_exposures(self) -> tuple[Exposure, ...]:
-        from weave_cli.host.devices.bridge import read_exposures
+        from weave_cli.host.firewall.iptables import read_exposures
 
         return read_exposures()
 

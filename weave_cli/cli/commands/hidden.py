@@ -85,9 +85,8 @@ def attach_bridge(*, bridge: str | None) -> None:
     with root_session() as (settings, progress):
         from weave_cli.attach.bridge import firewall_facts
         from weave_cli.base.lock import host_lock
-        from weave_cli.host.devices.bridge import read_exposures
         from weave_cli.host.devices.veth import join_bridges
-        from weave_cli.host.firewall.iptables import ensure_rules_without_router
+        from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
         from weave_cli.router_api.sync import RouterClient
 
         other = settings.docker_bridge if bridge is None else bridge

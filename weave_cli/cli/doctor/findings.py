@@ -36,10 +36,6 @@ class Finding:
     def mend(self) -> str:
         return self.fix
 
-    @property
-    def seen(self) -> str:
-        return self.message
-
 
 #: Findings by category.
 Findings = Mapping[str, Sequence[Finding]]

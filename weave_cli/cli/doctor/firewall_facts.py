@@ -15,7 +15,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.context import Circumstances
 from weave_cli.cli.doctor.findings import Finding, Verdict
-from weave_cli.host.devices.bridge import read_bridge, read_exposures
+from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
 from weave_cli.host.firewall.nftables import list_docker_bridges
@@ -47,7 +47,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
     listing = tuple(iptables.list_rules(backend))
     # Use the running router's settings where its report has them.
     expected = replace(
-        firewall_facts(context.settings, read_exposures()),
+        firewall_facts(context.settings, iptables.read_exposures()),
         mesh_port=context.port,
         clear_sources=context.clear_sources,
         dns_listens=find_guarded_address(context.report, listing),

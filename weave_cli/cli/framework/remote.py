@@ -86,9 +86,7 @@ def run_remotely(settings: Settings, needs: Needs, arguments: Sequence[str]) -> 
     return output.decode()
 
 
-def run_remotely_as_json(
-    settings: Settings, needs: Needs, arguments: Sequence[str], *, tell: object = None
-) -> dict[str, Any]:
+def run_remotely_as_json(settings: Settings, needs: Needs, arguments: Sequence[str]) -> dict[str, Any]:
     """Return the data of a command's JSON result; relays its notices and raises its error."""
     command = RemoteCommand(arguments=("--output=json", *arguments))
     status, output = _capture(settings, needs, command)

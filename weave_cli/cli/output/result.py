@@ -77,8 +77,6 @@ class Output:
         else:
             console.show_raw(text)
 
-    tell, answer = notice, emit
-
     def fail(self, error: WeaveError) -> None:
         """Report a failure. JSON has the first of several, next to any result already emitted."""
         self._error = self._error or error

@@ -77,11 +77,6 @@ def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
     return owner.nickname if is_safe and not is_shared else owner.name
 
 
-def is_ourself(info: str) -> bool:
-    """Superseded by `connections.is_self`."""
-    return info.startswith("cannot connect to ourself")
-
-
 def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
     """List the peers that own addresses: this host first, then by name."""
     owned: Counter[str] = Counter()
