@@ -1,4 +1,4 @@
-"""Who is in the mesh, said by the test; plays PeerDirectory."""
+"""Fakes of PeerDirectory and Channel."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ class FakeDirectory:
 
 
 class Everybody(FakeDirectory):
-    """A mesh in which every peer is known."""
+    """A directory in which every peer is known."""
 
     def is_known(self, name: PeerName) -> bool:
         return True
 
 
 class NoNeighbours:
-    """Plays Channel for a peer that is alone."""
+    """A Channel that drops everything, as for a peer without neighbours."""
 
     def unicast(self, destination: PeerName, data: bytes) -> bool:
         return False

@@ -1,4 +1,4 @@
-"""A DNS server on loopback that answers as the test says, by UDP and TCP."""
+"""A DNS server on loopback with scripted responses, over UDP and TCP."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
-#: From a query to the packets sent back; none is silence.
+#: Maps a query to the packets to send back, which may be none.
 Behaviour = Callable[[bytes], Sequence[bytes]]
 
 
-def answer_with_refused(query: bytes) -> list[bytes]:
-    """The query's own bytes as an answer with the rcode REFUSED."""
+def respond_with_refused(query: bytes) -> list[bytes]:
+    """Echo the query as a response with the rcode REFUSED."""
     return [query[:2] + b"\x81\x05" + query[4:]]
 
 
 @dataclass
 class FakeUpstream:
-    """What came in, by transport."""
+    """The server's address, and the queries that it received by transport."""
 
     address: str
     port: int
@@ -29,13 +29,13 @@ class FakeUpstream:
 
 @contextmanager
 def fake_upstream(
-    behaviour: Behaviour = answer_with_refused, *, address: str = "127.0.0.1", port: int = 0
+    behaviour: Behaviour = respond_with_refused, *, address: str = "127.0.0.1", port: int = 0
 ) -> Iterator[FakeUpstream]:
-    """Serve until the context ends, each TCP connection for one query."""
-    family, *_, place = socket.getaddrinfo(address, port, type=socket.SOCK_STREAM)[0]
-    tcp = socket.create_server(place, family=family)
+    """Serve until the context exits; one query per TCP connection."""
+    family, *_, socket_address = socket.getaddrinfo(address, port, type=socket.SOCK_STREAM)[0]
+    tcp = socket.create_server(socket_address, family=family)
     udp = socket.socket(family, socket.SOCK_DGRAM)
-    udp.bind((place[0], tcp.getsockname()[1], *place[2:]))
+    udp.bind((socket_address[0], tcp.getsockname()[1], *socket_address[2:]))
     fake = FakeUpstream(address, udp.getsockname()[1])
 
     def serve_udp() -> None:
@@ -44,8 +44,8 @@ def fake_upstream(
             if not client:
                 return
             fake.by_udp.append(query)
-            for answer in behaviour(query):
-                udp.sendto(answer, client)
+            for response in behaviour(query):
+                udp.sendto(response, client)
 
     def serve_tcp() -> None:
         while True:
@@ -54,8 +54,8 @@ def fake_upstream(
                 with connection:
                     query = connection.recv(65535)[2:]
                     fake.by_tcp.append(query)
-                    for answer in behaviour(query):
-                        connection.sendall(len(answer).to_bytes(2, "big") + answer)
+                    for response in behaviour(query):
+                        connection.sendall(len(response).to_bytes(2, "big") + response)
 
     threads = [_start(serve_udp), _start(serve_tcp)]
     try:

@@ -1,7 +1,8 @@
-"""Everything that routers say, looked at for what would end a Go router (docs/protocol/mesh.md).
+"""Checks all messages of a simulated mesh for anything that would crash a Go router.
 
-One guard hears all messages of a network and knows so who may have changed what: the owner of a ring entry
-alone raises its version or gives it away, but for takeovers, of which the guard is told.
+See docs/protocol/mesh.md#what-ends-a-go-router. One guard sees every message, so it can verify that only the
+owner of a ring entry raises its version or gives it away. Takeovers are the exception; the test declares
+them.
 """
 
 from __future__ import annotations
@@ -17,42 +18,42 @@ class GoGuard:
 
     def __init__(self) -> None:
         self._seen: set[int] = set()
-        #: Per token the owner of each version that anybody has told of.
+        #: For each token, the owner of every version seen so far.
         self._owners: dict[int, dict[int, PeerName]] = {}
         self._taken_over: set[PeerName] = set()
 
     def takes_over(self, dead: PeerName) -> None:
-        """An operator says so: the ranges of this peer may become another's."""
+        """Allow other peers to take over this peer's ranges, as after `weave rmpeer`."""
         self._taken_over.add(dead)
 
     def hear(self, sender: PeerName, tag: int, payload: bytes) -> None:
-        """A message as it leaves its sender."""
+        """Check a message as it leaves its sender."""
         key = hash((tag, payload))
         if key in self._seen:
             return
         self._seen.add(key)
         if tag == Tag.UNICAST:
             unicast = decode_unicast(payload)
-            assert unicast.data, "an empty unicast ends the receiver"
+            assert unicast.data, "an empty unicast crashes the receiver"
             if unicast.channel == CHANNEL:
-                self._hear_unicast(sender, unicast.data)
+                self._check_unicast(sender, unicast.data)
             return
         gossip = decode_gossip(payload)
         if gossip.channel == CHANNEL:
-            self._hear_state(sender, gossip.data)
+            self._check_state(sender, gossip.data)
         elif gossip.channel == "nameserver":
             _, entries = decode_message(gossip.data)
             identities = [entry.identity for entry in entries]
-            assert len(set(identities)) == len(identities), "an entry that stands twice ends the receiver"
+            assert len(set(identities)) == len(identities), "a duplicate entry crashes the receiver"
 
-    def _hear_unicast(self, sender: PeerName, data: bytes) -> None:
+    def _check_unicast(self, sender: PeerName, data: bytes) -> None:
         assert data[0] in set(UnicastKind), f"a unicast of the unknown kind {data[0]} blocks the receiver"
         if data[0] == UnicastKind.RING_UPDATE:
-            self._hear_state(sender, data[1:])
+            self._check_state(sender, data[1:])
         else:
             decode_range(data[1:])
 
-    def _hear_state(self, sender: PeerName, data: bytes) -> None:
+    def _check_state(self, sender: PeerName, data: bytes) -> None:
         state = decode_state(data)
         if state.ring is None:
             return
@@ -68,7 +69,7 @@ class GoGuard:
                 assert known == entry.peer, f"version {entry.version} of {entry.token:#x} has two owners"
 
     def _check_change(self, sender: PeerName, token: int, version: int, owner: PeerName) -> None:
-        """A version nobody has told of yet: only its owner, or who owned the one before it, can."""
+        """A new version may come only from its owner or from the owner of the previous version."""
         versions = self._owners[token]
         before = max((number for number in versions if number < version), default=None)
         if owner == sender or before is None:

@@ -1,4 +1,4 @@
-"""A channel for tests: everybody collects the same growing set of words."""
+"""A gossip channel for tests, whose state is a growing set of words."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from weave_cli.router.mesh.gossip import Gossiper
 
 @dataclass(frozen=True)
 class FakeWords:
-    """Words that wait to be sent; on the wire they stand sorted, one per line."""
+    """Implements GossipData; encoded as sorted lines."""
 
     words: frozenset[str]
 
@@ -31,7 +31,7 @@ def words(*texts: str) -> FakeWords:
 
 
 def decode_words(data: bytes) -> frozenset[str]:
-    """The words of a message; bytes that are not ASCII are refused like any bad gossip."""
+    """Decode a message. Non-ASCII bytes are rejected, like any invalid gossip."""
     if not data.isascii():
         raise RemoteProtocolError("words must be ASCII")
     return frozenset(data.decode().splitlines())
@@ -39,7 +39,7 @@ def decode_words(data: bytes) -> frozenset[str]:
 
 @dataclass
 class FakeWordChannel(Gossiper):
-    """A Gossiper over the set; records what came in, message by message."""
+    """A Gossiper for the set that records every message it receives."""
 
     known: set[str] = field(default_factory=set)
     unicasts: list[tuple[PeerName, bytes]] = field(default_factory=list)
@@ -59,9 +59,9 @@ class FakeWordChannel(Gossiper):
     def on_gossip(self, data: bytes, now: float) -> FakeWords | None:
         received = decode_words(data)
         self.gossip.append(received)
-        news = received - self.known
-        self.known |= news
-        return FakeWords(news) if news else None
+        new_words = received - self.known
+        self.known |= new_words
+        return FakeWords(new_words) if new_words else None
 
     def complete_state(self, now: float) -> FakeWords | None:
         return FakeWords(frozenset(self.known)) if self.known else None

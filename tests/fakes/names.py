@@ -1,15 +1,15 @@
-"""A few names for tests of weaveDNS; plays the NameSource that a registry is in the router."""
+"""A fake NameSource for tests of weaveDNS."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from weave_cli.router.dns.registry.reachability import Subnets
+from weave_cli.router.dns.registry.filters import Subnets
 
 
 @dataclass
 class FakeNames:
-    """Absolute names with their addresses; a change must be told by moving `generation`."""
+    """Absolute names with their addresses. Increment `generation` after each change."""
 
     addresses: dict[str, list[int]] = field(default_factory=dict)
     hostnames: dict[int, str] = field(default_factory=dict)

@@ -1,7 +1,6 @@
-"""Many mesh nodes in one process, joined by a pretended network with its own clock.
+"""Many mesh nodes in one process, on a simulated network with a simulated clock.
 
-Stations have an address, dial each other, and lose connections. Nothing happens at random that does not
-come from the seed. Messages of one connection keep their order, as TCP has it.
+All randomness comes from the seed. Messages on one connection stay in order, as in TCP.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ def features_of(
     short_id: int | None = None,
     extra: Mapping[str, str] | None = None,
 ) -> Features:
-    """Features as a remote would send them, with what the mesh looks at."""
+    """Features as a remote peer would send them."""
     return Features(
         name=name,
         nickname=nickname,
@@ -53,9 +52,9 @@ def features_of(
     )
 
 
-def make_node(name: PeerName, **facts: Any) -> MeshNode:
-    """A node without limits, unless said otherwise."""
-    usual: dict[str, Any] = {
+def make_node(name: PeerName, **options: Any) -> MeshNode:
+    """A node with default options and no connection limit."""
+    defaults: dict[str, Any] = {
         "nickname": "us",
         "uid": 1,
         "short_id": 1,
@@ -65,12 +64,12 @@ def make_node(name: PeerName, **facts: Any) -> MeshNode:
         "rng": random.Random(1),
         "now": 0.0,
     }
-    return MeshNode(name=name, **{**usual, **facts})
+    return MeshNode(name=name, **{**defaults, **options})
 
 
 @dataclass(eq=False)
 class End:
-    """One end of a connection, at one incarnation of a station."""
+    """One end of a connection, which belongs to one run of a station's router."""
 
     conn_id: int
     station: Station
@@ -88,7 +87,7 @@ class End:
 
 @dataclass(eq=False)
 class Station:
-    """A host: what stays when its router restarts."""
+    """A simulated host, which outlives restarts of its router."""
 
     number: int
     ip: str
@@ -98,7 +97,7 @@ class Station:
     channel: Channel
     channel_name: str
     is_up: bool = True
-    #: A second address at which it is reached, and from which it dials others' second addresses.
+    #: A second address, from which it also dials the second addresses of other hosts.
     public_ip: str = ""
     wake_at: float = float("inf")
     ends: dict[int, End] = field(default_factory=dict)
@@ -115,7 +114,7 @@ class Station:
 
 
 class FakeNetwork:
-    """The stations, the wires between them, and the clock."""
+    """The stations, their connections, and the clock."""
 
     def __init__(
         self, seed: int, *, delay_s: float = 0.002, overlay_s: float = 0.05, discovery: bool = True
@@ -123,14 +122,14 @@ class FakeNetwork:
         self.rng = random.Random(seed)
         self.now = START
         self.delay_s = delay_s
-        #: How many times slower than others a connection may be; messages of two overtake each other so.
+        #: Maximum factor by which one connection is slower than another, which reorders their messages.
         self.spread = 1.0
         self.overlay_s = overlay_s
         self.discovery = discovery
         self.connection_limit = 0
         self.short_ids = 4096
-        #: Makes the node of a station; given its number, then what a MeshNode is made with.
-        self.make_node: Callable[..., MeshNode] = lambda number, **facts: MeshNode(**facts)
+        #: Creates a station's node from its number and the arguments of MeshNode.
+        self.make_node: Callable[..., MeshNode] = lambda number, **options: MeshNode(**options)
         self.stations: dict[int, Station] = {}
         #: Addresses with port at which new connections are refused.
         self.blocked: set[str] = set()
@@ -141,7 +140,7 @@ class FakeNetwork:
         self._order = itertools.count()
         self._ids = itertools.count(1)
 
-    # What tests do
+    # Actions of tests
 
     def add(self, count: int, *, channel_name: str = "words") -> list[Station]:
         """Start stations with the next numbers, from 1; each opens one channel."""
@@ -155,21 +154,21 @@ class FakeNetwork:
         return added
 
     def connect(self, number: int, *others: int) -> None:
-        """The operator of one station names others, without port."""
+        """Run `weave connect` on one station, with the addresses of the others and no port."""
         station = self.stations[number]
         targets = [DirectTarget(f"host{other}", self.stations[other].ip) for other in others]
         station.node.connect(targets, replace=False, now=self.now)
         self.drain(station)
 
     def partition(self, *groups: Sequence[int]) -> None:
-        """Stations of different groups lose each other: their connections end after up to a second."""
+        """Separate the groups; connections between them end within a second."""
         self._group = {number: index for index, group in enumerate(groups) for number in group}
         for end in self._open_ends():
             if not self._can_reach(end.station, end.other.station):
                 self._later(self.rng.uniform(0, 1), self._lose(end, "read timed out"))
 
     def heal(self) -> None:
-        """Everybody can reach everybody again; routers notice when they dial."""
+        """End the partition; routers notice when they next dial."""
         self._group = {}
 
     def cut(self, first: int, second: int) -> None:
@@ -179,14 +178,14 @@ class FakeNetwork:
                 self._close(end, "cut", tell_node=True)
 
     def stop(self, number: int) -> None:
-        """The router of a station dies; its connections end."""
+        """Kill a station's router, which ends its connections."""
         station = self.stations[number]
         station.is_up = False
         for end in list(station.ends.values()):
             self._close(end, "stopped", tell_node=False)
 
     def restart(self, number: int) -> None:
-        """The same name comes back with a new uid and no memory."""
+        """Start a router with the same name, a new UID and no state."""
         if self.stations[number].is_up:
             self.stop(number)
         station = self.stations[number]
@@ -201,7 +200,7 @@ class FakeNetwork:
         self.run_until(lambda: False, seconds)
 
     def run_until(self, condition: Callable[[], bool], limit_s: float, every_s: float = 0.1) -> bool:
-        """Let time pass until the condition holds, which is asked now and then; False when it never did."""
+        """Run until the condition holds, polling it every `every_s`; False on timeout."""
         limit = self.now + limit_s
         while not condition():
             if self.now >= limit:
@@ -224,7 +223,7 @@ class FakeNetwork:
         return all(table == tables[0] for table in tables)
 
     def drain(self, station: Station) -> None:
-        """Do what a node wants; after every call of one."""
+        """Process a node's events. Call this after every call to the node."""
         node = station.node
         while (event := node.next_event()) is not None:
             if isinstance(event, Dial):
@@ -241,20 +240,18 @@ class FakeNetwork:
             station.wake_at = wake
             self._later(wake - self.now, self._wake(station, node, wake))
 
-    # What networks of more than nodes change
+    # Hooks for subclasses that simulate more than the mesh
 
     def next_wake(self, station: Station) -> float:
-        """When a station wants to be woken."""
         return station.node.next_wake()
 
     def on_wake(self, station: Station) -> None:
-        """Wake it."""
         station.node.on_wake(self.now)
 
     def on_message(self, station: Station, tag: int, payload: bytes) -> None:
-        """A station sends something."""
+        """Called for every message that a station sends."""
 
-    # How it works
+    # Internals
 
     def _new_node(self, number: int, channel_name: str) -> tuple[int, MeshNode, FakeWordChannel, Channel]:
         uid = self.rng.getrandbits(64)
@@ -274,11 +271,11 @@ class FakeNetwork:
         node.open_channel(channel_name, words)
         return uid, node, words, words.channel
 
-    def _run_to(self, moment: float) -> None:
-        while self._queue and self._queue[0][0] <= moment:
+    def _run_to(self, time: float) -> None:
+        while self._queue and self._queue[0][0] <= time:
             self.now, _, action = heapq.heappop(self._queue)
             action()
-        self.now = moment
+        self.now = time
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
         heapq.heappush(self._queue, (self.now + delay_s, next(self._order), action))
@@ -293,39 +290,39 @@ class FakeNetwork:
         return action
 
     def _arrive(self, station: Station, node: MeshNode, address: str) -> Callable[[], None]:
-        """A dial reaches the other host, or not."""
+        """Complete or refuse a dial."""
 
         def action() -> None:
             if station.node is not node or not station.is_up:
                 return
-            called = [
+            listeners = [
                 s
                 for s in self.stations.values()
                 if address in (f"{s.ip}:{PORT}", f"{s.public_ip}:{PORT}") and s.is_up
             ]
-            if not called or address in self.blocked or not self._can_reach(station, called[0]):
+            if not listeners or address in self.blocked or not self._can_reach(station, listeners[0]):
                 station.node.dial_failed(
                     address, Failure("connection refused", FailureCode.CONNECTION_REFUSED), self.now
                 )
                 self.drain(station)
                 return
-            self._join(station, called[0], address)
+            self._join(station, listeners[0], address)
 
         return action
 
-    def _join(self, caller: Station, called: Station, address: str) -> None:
-        source = caller.ip if address == f"{called.ip}:{PORT}" else caller.public_ip
+    def _join(self, caller: Station, listener: Station, address: str) -> None:
+        source = caller.ip if address == f"{listener.ip}:{PORT}" else caller.public_ip
         ephemeral = f"{source}:{self.rng.randrange(20000, 60000)}"
         delay_s = self.delay_s * self.rng.uniform(1, self.spread)
         ends = [
-            End(next(self._ids), one, one.node, there, one is caller, self.rng.getrandbits(64), delay_s)
-            for one, there in ((caller, address), (called, ephemeral))
+            End(next(self._ids), station, station.node, remote, station is caller, self.rng.getrandbits(64), delay_s)
+            for station, remote in ((caller, address), (listener, ephemeral))
         ]
         ends[0].other, ends[1].other = ends[1], ends[0]
         for end in ends:
             end.station.ends[end.conn_id] = end
             end.features = end.node.connection_features(address if end.outbound else None, self.now)
-            # Both have sent their features; how long these travel is different for each side.
+            # Both have sent their features, which take a different time in each direction.
             end.free_at = self.now + self.rng.uniform(1, 2) * delay_s
             self._later(end.free_at - self.now, self._introduce(end))
 

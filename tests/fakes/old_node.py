@@ -1,4 +1,4 @@
-"""A mesh node that behaves as routers 1.4 to 2.5 do where they differ (docs/protocol/mesh.md)."""
+"""A mesh node that behaves like Go routers 1.4 to 2.5 (docs/protocol/mesh.md)."""
 
 from __future__ import annotations
 
@@ -6,14 +6,13 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.membership import Membership
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.mesh.peers import Applied
+from weave_cli.router.mesh.peers import UpdateResult
 from weave_cli.router.mesh.topology import CHANNEL, TopologyData, TopologyUpdates
 
 
 class _OldUpdates(TopologyUpdates):
-    """Tells of every change at once and as a broadcast, passes news on at once."""
-
     def announce(self, names: Iterable[PeerName], now: float) -> None:
         self._channels.broadcast(CHANNEL, self._us, TopologyData(self._peers, frozenset(names) | {self._us}))
 
@@ -24,27 +23,29 @@ class _OldUpdates(TopologyUpdates):
         self._channels.gossip(CHANNEL, TopologyData(self._peers, frozenset(names)))
 
 
-class OldNode(MeshNode):
-    """Tells of every change at once and as a broadcast, passes news on at once, forgets at once."""
+class _OldMembership(Membership):
+    def _on_applied(self, result: UpdateResult, to_relay: frozenset[PeerName], now: float) -> None:
+        if result.stale_self is not None:
+            self._local_peer.exceed_version(result.stale_self)
+            self.updates.announce((), now)
+        if result.improved:
+            self.topology_changed(now)
+        self.collect(now)
+        if to_relay:
+            self.updates.relay(to_relay, now)
 
-    def __init__(self, **facts: Any) -> None:
-        super().__init__(**facts)
-        self._topology = _OldUpdates(
-            self._local_peer, self._peers, self._routes, self._channels, facts["rng"], lambda: 0.0
-        )
+
+class OldNode(MeshNode):
+    """Broadcasts every change, relays updates and forgets unreachable peers, all without delay."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        parts = (self._local_peer, self._peers, self._routes, self._channels)
+        self._membership = _OldMembership(*parts, self._maker, options["rng"], self._events.append)
+        self._membership.updates = _OldUpdates(*parts, options["rng"], lambda: 0.0)
 
     def features(self) -> Mapping[str, str]:
         return {}
 
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         return {}
-
-    def _on_applied(self, applied: Applied, to_pass_on: frozenset[PeerName], now: float) -> None:
-        if applied.stale_self is not None:
-            self._local_peer.exceed_version(applied.stale_self)
-            self._topology.announce((), now)
-        if applied.improved:
-            self._topology_changed(now)
-        self._collect(now)
-        if to_pass_on:
-            self._topology.relay(to_pass_on, now)

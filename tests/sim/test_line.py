@@ -1,4 +1,4 @@
-"""Four hosts in a line, each of which reaches its neighbours only: gossip, names and addresses go end to end.
+"""Four hosts in a line, each reaching only its neighbours: gossip, names and addresses go end to end.
 
 1 --- 2 --- 3 --- 4
 """
@@ -28,16 +28,15 @@ _RANGE = parse_cidr("10.32.0.0/26")
 
 
 class Line(FakeNetwork):
-    """Stations 1 to 4, each with an allocator and a registry, each told of the one before it."""
+    """Stations 1 to 4, each with an allocator and a registry, and connected to its predecessor."""
 
     def __init__(self, seed: int, *, discovery: bool, length: int = 4) -> None:
         super().__init__(seed, discovery=discovery)
         self.registries: dict[int, NameRegistry] = {}
         self.allocators: dict[int, Allocator] = {}
-        self.answers: dict[int, dict[int, str]] = {}
+        self.results: dict[int, dict[int, str]] = {}
         self.length = length
         self._nodes: dict[int, MeshNode] = {}
-        self._is_draining = False
         self.add(length)
         for number in range(2, length + 1):
             self.connect(number, number - 1)
@@ -57,12 +56,12 @@ class Line(FakeNetwork):
         while outcome := self.allocators[station.number].next_event():
             match outcome:
                 case Answered(request=request, cidr=cidr):
-                    self.answers[station.number][request] = str(cidr)
+                    self.results[station.number][request] = str(cidr)
                 case Refused(request=request, reason=reason):
-                    self.answers[station.number][request] = reason
+                    self.results[station.number][request] = reason
 
-    def live(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
-        """Let time pass for everything on the hosts, until something holds."""
+    def advance(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
+        """Run nodes, registries and allocators until the condition holds or the time is up."""
         for _ in range(int(seconds * 10)):
             if until():
                 return True
@@ -80,8 +79,8 @@ class Line(FakeNetwork):
         self.drain(self.stations[number])
 
     def knows_all(self) -> bool:
-        everybody = {peer_name(number) for number in self.stations}
-        return all({peer.name for peer in s.node.peers()} == everybody for s in self.stations.values())
+        all_peers = {peer_name(number) for number in self.stations}
+        return all({peer.name for peer in s.node.peers()} == all_peers for s in self.stations.values())
 
     def _open_channels(self, station: Station) -> None:
         number = station.number
@@ -101,16 +100,16 @@ class Line(FakeNetwork):
         )
         station.node.open_channel(ADDRESS_CHANNEL, allocator)
         self.registries[number], self.allocators[number] = registry, allocator
-        self.answers[number] = {}
+        self.results[number] = {}
 
 
-@pytest.fixture(params=[(1, True), (2, False), (3, False)], ids=["discovery", "without", "without again"])
+@pytest.fixture(params=[(1, True), (2, False), (3, False)], ids=["discovery", "no-discovery-1", "no-discovery-2"])
 def line(request: pytest.FixtureRequest) -> Line:
     seed, discovery = request.param
-    made = Line(seed, discovery=discovery)
-    assert made.live(35, made.knows_all)
-    made.live(5)
-    return made
+    network = Line(seed, discovery=discovery)
+    assert network.advance(35, network.knows_all)
+    network.advance(5)
+    return network
 
 
 def test_routes_lead_along_the_line(line: Line) -> None:
@@ -136,53 +135,53 @@ def test_gossip_of_all_three_kinds_arrives_once(line: Line) -> None:
     last.channel.gossip(words("news"))
     for station in line.stations.values():
         line.drain(station)
-    line.live(1)
+    line.advance(1)
     assert last.words.unicasts == [(first.name, b"hello")]
     for number in (2, 3, 4):
         assert line.stations[number].words.broadcasts == [(first.name, frozenset({"cast"}))]
     assert "news" in first.words.known
 
 
-def test_names_come_go_and_leave_with_their_host(line: Line) -> None:
+def test_names_are_added_and_removed_and_leave_with_their_host(line: Line) -> None:
     line.registries[4].add("web.weave.local.", "c4", 4, line.now)
     line.drain(line.stations[4])
-    assert line.live(2, lambda: line.registries[1].lookup("web.weave.local.") == [4])
+    assert line.advance(2, lambda: line.registries[1].lookup("web.weave.local.") == [4])
     line.registries[4].remove(container="c4", now=line.now)
     line.registries[3].add("db.weave.local.", "c3", 3, line.now)
     for number in (3, 4):
         line.drain(line.stations[number])
-    assert line.live(2, lambda: line.registries[1].lookup("web.weave.local.") == [])
+    assert line.advance(2, lambda: line.registries[1].lookup("web.weave.local.") == [])
     assert line.registries[1].lookup("db.weave.local.") == [3]
     line.stop(3)
-    assert line.live(5, lambda: line.registries[1].lookup("db.weave.local.") == [])
+    assert line.advance(5, lambda: line.registries[1].lookup("db.weave.local.") == [])
     line.restart(3)
     line.connect(3, 2)
-    assert line.live(120, line.knows_all)
+    assert line.advance(120, line.knows_all)
     line.registries[4].add("late.weave.local.", "c5", 5, line.now)
     line.drain(line.stations[4])
-    assert line.live(35, lambda: line.registries[1].lookup("late.weave.local.") == [5])
+    assert line.advance(35, lambda: line.registries[1].lookup("late.weave.local.") == [5])
 
 
-def test_names_come_back_at_once_with_the_host_whose_cable_was_pulled(line: Line) -> None:
+def test_names_return_promptly_when_their_host_reconnects(line: Line) -> None:
     line.registries[4].add("web.weave.local.", "c4", 4, line.now)
     line.drain(line.stations[4])
-    assert line.live(2, lambda: line.registries[1].lookup("web.weave.local.") == [4])
-    line.live(70)
+    assert line.advance(2, lambda: line.registries[1].lookup("web.weave.local.") == [4])
+    line.advance(70)
     line.cut(3, 4)
-    assert line.live(5, lambda: line.registries[1].lookup("web.weave.local.") == [])
-    assert line.live(30, line.knows_all)
-    assert line.live(3, lambda: line.registries[1].lookup("web.weave.local.") == [4])
+    assert line.advance(5, lambda: line.registries[1].lookup("web.weave.local.") == [])
+    assert line.advance(30, line.knows_all)
+    assert line.advance(3, lambda: line.registries[1].lookup("web.weave.local.") == [4])
 
 
-def test_every_address_of_the_range_is_given_once_whoever_asks_for_them(line: Line) -> None:
+def test_every_address_is_allocated_once_whichever_host_requests_it(line: Line) -> None:
     for count in range(62):
         line.allocate(1 + count % 2 * 3, count, f"c{count}")
-    assert line.live(600, lambda: len(line.answers[1]) + len(line.answers[4]) == 62)
-    given = [*line.answers[1].values(), *line.answers[4].values()]
-    assert len(set(given)) == 62 and all(one.startswith("10.32.0.") for one in given)
-    # What one end has, the other cannot claim.
-    taken = parse_cidr(line.answers[4][1])
-    line.allocators[1].claim(100, "thief", taken, no_error_on_unknown=False, is_container=True, now=line.now)
+    assert line.advance(600, lambda: len(line.results[1]) + len(line.results[4]) == 62)
+    given = [*line.results[1].values(), *line.results[4].values()]
+    assert len(set(given)) == 62 and all(cidr.startswith("10.32.0.") for cidr in given)
+    # One end cannot claim an address that the other has.
+    taken = parse_cidr(line.results[4][1])
+    line.allocators[1].claim(100, "other", taken, no_error_on_unknown=False, is_container=True, now=line.now)
     line.drain(line.stations[1])
-    assert line.live(5, lambda: 100 in line.answers[1])
-    assert "is owned by other peer" in line.answers[1][100]
+    assert line.advance(5, lambda: 100 in line.results[1])
+    assert "is owned by other peer" in line.results[1][100]

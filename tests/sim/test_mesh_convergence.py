@@ -1,4 +1,4 @@
-"""Many nodes at once: they find each other, lose each other, and tell each other everything once."""
+"""Many nodes discover each other, recover from failures, and deliver each message exactly once."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from tests.fakes.network import FakeNetwork, peer_name
 pytestmark = pytest.mark.sim
 
 
-def star_of_strangers(network: FakeNetwork, count: int) -> None:
-    """All stations start at once, and each is given only the first."""
+def star(network: FakeNetwork, count: int) -> None:
+    """Start all stations at once, each with only the first as its target."""
     network.add(count)
     for number in range(2, count + 1):
         network.connect(number, 1)
@@ -26,10 +26,10 @@ def line(network: FakeNetwork, count: int) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_thirty_nodes_given_only_the_first_form_a_full_mesh(seed: int) -> None:
     network = FakeNetwork(seed)
-    star_of_strangers(network, 30)
+    star(network, 30)
     assert network.run_until(network.is_full_mesh, 5)
     assert network.run_until(network.agrees_on_topology, 30)
-    # Not a flood: pairs have two connection ends, and each changes twice.
+    # No flooding: each pair has two connection ends, and each end changes twice.
     assert network.messages < 30 * 29 * 20
 
 
@@ -55,9 +55,9 @@ def test_line_without_discovery_relays_everything_exactly_once(seed: int) -> Non
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_two_halves_heal_and_tell_each_other_what_they_missed(seed: int) -> None:
+def test_partitions_heal_and_exchange_what_they_missed(seed: int) -> None:
     network = FakeNetwork(seed)
-    star_of_strangers(network, 6)
+    star(network, 6)
     assert network.run_until(network.is_full_mesh, 5)
     network.partition((1, 2, 3), (4, 5, 6))
     network.run_for(20)
@@ -77,9 +77,9 @@ def test_two_halves_heal_and_tell_each_other_what_they_missed(seed: int) -> None
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_restarted_router_is_the_same_peer_and_learns_all_again(seed: int) -> None:
+def test_restarted_router_is_the_same_peer_and_relearns_the_state(seed: int) -> None:
     network = FakeNetwork(seed)
-    star_of_strangers(network, 6)
+    star(network, 6)
     assert network.run_until(network.is_full_mesh, 5)
     for station in network.stations.values():
         station.words.known |= {"old"}
@@ -95,7 +95,7 @@ def test_restarted_router_is_the_same_peer_and_learns_all_again(seed: int) -> No
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_two_that_dial_each_other_at_once_keep_one_connection(seed: int) -> None:
+def test_peers_that_dial_each_other_simultaneously_keep_one_connection(seed: int) -> None:
     network = FakeNetwork(seed)
     network.add(2)
     network.connect(1, 2)
@@ -114,16 +114,16 @@ def test_two_that_dial_each_other_at_once_keep_one_connection(seed: int) -> None
 def test_colliding_short_ids_become_unique(seed: int) -> None:
     network = FakeNetwork(seed)
     network.short_ids = 3
-    star_of_strangers(network, 10)
+    star(network, 10)
     assert network.run_until(network.is_full_mesh, 5)
     assert network.run_until(network.agrees_on_topology, 35)
     assert len({peer.short_id for peer in network.stations[1].node.peers()}) == 10
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_router_that_is_gone_is_forgotten_by_all_and_only_it(seed: int) -> None:
+def test_only_the_stopped_router_is_forgotten(seed: int) -> None:
     network = FakeNetwork(seed)
-    star_of_strangers(network, 8)
+    star(network, 8)
     assert network.run_until(network.is_full_mesh, 5)
     network.run_for(20)
     network.stop(3)
@@ -156,9 +156,9 @@ def test_gossip_gets_through_routers_that_do_not_know_the_channel(seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_lost_connections_come_back(seed: int) -> None:
+def test_lost_connections_are_reestablished(seed: int) -> None:
     network = FakeNetwork(seed)
-    star_of_strangers(network, 5)
+    star(network, 5)
     assert network.run_until(network.is_full_mesh, 5)
     network.run_for(seed * 30)
     network.cut(2, 3)

@@ -1,4 +1,4 @@
-"""Routers of both generations in one mesh: before 2.6 topology updates are broadcasts, since then gossip."""
+"""Old and new routers in one mesh: topology updates are broadcasts before Go 2.6, and gossip since."""
 
 from __future__ import annotations
 
@@ -15,30 +15,30 @@ from weave_cli.router.wire.messages import Tag, decode_gossip
 pytestmark = pytest.mark.sim
 
 
-class Generations(FakeNetwork):
-    """Stations with even numbers are old. `topology_tags` says how updates travelled."""
+class MixedNetwork(FakeNetwork):
+    """Stations with even numbers run old routers. `topology_tags` records how updates were sent."""
 
     def __init__(self, seed: int, *, discovery: bool = True) -> None:
         super().__init__(seed, discovery=discovery)
         self.topology_tags: set[int] = set()
-        self.make_node = self._make_either
+        self.make_node = self._make_node
 
-    def _make_either(self, number: int, **facts: Any) -> MeshNode:
+    def _make_node(self, number: int, **options: Any) -> MeshNode:
         network = self
 
-        class Noted(MeshNode if number % 2 else OldNode):  # type: ignore[misc]
+        class RecordingNode(MeshNode if number % 2 else OldNode):  # type: ignore[misc]
             def receive(self, conn_id: int, tag: int, payload: bytes, now: float) -> None:
                 if tag != Tag.UNICAST and decode_gossip(payload).channel == "topology":
                     network.topology_tags.add(tag)
                 super().receive(conn_id, tag, payload, now)
 
-        made: MeshNode = Noted(**facts)
-        return made
+        node: MeshNode = RecordingNode(**options)
+        return node
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_mesh_of_both_becomes_complete_and_heals(seed: int) -> None:
-    network = Generations(seed)
+def test_mixed_mesh_converges_and_recovers(seed: int) -> None:
+    network = MixedNetwork(seed)
     network.add(9)
     for number in range(2, 10):
         network.connect(number, 1 + seed % 2 if number > 2 else 1)
@@ -58,8 +58,8 @@ def test_a_mesh_of_both_becomes_complete_and_heals(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_line_of_both_relays_everything_end_to_end(seed: int) -> None:
-    network = Generations(seed, discovery=False)
+def test_mixed_line_relays_everything_end_to_end(seed: int) -> None:
+    network = MixedNetwork(seed, discovery=False)
     network.add(6)
     for number in range(2, 7):
         network.connect(number, number - 1)

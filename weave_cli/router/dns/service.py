@@ -1,4 +1,4 @@
-"""The API's access to weaveDNS."""
+"""The interface through which the HTTP API and the router use weaveDNS."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.host.devices.container_links import map_container_addresses
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.router.dns.registry.entries import Entry, is_in_domain
-from weave_cli.router.dns.registry.kept_names import KeptName, KeptNames
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.stored_names import KeptName, KeptNames
 from weave_cli.router.dns.server.address import DnsAddressFollower
 from weave_cli.router.dns.server.server import DnsServer
 
@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 
 class NameRecordService:
-    """Changes the registry, then calls the pump."""
+    """Changes the registry, and calls the pump to commit and gossip each change."""
 
     def __init__(
         self,
@@ -32,10 +32,11 @@ class NameRecordService:
         save_names: Callable[[Iterable[Entry]], None] = lambda entries: None,
         remove_former: Callable[[str | None, str | None, int | None], None] = lambda *_: None,
     ) -> None:
-        """kept: names that survive a restart of the router; None: no name does.
+        """`kept` stores the names that survive a router restart.
 
-        follower: keeps the server on the address of Docker's bridge. save_names: for the next run, which
-        answers with them until they are back, or removed by `remove_former`.
+        `follower` keeps the server on the address of Docker's bridge; None for a fixed address. `save_names`
+        stores a snapshot for the next run, which serves it until the names are registered again or removed
+        with `remove_former`.
         """
         self._follower = follower
         self._save_names = save_names
@@ -47,14 +48,14 @@ class NameRecordService:
         self.server = server
 
     async def start(self) -> None:
-        """Answer questions. Raises HostError when weaveDNS cannot listen."""
+        """Start serving. Raises HostError if weaveDNS cannot listen."""
         if self._follower:
             await self._follower.start()
         else:
             await asyncio.to_thread(self.server.start)
 
     def save(self) -> None:
-        """Before the connections end, and the names of their peers go."""
+        """Save a snapshot. Call this before connections close, which removes their peers' names."""
         self._save_names(self._registry.entries())
 
     async def stop(self) -> None:
@@ -76,10 +77,7 @@ class NameRecordService:
         local_subnet: Cidr | None = None,
         is_hostname: bool = False,
     ) -> None:
-        """local_subnet: of the address, if its network exists on this host only.
-
-        is_hostname: it is the container's own host name.
-        """
+        """Register a name; see NameRegistry.add."""
         self._registry.add(
             hostname, container, address, self._clock(), local_subnet=local_subnet, is_hostname=is_hostname
         )
@@ -88,7 +86,7 @@ class NameRecordService:
         self._pump()
 
     async def add_kept(self, hostname: str, owner: str, address: Address) -> None:
-        """Register a name that survives a restart of the router, as long as its owner has the address."""
+        """Register a name that survives router restarts for as long as its owner has the address."""
         link = 0
         if owner not in (EXTERN_OWNER, EXPOSE_OWNER):
             links = (await _map_addresses()).get(address, ())
@@ -107,10 +105,7 @@ class NameRecordService:
             self._pump()
 
     async def recall(self, exposed: Collection[int]) -> None:
-        """Register the names again that an earlier run of the router kept.
-
-        exposed: the host's own addresses.
-        """
+        """Register the names that a previous run stored. `exposed` are the host's own addresses."""
         if self._kept is None:
             return
         links = await _map_addresses() if self._kept.has_containers() else {}
@@ -130,7 +125,7 @@ class NameRecordService:
 
 
 async def _map_addresses() -> Mapping[int, Sequence[int]]:
-    """Which links lead to the addresses of containers; nothing if this kernel cannot tell."""
+    """Map container addresses to the host-side links that lead to them; empty if the kernel cannot."""
     try:
         return await asyncio.to_thread(map_container_addresses)
     except OSError as error:

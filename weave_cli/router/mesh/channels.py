@@ -1,6 +1,6 @@
-"""Delivers and relays messages of gossip channels (docs/protocol/mesh.md#gossip).
+"""Delivers and relays the messages of gossip channels (docs/protocol/mesh.md#gossip).
 
-Channels that we do not know are relayed as well: other peers may only meet through us.
+Unknown channels are relayed too, because other peers may be connected only through this one.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from weave_cli.router.wire.messages import (
 
 _log = logging.getLogger(__name__)
 
-#: Every router gossips its complete state this often, in seconds.
+#: Seconds between two rounds of gossiping the complete state.
 GOSSIP_INTERVAL_S = 30.0
-#: What is not urgent goes to so many of the neighbours that hear it from many others as well. Such a peer is
-#: left out of one round in 55 (e ** 4).
-_FEW = 4
+#: Non-urgent gossip goes to at most this many of the neighbours that also get it from many other peers. Such
+#: a neighbour misses one round in 55 (e ** 4).
+_FANOUT = 4
 
 
 class Channels:
-    """All channels of a node, known or not."""
+    """All gossip channels of a node."""
 
     def __init__(self, local_peer: LocalPeer, routes: Routes, rng: random.Random) -> None:
         self._local_peer = local_peer
@@ -45,14 +45,12 @@ class Channels:
         self._seen = _RelayHistory(GOSSIP_INTERVAL_S)
 
     def open(self, name: str, gossiper: Gossiper) -> None:
-        """Let `gossiper` receive the messages of a channel, and send through it."""
+        """Register `gossiper` for a channel's messages, and give it the Channel to send with."""
         self._gossipers[name] = gossiper
         gossiper.channel = _OpenChannel(self, name, self._local_peer.name)
 
     def receive(self, tag: int, payload: bytes, now: float) -> None:
-        """Handle a message with tag 4, 5 or 6. RemoteProtocolError must end the connection that it came
-        by.
-        """
+        """Handle a GOSSIP, UNICAST or BROADCAST message. On RemoteProtocolError, close its connection."""
         if tag == Tag.UNICAST:
             self._receive_unicast(payload, now)
         elif tag == Tag.BROADCAST:
@@ -61,26 +59,26 @@ class Channels:
             self._receive_gossip(payload, now)
 
     def unicast(self, channel: str, destination: PeerName, data: bytes) -> bool:
-        """Queue data for one peer; False if there is no route to it, or if we are that peer."""
+        """Queue data for one peer; False if there is no route to it or it is the local peer."""
         if not data:
-            # it would crash the allocator of every Go router (docs/protocol/mesh.md#what-ends-a-go-router)
+            # It would crash a Go router's allocator (docs/protocol/mesh.md#what-ends-a-go-router).
             raise LocalProtocolError(f"empty unicast on channel {channel}")
         message = Unicast(channel=channel, source=self._local_peer.name, destination=destination, data=data)
         return self._forward(destination, encode_unicast(message))
 
     def broadcast(self, channel: str, source: PeerName, data: GossipData) -> None:
-        """Queue data of `source` for the neighbours that get its broadcasts from us."""
+        """Queue a broadcast from `source` for the next hops in its broadcast tree."""
         for name in self._routes.broadcast_all(source):
             if connection := self._local_peer.connection_to(name):
                 connection.outbox.add_broadcast(channel, source, data)
 
     def gossip(self, channel: str, data: GossipData, *, excluding: PeerName | None = None) -> None:
-        """Queue data for some neighbours, except for the one that it came from."""
+        """Queue data for random neighbours, except the one that it came from."""
         for connection in self._random_neighbours(excluding):
             connection.outbox.add_gossip(channel, data)
 
     def gossip_to_each(self, channel: str, choose: Callable[[PeerName], GossipData | None]) -> None:
-        """Queue for every neighbour what `choose` returns for it, if anything."""
+        """Queue for each neighbour the data that `choose` returns for it, if any."""
         for connection in self._local_peer.connections:
             data = choose(connection.remote)
             if data is not None:
@@ -89,7 +87,7 @@ class Channels:
     def send_complete_states(
         self, connection: LocalConnection, now: float, *, without: Container[str] = ()
     ) -> None:
-        """Send everything that the channels know to one neighbour."""
+        """Send the complete state of all channels, except those in `without`, to one neighbour."""
         for name, gossiper in self._gossipers.items():
             if name in without:
                 continue
@@ -98,20 +96,22 @@ class Channels:
                 connection.outbox.add_gossip(name, state)
 
     def gossip_complete_states(self, now: float) -> None:
-        """The periodic gossip: send everything to some neighbours."""
+        """Send the periodic gossip of every channel to a few neighbours."""
         for name, gossiper in self._gossipers.items():
             for connection in self.few_neighbours():
                 if (state := gossiper.periodic_state(connection.remote, now)) is not None:
                     connection.outbox.add_gossip(name, state)
 
     def few_neighbours(self) -> list[LocalConnection]:
-        """Random neighbours for what is not urgent."""
-        chosen, ours = self._random_neighbours(None), len(self._local_peer.peer.links)
-        supplied = [
-            one for one in chosen if one.is_shortcut or 2 * self._routes.count_links(one.remote) >= ours
+        """Choose random neighbours for non-urgent gossip."""
+        chosen, our_link_count = self._random_neighbours(None), len(self._local_peer.peer.links)
+        well_supplied = [
+            connection
+            for connection in chosen
+            if connection.is_shortcut or 2 * self._routes.count_links(connection.remote) >= our_link_count
         ]
-        skipped = self._rng.sample(supplied, max(0, len(supplied) - _FEW))
-        return [one for one in chosen if one not in skipped]
+        skipped = self._rng.sample(well_supplied, max(0, len(well_supplied) - _FANOUT))
+        return [connection for connection in chosen if connection not in skipped]
 
     def _receive_unicast(self, payload: bytes, now: float) -> None:
         message = decode_unicast(payload)
@@ -130,7 +130,7 @@ class Channels:
     def _receive_broadcast(self, payload: bytes, now: float) -> None:
         message = decode_gossip(payload)
         if message.source == self._local_peer.name:
-            # No router with correct routes sends us our own broadcast; relaying it would start it again.
+            # Correct routes never return our own broadcast, and relaying it would repeat it.
             _log.debug("Dropped a broadcast of our own on channel %s", message.channel)
         elif gossiper := self._gossipers.get(message.channel):
             data = gossiper.on_broadcast(message.source, message.data, now)
@@ -148,11 +148,11 @@ class Channels:
             if data is not None:
                 self.gossip(message.channel, data, excluding=message.source)
         elif self._seen.is_new(message.channel, message.data, now):
-            ours = encode_gossip(
+            relayed = encode_gossip(
                 Gossip(channel=message.channel, source=self._local_peer.name, data=message.data)
             )
             for connection in self._random_neighbours(message.source):
-                connection.outbox.add_raw(Tag.GOSSIP, ours)
+                connection.outbox.add_raw(Tag.GOSSIP, relayed)
 
     def _forward(self, destination: PeerName, payload: bytes) -> bool:
         hop = self._routes.unicast_all.get(destination)
@@ -165,11 +165,13 @@ class Channels:
     def _random_neighbours(self, excluding: PeerName | None) -> list[LocalConnection]:
         excluded = self._local_peer.name if excluding is None else excluding
         names = self._routes.random_neighbours(self._rng, excluding=excluded)
-        return [found for name in names if (found := self._local_peer.connection_to(name)) is not None]
+        return [
+            connection for name in names if (connection := self._local_peer.connection_to(name)) is not None
+        ]
 
 
 class _OpenChannel:
-    """The Channel that a Gossiper sends with."""
+    """Implements Channel for one channel name."""
 
     def __init__(self, channels: Channels, name: str, us: PeerName) -> None:
         self._channels = channels
@@ -187,7 +189,7 @@ class _OpenChannel:
 
 
 class _RelayHistory:
-    """Gossip that was relayed recently, so that the same data does not circulate for ever."""
+    """Recently relayed gossip, so that the same data does not circulate forever."""
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s

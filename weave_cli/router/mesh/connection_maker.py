@@ -1,6 +1,6 @@
-"""Decides which addresses to dial: those that the user named, and those that other peers report.
+"""Decides which addresses to dial (docs/protocol/mesh.md#dialing).
 
-See docs/protocol/mesh.md#dialing.
+Direct targets are those that the user specified; discovered ones are those that other peers report.
 """
 
 from __future__ import annotations
@@ -13,31 +13,31 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure
+from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets, TargetStatus
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
 
-#: Evaluating all connections of all peers is expensive, so there are at least this many seconds between two
-#: rounds.
+#: Minimum seconds between two evaluations, which read all connections of all peers.
 _EVALUATION_GAP_S = 0.1
 
-#: So many new peers and pending connections of a neighbour pause dialling, for so long at most.
-_MANY_NEWCOMERS: Final = 5
-_LONGEST_PAUSE_S: Final = 10.0
-#: While dialling pauses, rounds are up to this far apart.
-_LONGEST_EVALUATION_GAP_S: Final = 2.0
+#: Dialling pauses when this many peers are new and a neighbour has this many pending connections.
+_JOIN_BURST: Final = 5
+_MAX_PAUSE_S: Final = 10.0
+#: Maximum seconds between two evaluations while dialling is paused.
+_MAX_EVALUATION_GAP_S: Final = 2.0
 
-#: Other peers send these addresses, so anything else is ignored. That includes link-local addresses of IPv6,
-#: whose interface is one of another host.
+#: Validates addresses from other peers. IPv6 link-local addresses are excluded, because their zone names an
+#: interface of another host.
 _is_address: Final = functools.lru_cache(1024)(
     re.compile(r"([0-9A-Za-z.-]{1,253}|\[(?!fe[89ab])[0-9a-f:]{2,39}\]):\d{1,5}", re.ASCII).fullmatch
 )
 
 
 class ConnectionMaker:
-    """`port` is the default for addresses without one; without `discovery` only direct peers are dialled."""
+    """Chooses the addresses to dial. `port` is the default; without `discovery` only direct targets count."""
 
     def __init__(
         self, local_peer: LocalPeer, peers: PeerTable, *, port: int, discovery: bool, rng: random.Random
@@ -47,16 +47,16 @@ class ConnectionMaker:
         self._port = port
         self._discovery = Discovery(peers, port) if discovery else None
         self._targets = Targets(rng)
-        self._known = 0
+        self._peer_count = 0
         self._grew_at = float("-inf")
         self._direct: dict[str, DirectTarget] = {}
-        #: For each named address, the UID of the router that was last seen there.
+        #: The UID of the router last seen at each direct address.
         self._named_uids: dict[str, int] = {}
         self._silent: frozenset[PeerName] = frozenset()
         self._evaluations = RateLimiter(_EVALUATION_GAP_S)
 
     def connect(self, targets: Sequence[DirectTarget], *, replace: bool, now: float) -> None:
-        """Add direct peers, or replace all of them by these."""
+        """Add direct targets, or replace the current ones with them."""
         if replace:
             self._direct.clear()
         self._direct.update((target.text, target) for target in targets)
@@ -64,22 +64,22 @@ class ConnectionMaker:
         self.refresh(now)
 
     def retry(self, now: float) -> None:
-        """Dial all direct peers now that are not connected."""
+        """Dial all unconnected direct targets now."""
         self._targets.try_now(self._direct_addresses(), now)
         self.refresh(now)
 
     def forget(self, texts: Iterable[str], now: float) -> None:
-        """Remove direct peers by the text that the user gave; unknown ones are ignored."""
+        """Remove direct targets by the text that the user gave; unknown ones are ignored."""
         for text in texts:
             self._direct.pop(text, None)
         self.refresh(now)
 
     def update_addresses(self, targets: Iterable[DirectTarget], now: float) -> list[DirectTarget]:
-        """Use the newly resolved addresses of direct peers, and return the peers whose addresses changed."""
+        """Apply newly resolved addresses, and return the direct targets whose addresses changed."""
         changed = []
         for target in targets:
             known = self._direct.get(target.text)
-            # as sets, because resolvers vary the order
+            # Compared as sets, because resolvers vary the order.
             if known is not None and set(known.addresses) != set(target.addresses):
                 self._direct[target.text] = target
                 changed.append(target)
@@ -88,30 +88,28 @@ class ConnectionMaker:
         return changed
 
     def fail_over(self, silent: frozenset[PeerName], now: float) -> None:
-        """These neighbours do not respond: dial their other addresses, as only one family may fail."""
+        """Dial the other address of these unresponsive neighbours, in case only one family is down."""
         self._silent = silent
         self.refresh(now)
 
     def is_direct(self, address: str) -> bool:
-        """Did the user name this address? Then any peer may answer there."""
+        """Whether the user specified this address, in which case any peer is accepted there."""
         return address in self._direct_addresses()
 
     def give_up(self, address: str, remote: PeerName | None, failure: Failure) -> None:
-        """The address leads to ourselves (remote) or to another peer with our name: do not dial it again
-        unless asked.
-        """
+        """Stop dialling an address until the user asks for it again; see Targets.give_up."""
         self._targets.give_up(address, remote, failure)
 
     def dial_answered(self, address: str, round_trip_s: float) -> None:
         self._targets.answered(address, round_trip_s)
 
     def dial_failed(self, address: str, failure: Failure, now: float) -> None:
-        """An attempt failed before the peer introduced itself."""
+        """Record that an attempt failed before the peer introduced itself."""
         self._targets.failed(address, failure, now)
         self.refresh(now)
 
     def refused(self, address: str, remote: PeerName, failure: Failure, now: float) -> None:
-        """An attempt led to this peer, but the connection was refused."""
+        """Record that an attempt reached this peer, but the connection was rejected."""
         self._targets.refused(address, remote, failure, now)
         self.refresh(now)
 
@@ -119,20 +117,21 @@ class ConnectionMaker:
         self._targets.connected(address, remote, now)
 
     def ended(self, address: str, failure: Failure, now: float, *, was_established: bool) -> None:
-        """A connection that we dialled has ended."""
+        """Record that an outbound connection has ended."""
         self._targets.ended(address, failure, now, was_established=was_established)
         self.refresh(now)
 
     def refresh(self, now: float) -> None:
-        """Evaluate the targets soon, because something has changed."""
+        """Schedule an evaluation of the targets after a change."""
         self._evaluations.request(now)
 
     def next_wake(self) -> float | None:
-        """When `evaluate` has to be called, even if nothing happens."""
+        """When `evaluate` must be called at the latest."""
         due = self._evaluations.due
         return self._targets.next_try if due is None else due
 
     def evaluate(self, now: float) -> list[str]:
+        """Return the addresses to dial now."""
         next_try = self._targets.next_try
         if next_try is not None and next_try <= now:
             self.refresh(now)
@@ -140,15 +139,15 @@ class ConnectionMaker:
             return []
         direct = self._direct_addresses()
         self._detect_own_addresses(direct)
-        wanted = self._wanted()
+        wanted = self._list_wanted()
         us = self._local_peer.name
         named = self._find_named_peers(direct)
         self._retry_restarted(named, now)
-        # A peer's named address gets a head start over its discovered ones.
+        # A peer's direct address gets a head start over its discovered ones.
         named_peers = {peer.name for peer in named.values()}
         deferred = {
-            one
-            for one, remote in wanted.items()
+            address
+            for address, remote in wanted.items()
             if (remote > us or remote in named_peers) and remote not in self._silent
         } - direct
         # Try the first address of a name before the others.
@@ -168,12 +167,12 @@ class ConnectionMaker:
             preferred={address for address, peer in named.items() if self._is_detour(peer.name, direct)},
         )
         gap_s = max(_EVALUATION_GAP_S, self._targets.pace.pause_s / 5)
-        self._evaluations.gap_s = min(gap_s, _LONGEST_EVALUATION_GAP_S)
-        problem = self._local_peer.limit_problem()
-        if problem is None:
+        self._evaluations.gap_s = min(gap_s, _MAX_EVALUATION_GAP_S)
+        error = self._local_peer.limit_error()
+        if error is None:
             return due
         for address in due:
-            self._targets.failed(address, Failure(problem), now)
+            self._targets.failed(address, Failure(error), now)
         return []
 
     def _find_named_peers(self, direct: Iterable[str]) -> dict[str, Peer]:
@@ -186,21 +185,21 @@ class ConnectionMaker:
         }
 
     def _retry_restarted(self, named: Mapping[str, Peer], now: float) -> None:
-        """Once for each restart, so that a peer that keeps being rejected is not dialled in a loop."""
+        """Redial once per restart of a peer, so that one that is always rejected is not dialled in a loop."""
         for address, peer in named.items():
             if self._named_uids.get(address, peer.uid) != peer.uid:
                 self._targets.try_soon(address, now)
             self._named_uids[address] = peer.uid
 
     def _is_detour(self, remote: PeerName, direct: Iterable[str]) -> bool:
-        """Is the peer connected at an address that neither side named, and would it accept a named one?"""
+        """Whether the peer is connected at an address that neither side specified, and would prefer ours."""
         connection = self._local_peer.connection_to(remote)
         if connection is None or connection.is_named is not False:
             return False
-        return _host_of(connection.address) not in map(_host_of, direct)
+        return host_of(connection.address) not in map(host_of, direct)
 
     def _list_fallbacks(self) -> dict[str, str]:
-        """The IPv6 addresses of names that have IPv4, too, each with the first of those."""
+        """Map each IPv6 address of a dual-stack name to the name's first IPv4 address."""
         return {
             address: first
             for first, *others in (target.all_dialled(self._port) for target in self._direct.values())
@@ -213,22 +212,22 @@ class ConnectionMaker:
         return self._targets.pace.pause_s
 
     def _count_missing(self) -> int:
-        """Pairs of known peers without a connection, as far as we know."""
+        """Count the pairs of known peers that have no connection."""
         count = len(self._peers)
         return (count * (count - 1) - sum(len(peer.links) for peer in self._peers)) // 2
 
     def _find_pause(self, now: float) -> float:
-        """Until when only direct peers are dialled.
+        """Return the time until which only direct targets are dialled.
 
-        While many hosts join, connections between them can wait: the one that all have dialled has to get
-        through its queue first, perhaps on the same machine.
+        While many hosts join, connections between them can wait. The host that they all dialled must first
+        work through its queue, and may share a machine with them.
         """
-        before, self._known = self._known, len(self._peers)
-        if self._known - before >= _MANY_NEWCOMERS:
+        before, self._peer_count = self._peer_count, len(self._peers)
+        if self._peer_count - before >= _JOIN_BURST:
             self._grew_at = now
         neighbours = filter(None, map(self._peers.get, self._local_peer.peer.linked))
-        is_busy = any(len(one.linked) - len(one.established) >= _MANY_NEWCOMERS for one in neighbours)
-        return self._grew_at + _LONGEST_PAUSE_S if is_busy else 0.0
+        is_busy = any(len(peer.linked) - len(peer.established) >= _JOIN_BURST for peer in neighbours)
+        return self._grew_at + _MAX_PAUSE_S if is_busy else 0.0
 
     def set_back(self, by_s: float) -> None:
         self._evaluations.set_back(by_s)
@@ -236,11 +235,11 @@ class ConnectionMaker:
         self._grew_at -= by_s
 
     def targets(self) -> tuple[TargetStatus, ...]:
-        """Addresses that are waiting for an attempt or being dialled."""
-        return self._targets.views()
+        """Addresses that are being dialled or waiting for an attempt."""
+        return self._targets.statuses()
 
     def direct_targets(self) -> tuple[str, ...]:
-        """Direct peers as the user gave them, in that order."""
+        """Direct targets as the user gave them, in that order."""
         return tuple(self._direct)
 
     def unconnected_targets(self) -> tuple[str, ...]:
@@ -248,21 +247,21 @@ class ConnectionMaker:
         return tuple(target.text for target in unmet if self._identify(target) != self._local_peer.name)
 
     def count_hosts(self, texts: Iterable[str]) -> int:
-        """The number of other hosts among these direct peers; a host may have several names.
+        """Count the other hosts among these direct targets; a host may have several names.
 
-        Peers that were forgotten since count as one host each, so that a quorum cannot shrink.
+        Targets that have since been forgotten count as one host each, so that a quorum cannot shrink.
         """
         direct = [(text, self._direct.get(text)) for text in texts]
         hosts = {text if target is None else self._identify(target) for text, target in direct}
         return len(hosts - {self._local_peer.name})
 
     def _detect_own_addresses(self, direct: Iterable[str]) -> None:
-        """Behind NAT our own public address may not work for us, but other peers report that it led to us."""
-        silent = {address for address in direct if self._targets.has_only_failed(address)}
-        if not silent:
+        """Behind NAT we may be unable to reach our own public address, but other peers report reaching us."""
+        failing = {address for address in direct if self._targets.has_only_failed(address)}
+        if not failing:
             return
         links = (link for peer in self._peers for link in peer.links if link.outbound)
-        for address in {link.address for link in links if link.remote == self._local_peer.name} & silent:
+        for address in {link.address for link in links if link.remote == self._local_peer.name} & failing:
             self._targets.give_up(address, self._local_peer.name, SELF_CONNECTION)
 
     def _identify(self, target: DirectTarget) -> PeerName | str:
@@ -271,15 +270,15 @@ class ConnectionMaker:
         if target.is_this_host and addresses[0].endswith(f":{self._port}"):
             return us
         # A host's name may also resolve to an address that every host has, such as that of Docker's bridge.
-        elsewhere = [one for one in addresses if self._targets.remote_of(one) != us]
-        remotes = (self._targets.remote_of(one) for one in elsewhere)
+        elsewhere = [address for address in addresses if self._targets.remote_of(address) != us]
+        remotes = (self._targets.remote_of(address) for address in elsewhere)
         known = next((remote for remote in remotes if remote is not None), None)
         if known is not None:
             return known
         return elsewhere[0] if elsewhere else us
 
-    def _wanted(self) -> dict[str, PeerName]:
-        """Valid addresses and the peers expected there; UNKNOWN_PEER for direct ones."""
+    def _list_wanted(self) -> dict[str, PeerName]:
+        """Map the addresses to dial to the peers expected there; UNKNOWN_PEER for direct targets."""
         connections = list(self._local_peer.connections)
         unmet = find_unconnected(self._direct.values(), connections, self._port)
         wanted = {address: UNKNOWN_PEER for target in unmet for address in target.all_dialled(self._port)}
@@ -300,51 +299,52 @@ class ConnectionMaker:
 def find_unconnected(
     direct: Iterable[DirectTarget], connections: Iterable[LocalConnection], port: int
 ) -> Iterator[DirectTarget]:
-    """Direct peers to dial: not connected, and not given without port while their host is connected to us."""
+    """Yield direct targets without a connection. An inbound one counts only if the target has no port."""
     connections = list(connections)
     outbound = {connection.address for connection in connections if connection.outbound}
-    inbound = {_host_of(connection.address) for connection in connections if not connection.outbound}
+    inbound = {host_of(connection.address) for connection in connections if not connection.outbound}
     for target in direct:
-        has_dialled_us = not target.has_port and not inbound.isdisjoint(target.addresses)
+        has_dialled_us = not target.has_port and not inbound.isdisjoint(map(host_of, target.addresses))
         if not has_dialled_us and outbound.isdisjoint(target.all_dialled(port)):
             yield target
 
 
 class Discovery:
-    """Addresses of peers as others report them.
+    """Peer addresses as other peers report them.
 
-    An address that a peer has dialled is used as it is. The port of an inbound connection is meaningless, so
-    ours is used. A full mesh of 200 has 40,000 reports, so only changed descriptions are read again,
-    and only for peers that are asked for.
+    The address of an outbound connection is used unchanged. An inbound connection has an ephemeral port, so
+    ours is substituted. A full mesh of 200 peers has 40,000 reports, so only changed descriptions are parsed
+    again, and only for the requested peers.
     """
 
     def __init__(self, peers: PeerTable, port: int) -> None:
         self._peers = peers
         self._port = port
-        self._read: dict[PeerName, tuple[Peer, frozenset[tuple[str, PeerName]]]] = {}
+        self._parsed: dict[PeerName, tuple[Peer, frozenset[tuple[str, PeerName]]]] = {}
         self._watched: frozenset[PeerName] = frozenset()
         self._reports: Counter[tuple[str, PeerName]] = Counter()
 
     def find(self, unconnected: Collection[PeerName]) -> list[tuple[str, PeerName]]:
-        """Addresses and names of these peers."""
+        """Return (address, name) for each reported address of these peers."""
         if not unconnected or not self._watched.issuperset(unconnected):
             self._watched = frozenset(unconnected)
-            self._read.clear()
+            self._parsed.clear()
             self._reports.clear()
         if not unconnected:
             return []
-        for name in self._read.keys() - self._peers.names:
-            self._withdraw(self._read.pop(name)[1])
+        for name in self._parsed.keys() - self._peers.names:
+            self._withdraw(self._parsed.pop(name)[1])
         for peer in self._peers:
-            read, before = self._read.get(peer.name, (None, frozenset[tuple[str, PeerName]]()))
-            if read is not peer:
-                found = self._read_links(peer)
-                self._read[peer.name] = (peer, found)
-                self._reports.update(sorted(found - before))
-                self._withdraw(before - found)
+            cached, before = self._parsed.get(peer.name, (None, frozenset[tuple[str, PeerName]]()))
+            if cached is not peer:
+                reports = self._read_links(peer)
+                self._parsed[peer.name] = (peer, reports)
+                self._reports.update(sorted(reports - before))
+                self._withdraw(before - reports)
         return [report for report in self._reports if report[1] in unconnected and _is_address(report[0])]
 
     def _read_links(self, peer: Peer) -> frozenset[tuple[str, PeerName]]:
+        # Split inline: this runs for every reported link, and `find` validates the result.
         port = f":{self._port}"
         return frozenset(
             [
@@ -359,7 +359,3 @@ class Discovery:
             self._reports[report] -= 1
             if not self._reports[report]:
                 del self._reports[report]
-
-
-def _host_of(address: str) -> str:
-    return address.rpartition(":")[0]

@@ -1,14 +1,15 @@
 """Known addresses, and when to dial each of them next (docs/protocol/mesh.md#dialing).
 
-Go routers lack four of the rules:
+Four rules go beyond those of Go routers:
 
 - Only a few addresses are dialled at a time (dial_pace.py).
-- A target whose peer is already connected through another address is not dialled: that would only create a
-  duplicate connection. But a named address is, while the peer is connected through a discovered one.
-- A name's IPv6 address is dialled a moment after each attempt at its IPv4 address (RFC 8305, but IPv4 first:
-  so a mesh keeps its family, and its MTU, when names get AAAA records).
-- Of two peers that discover each other, only the one with the higher name dials immediately; otherwise each
-  pair of a forming mesh would connect twice.
+- A target whose peer is already connected through another address is not dialled, as that would create a
+  duplicate connection. The exception is a direct address while the peer is connected through a discovered
+  one.
+- A name's IPv6 address is dialled shortly after each attempt at its IPv4 address. This follows RFC 8305 but
+  prefers IPv4, so that a mesh keeps its address family and MTU when names get AAAA records.
+- Of two peers that discover each other, only the one with the higher name dials immediately. Otherwise each
+  pair in a forming mesh would connect twice.
 """
 
 from __future__ import annotations
@@ -20,40 +21,41 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.connection_failures import DIAL_FAILURES, PASSWORD_FAILURES, Failure
+from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_pace import DialPace
 
 FIRST_INTERVAL_S: Final = 2.0
-#: Go routers wait up to six minutes, which is long for a host that has just come back.
-LONGEST_INTERVAL_S: Final = 60.0
+#: Go routers wait up to six minutes, which is too long for a host that has just come back.
+MAX_INTERVAL_S: Final = 60.0
 INTERVAL_GROWTH: Final = 1.5
-#: Longest interval for a host that refused us because of the password: somebody is changing it.
-LONGEST_PASSWORD_INTERVAL_S: Final = 10.0
+#: Maximum interval after a password failure, since an operator is probably changing the password.
+MAX_PASSWORD_INTERVAL_S: Final = 10.0
 
 #: Head start of the preferred family if its attempt has failed; the "Connection Attempt Delay" of RFC 8305.
 FALLBACK_DELAY_S: Final = 0.25
-#: The head start while that attempt is pending. A busy router needs longer for an introduction, and a single
-#: connection by IPv6 lowers the MTU of the whole mesh.
+#: The head start while that attempt is pending. A busy router takes longer to introduce itself, and a single
+#: IPv6 connection lowers the MTU of the whole mesh.
 PENDING_FALLBACK_DELAY_S: Final = 3.0
 
-#: After discovery, the peer with the lower name waits one to two times as long before dialling.
+#: After discovery, the peer with the lower name waits one to two times this long before dialling.
 DEFERRAL_S: Final = 2.0
-#: With this many deferred addresses the time doubles, as peers in a large mesh have much to dial.
+#: The deferral doubles at this many deferred addresses, as peers in a large mesh have many to dial.
 _DEFERRAL_DOUBLES_AT: Final = 20
 
-#: After a connection that lasted this long, the retry interval starts over.
+#: The retry interval is reset after a connection that lasted this long.
 STABLE_AFTER_S: Final = 20.0
-#: And for so long it does not grow: most hosts are back by then, as after a restart of the engine.
-RETURN_S: Final = 60.0
+#: The interval then stays short for this long, which covers most outages, such as a Docker restart.
+FAST_RETRY_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class DirectTarget:
-    """A peer as the user gave it (`host` or `host:port`), with its resolved address, `ip` or `ip:port`.
-    An IPv6 address has brackets in both forms.
+    """A peer as the user specified it (`host` or `host:port`), with its resolved `ip` or `ip:port`.
 
-    Without a port, ours is used, and the peer is not dialled while its host is connected to us: it may listen
-    on another port. `others` are further addresses of the name, tried until one is connected.
+    IPv6 addresses have brackets in both forms. Without a port, ours is used, and the peer is not dialled
+    while its host is connected to us, as it may listen on another port. `others` are the name's remaining
+    addresses, which are tried until one connects.
     """
 
     text: str
@@ -68,23 +70,25 @@ class DirectTarget:
 
     @property
     def has_port(self) -> bool:
-        return self.address.rpartition("]")[2].count(":") == 1
+        return bool(split_host_port(self.address)[1])
 
     def dialled(self, our_port: int) -> str:
-        """The address with its own port or ours."""
+        """The first address, with its own port or ours."""
         return self.all_dialled(our_port)[0]
 
     def all_dialled(self, our_port: int) -> tuple[str, ...]:
-        return self.addresses if self.has_port else tuple(f"{one}:{our_port}" for one in self.addresses)
+        return (
+            self.addresses if self.has_port else tuple(f"{address}:{our_port}" for address in self.addresses)
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TargetStatus:
     """An address without a connection.
 
-    `state` is `waiting` (no attempt has failed yet), `failed` (waits after an error), `connecting`, or
-    `retrying` (an attempt after an error). `next_try` is a Unix time for the two that wait; None means never.
-    `since` is when the address was last connected, or else first wanted.
+    `state` is `waiting` (no attempt has failed yet), `failed` (waiting after an error), `connecting`, or
+    `retrying` (an attempt after an error). `next_try` is a Unix time in the two waiting states; None means
+    never. `since` is when the address was last connected, or else when it was added.
     """
 
     address: str
@@ -118,16 +122,16 @@ class _Target:
     lost_at: float | None = None
     error: Failure | None = None
     given_up: bool = False
-    #: Known once the host has accepted the current attempt.
+    #: Set once the TCP connection of the current attempt is accepted.
     round_trip_s: float | None = None
     remote: PeerName | None = None
     #: Its last connection never carried frames, so it must not replace one that does.
     is_unusable: bool = False
-    #: It is dialled although its peer is connected, to replace that connection.
+    #: Dialled although its peer is connected, in order to replace that connection.
     is_replacement: bool = False
 
     @property
-    def is_pursued(self) -> bool:
+    def is_active(self) -> bool:
         return self.state in (_State.WAITING, _State.ATTEMPTING) and not self.given_up
 
     @property
@@ -136,7 +140,7 @@ class _Target:
 
 
 class Targets:
-    """All addresses that are or were wanted, and their state."""
+    """The dial state of all current and recent targets."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
@@ -148,7 +152,7 @@ class Targets:
 
     @property
     def next_try(self) -> float | None:
-        """When to call `due` next, even if nothing happens; None for never."""
+        """When `due` must be called at the latest; None for never."""
         return self._next_try
 
     def due(
@@ -166,20 +170,21 @@ class Targets:
     ) -> list[str]:
         """Return the addresses to dial now, and mark them as being dialled.
 
-        `wanted` are the currently valid targets, `direct` all addresses of direct peers, and `deferred` those
-        of peers that are expected to dial us. Before `paused_until` only direct peers are dialled.
-        `fallbacks`: addresses that are dialled only after another one, with that. `missing`: the number of
-        pairs of known peers without a connection. `preferred`: addresses that are dialled even if their peer
-        is connected.
+        - wanted: the currently valid targets.
+        - direct: all addresses of direct targets. Only these are dialled before `paused_until`.
+        - deferred: addresses of peers that are expected to dial us.
+        - missing: the number of pairs of known peers without a connection.
+        - fallbacks: maps an address to the one that must be tried before it.
+        - preferred: addresses that are dialled even if their peer is connected.
         """
         deferral_s = DEFERRAL_S * (1 + len(deferred) / _DEFERRAL_DOUBLES_AT)
         for address in sorted(set(wanted) - self._targets.keys()):
             wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in deferred else 0
             self._targets[address] = _Target(address, next_try=now + wait_s, since=now)
         for target in [target for target in self._targets.values() if target.is_idle]:
-            if target.state is _State.SUSPENDED:  # its host was connected in another way
+            if target.state is _State.SUSPENDED:  # its host was connected through another address
                 target.since = now
-            self._settle(target, wanted, direct, is_connected, preferred)
+            self._update_state(target, wanted, direct, is_connected, preferred)
         self.pace.update(len(wanted), missing, now)
         if len(deferred) < self._deferred:
             self._defer_again(deferred, now)
@@ -193,7 +198,7 @@ class Targets:
         self._fallbacks = {
             self._targets[address]: self._targets[first]
             for address, first in (fallbacks or {}).items()
-            if address in self._targets and first in self._targets and self._targets[first].is_pursued
+            if address in self._targets and first in self._targets and self._targets[first].is_active
         }
         for fallback, first in self._fallbacks.items():
             if fallback in tries and first.tried_at > fallback.tried_at:
@@ -205,12 +210,12 @@ class Targets:
         return self._begin_attempts(tries, now)
 
     def _begin_attempts(self, tries: dict[_Target, float], now: float) -> list[str]:
-        """tries: when each waiting target may be dialled."""
+        """Start the attempts that are due; `tries` says when each waiting target may be dialled."""
         due = [target for target, at in tries.items() if at <= now]
         # Shuffled, or all routers would dial the same one first.
         self._rng.shuffle(due)
         due.sort(key=lambda target: target.next_try or 0.0)
-        dialled = due[: max(0, self.pace.at_once - len(self._list_attempts(now)))]
+        dialled = due[: max(0, self.pace.max_concurrent - len(self._list_attempts(now)))]
         for target in dialled:
             target.state, target.tried_at, target.round_trip_s = _State.ATTEMPTING, now, None
             del tries[target]
@@ -223,27 +228,28 @@ class Targets:
         return sorted(target.address for target in dialled)
 
     def _list_attempts(self, now: float) -> list[float]:
-        """For each attempt that counts against the limit, when it will no longer."""
+        """Return the expiry time of each attempt that counts against the concurrency limit."""
         ends = (
-            # A router that has failed before may hang, and must not keep others waiting again and again.
-            one.tried_at + self.pace.patience_s(is_answered=one.round_trip_s is not None and not one.error)
-            for one in self._targets.values()
-            if one.state is _State.ATTEMPTING
+            # A router that has failed before may hang, and must not delay the others on every attempt.
+            target.tried_at
+            + self.pace.attempt_timeout_s(is_answered=target.round_trip_s is not None and not target.error)
+            for target in self._targets.values()
+            if target.state is _State.ATTEMPTING
         )
         return [at for at in ends if at > now]
 
     def answered(self, address: str, round_trip_s: float) -> None:
-        """The host has accepted our TCP connection."""
+        """Record that the host accepted our TCP connection."""
         if target := self._targets.get(address):
             target.round_trip_s = round_trip_s
 
     def _defer_again(self, deferred: Iterable[str], now: float) -> None:
-        """One of them has dialled us, so the others are likely to: they may have many to dial."""
+        """Extend the deferral: one deferred peer has dialled us, so the rest are probably just busy."""
         for target in filter(None, map(self._targets.get, deferred)):
             if target.error is None and target.next_try is not None:
                 target.next_try = max(target.next_try, now + DEFERRAL_S + self.pace.pause_s)
 
-    def _settle(
+    def _update_state(
         self,
         target: _Target,
         wanted: Collection[str],
@@ -261,7 +267,7 @@ class Targets:
             del self._targets[target.address]
 
     def try_now(self, addresses: Iterable[str], now: float) -> None:
-        """The user asks for these addresses: retry them at once, also those given up."""
+        """Retry these addresses immediately at the user's request, even if they were given up."""
         for address in addresses:
             target = self._targets.get(address)
             if target is not None and target.is_idle:
@@ -270,15 +276,16 @@ class Targets:
                 target.given_up = target.is_unusable = False
 
     def try_soon(self, address: str, now: float) -> None:
-        """The peer last seen at this address has restarted: skip the rest of the retry interval."""
+        """Skip the rest of the retry interval, because the peer last seen at this address has restarted."""
         target = self._targets.get(address)
         if target is not None and target.is_idle and not target.given_up:
             target.next_try = now
 
     def give_up(self, address: str, remote: PeerName | None, failure: Failure) -> None:
-        """The address leads to ourselves or to another peer with our name: do not dial it again unless asked.
+        """Stop dialling an address until the user asks for it again.
 
-        remote: ourselves; None for another peer with our name.
+        `remote` is our own name if the address leads to this router, or None if it leads to another router
+        with our name.
         """
         if target := self._targets.get(address):
             target.given_up = True
@@ -287,7 +294,7 @@ class Targets:
             target.next_try = None
 
     def has_only_failed(self, address: str) -> bool:
-        """Have all attempts failed before a peer introduced itself?"""
+        """Whether every attempt has failed before a peer introduced itself."""
         target = self._targets.get(address)
         if target is None or target.given_up:
             return False
@@ -299,15 +306,15 @@ class Targets:
         return None if target is None else target.remote
 
     def failed(self, address: str, failure: Failure, now: float) -> None:
-        """An attempt failed; the interval grows."""
+        """Record a failed attempt and back off."""
         if target := self._targets.get(address):
             if target.error is not None:
-                target.round_trip_s = None  # a host that accepts and hangs must not prolong pauses for ever
+                target.round_trip_s = None  # a host that accepts and hangs must not extend pauses forever
             self._measure(target, now)
             self._back_off(target, failure, now)
 
     def connected(self, address: str, remote: PeerName, now: float) -> None:
-        """The attempt became a connection to this peer."""
+        """Record that the attempt became a connection to this peer."""
         if target := self._targets.get(address):
             self._measure(target, now)
             target.state = _State.CONNECTED
@@ -316,13 +323,13 @@ class Targets:
             target.remote = remote
 
     def refused(self, address: str, remote: PeerName, failure: Failure, now: float) -> None:
-        """The attempt led to this peer, but the connection was refused."""
+        """Record that the attempt reached this peer, but the connection was rejected."""
         if target := self._targets.get(address):
             target.remote = remote
             self._back_off(target, failure, now)
 
     def ended(self, address: str, failure: Failure, now: float, *, was_established: bool = True) -> None:
-        """A connection has ended. It is dialled again at once if it was stable."""
+        """Record the end of a connection. A stable one is redialled immediately."""
         target = self._targets.get(address)
         if target is None:
             return
@@ -350,10 +357,8 @@ class Targets:
             target.next_try = None
             return
         target.next_try = now + target.interval_s / 2 + self._rng.uniform(0, target.interval_s)
-        if target.lost_at is None or now - target.lost_at > RETURN_S:
-            longest_s = (
-                LONGEST_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else LONGEST_INTERVAL_S
-            )
+        if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
+            longest_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S
             target.interval_s = min(target.interval_s * INTERVAL_GROWTH, longest_s)
 
     def set_back(self, by_s: float) -> None:
@@ -368,7 +373,7 @@ class Targets:
         if self._next_try is not None:
             self._next_try -= by_s
 
-    def views(self) -> tuple[TargetStatus, ...]:
+    def statuses(self) -> tuple[TargetStatus, ...]:
         """Targets that are waiting or being dialled, for `weave status connections`."""
         return tuple(
             TargetStatus(
@@ -381,7 +386,7 @@ class Targets:
             for target in self._targets.values()
             if target.state in (_State.WAITING, _State.ATTEMPTING)
             and not target.is_replacement
-            # One host is listed once, unless a router answered at its second address.
+            # List each host once, unless a router responded at its fallback address.
             and not (
                 target in self._fallbacks and (target.error is None or target.error.code in DIAL_FAILURES)
             )

@@ -1,4 +1,4 @@
-"""What a mesh node asks the runtime to do."""
+"""Events that a mesh node emits for the runtime to act on."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from weave_cli.base.names import PeerName
 
 @dataclass(frozen=True, slots=True)
 class Dial:
-    """Open a TCP connection to `ip:port` and introduce us; the answer is add_connection or dial_failed."""
+    """Connect to `ip:port` and introduce us; report the result with add_connection or dial_failed."""
 
     address: str
 
 
 @dataclass(frozen=True, slots=True)
 class DataPending:
-    """send_pending has something for this connection; reported once until it is called."""
+    """send_pending has data for this connection; emitted once until it is called."""
 
     conn_id: int
 
 
 @dataclass(frozen=True, slots=True)
 class CloseConnection:
-    """Close the connection. The node has forgotten it already, and ignores a later connection_ended."""
+    """Close the connection. The node has already removed it and ignores a later connection_ended."""
 
     conn_id: int
     failure: Failure
@@ -43,7 +43,7 @@ class PeersForgotten:
 
 @dataclass(frozen=True, slots=True)
 class RoutesChanged:
-    """Peers, links or routes may have changed; reported at most every 100 ms."""
+    """Peers, links or routes may have changed; emitted at most every 100 ms."""
 
 
 MeshEvent = Dial | DataPending | CloseConnection | PeersForgotten | RoutesChanged

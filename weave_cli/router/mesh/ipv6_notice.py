@@ -1,7 +1,8 @@
-"""The gossip channel `ipv6`: tells all hosts that some of them are connected by IPv6. No I/O.
+"""Gossip channel `ipv6`: informs all hosts that some of them are connected over IPv6.
 
-Its headers are 20 bytes longer, and all hosts need the same MTU: a bridge drops what is too large for a
-container, and tells nobody. See docs/design/data-path.md#one-connection-by-ipv6-lowers-the-mtu-of-all-hosts.
+IPv6 headers are 20 bytes longer, and all hosts need the same MTU because a bridge silently drops frames that
+are too large for a container. See
+docs/design/data-path.md#one-connection-by-ipv6-lowers-the-mtu-of-all-hosts.
 """
 
 from __future__ import annotations
@@ -29,16 +30,16 @@ class _InUse:
 
 
 class Ipv6Notice(Gossiper):
-    """`is_in_use` never goes back: a host that is away for a while must not change the MTU of all others."""
+    """`is_in_use` is never cleared, so that one host's absence cannot change the MTU of all others."""
 
     def __init__(self, *, is_in_use: bool, on_first_use: Callable[[], None]) -> None:
         self.is_in_use = is_in_use
         self._on_first_use = on_first_use
 
     def announce(self) -> None:
-        """This host has a connection by IPv6."""
-        if news := self._learn(_IN_USE):
-            self.channel.broadcast(news)
+        """Broadcast that this host has an IPv6 connection."""
+        if update := self._learn(_IN_USE):
+            self.channel.broadcast(update)
 
     def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _InUse | None:
         return self._learn(data)
@@ -50,7 +51,7 @@ class Ipv6Notice(Gossiper):
         return _InUse() if self.is_in_use else None
 
     def _learn(self, data: bytes) -> _InUse | None:
-        """Returns what was new. Later versions may say more after the first byte."""
+        """Return what was new. Bytes after the first are reserved for later versions."""
         if self.is_in_use or not data.startswith(_IN_USE):
             return None
         self.is_in_use = True

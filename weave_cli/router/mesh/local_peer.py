@@ -1,4 +1,4 @@
-"""Our own connections, and our description in the peer table."""
+"""The local peer: its connections and its entry in the peer table."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class LocalConnection:
-    """A connection after the introduction. `uid` is the same at both ends and decides between duplicates."""
+    """A connection after the introduction. `uid` is the same at both ends and breaks ties of duplicates."""
 
     conn_id: int
     remote: PeerName
@@ -26,20 +26,20 @@ class LocalConnection:
     uid: int
     outbox: Outbox
     established: bool = False
-    #: Does the remote send its own changes to all of its neighbours, as we do?
+    #: Whether the remote sends its own changes to all its neighbours, as we do.
     sends_to_all: bool = False
-    #: Since when the remote has its name at its address, in Unix seconds; None if it does not tell.
+    #: Unix time since which the remote has had its name at its address; None if not reported.
     name_since: int | None = None
-    #: Where the remote says that it listens in the other address family; empty if it does not tell.
+    #: The remote's listening address in the other address family; empty if not reported.
     other_address: str = ""
-    #: Was it dialled at an address that a user named? None if the remote does not tell.
+    #: Whether it was dialled at an address that a user specified; None if not reported.
     is_named: bool | None = None
-    #: The remote's clock minus ours at the introduction; 0 if it does not tell.
+    #: The remote's clock minus ours at the introduction; 0 if not reported.
     clock_skew_s: int = 0
     introduced_at: float = 0.0
-    #: Does it only shorten routes, between peers that have several other connections?
+    #: Whether it only shortens routes between peers that both have several other connections.
     is_shortcut: bool = False
-    #: Has the remote's description listed it?
+    #: Whether the remote's description has ever listed it.
     was_announced: bool = False
     #: The connection as described to other peers.
     link: Link = field(init=False)
@@ -52,14 +52,14 @@ class LocalConnection:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """Whether to add a connection, and which existing one to close for it."""
+    """The existing connection to close, if any, and the reason to reject the new one, if any."""
 
     loser: LocalConnection | None = None
     refusal: str | None = None
 
 
 class LocalPeer:
-    """The only writer of our entry in `peers`."""
+    """Owns the local connections, and is the only writer of our entry in `peers`."""
 
     def __init__(self, peer: Peer, peers: PeerTable, *, connection_limit: int, rng: random.Random) -> None:
         self.name = peer.name
@@ -86,8 +86,8 @@ class LocalPeer:
     def is_connected_to(self, remote: PeerName) -> bool:
         return remote in self._by_remote
 
-    def limit_problem(self) -> str | None:
-        """Why another connection is refused; None below the limit. 0 means no limit."""
+    def limit_error(self) -> str | None:
+        """Why a further connection would be rejected; None below the limit. A limit of 0 means none."""
         if 0 < self._limit <= len(self._by_id):
             return f"Connection limit reached ({self._limit})"
         return None
@@ -95,20 +95,19 @@ class LocalPeer:
     def decide(self, candidate: LocalConnection, remote: Peer, *, is_old_silent: bool = False) -> Decision:
         """Decide which of two connections to a peer stays (docs/protocol/mesh.md#duplicate-connections).
 
-        Both ends decide alike: a named address wins over a discovered one, then the lowest UID. But a
-        restarted remote does not know the old connection, so that one is closed; and so is one that gets no
-        response any more.
+        Both ends use the same rule: a user-specified address beats a discovered one, then the lowest UID
+        wins. The old connection always loses if it is unresponsive or the remote has restarted.
         """
         old = self._by_remote.get(candidate.remote)
         if old is None:
-            return Decision(refusal=self.limit_problem())
-        problem = f"Multiple connections to {remote} added to {self.peer}"
-        new_rank, old_rank = ((not each.is_named, each.uid) for each in (candidate, old))
+            return Decision(refusal=self.limit_error())
+        reason = f"Multiple connections to {remote} added to {self.peer}"
+        new_rank, old_rank = ((not connection.is_named, connection.uid) for connection in (candidate, old))
         if is_old_silent or candidate.remote_uid != old.remote_uid or new_rank < old_rank:
             return Decision(loser=old)
         if new_rank == old_rank:
-            return Decision(loser=old, refusal=problem)
-        return Decision(refusal=problem)
+            return Decision(loser=old, refusal=reason)
+        return Decision(refusal=reason)
 
     def add(self, connection: LocalConnection) -> None:
         self._by_id[connection.conn_id] = connection
@@ -126,25 +125,22 @@ class LocalPeer:
         self._new_version()
 
     def exceed_version(self, version: int) -> None:
-        """Raise our version above that of an earlier run."""
+        """Raise our version above that of a previous run."""
         self._peers.put(replace(self.peer, version=version + 1))
 
     def resolve_short_id_conflict(self, names: Iterable[PeerName]) -> bool:
-        """Change our short id if one of these peers has it, too, and a lower name; True if it changed."""
+        """Change our short ID if one of these peers has the same ID and a lower name; True if it changed."""
         ours = self.peer.short_id
-        if ours is None or not any(one < self.name and self._peers[one].short_id == ours for one in names):
+        if ours is None or not any(name < self.name and self._peers[name].short_id == ours for name in names):
             return False
-        chosen = self._choose_short_id()
-        if chosen is None:
-            _log.warning("All short peer ids are in use; keeping %d, which is not ours alone", ours)
+        unused = self._peers.unused_short_ids()
+        if not unused:
+            _log.warning("All short peer IDs are in use; keeping %d, which another peer also uses", ours)
             return False
-        _log.info("Short peer id %d belongs to another peer; taking %d", ours, chosen)
+        chosen = self._rng.choice(unused)
+        _log.info("Short peer ID %d belongs to another peer; switching to %d", ours, chosen)
         self._peers.put(replace(self.peer, short_id=chosen, version=self.peer.version + 1))
         return True
-
-    def _choose_short_id(self) -> int | None:
-        free = self._peers.unused_short_ids()
-        return self._rng.choice(free) if free else None
 
     def _new_version(self) -> None:
         links = tuple(connection.link for connection in self._by_id.values())

@@ -1,7 +1,7 @@
-"""Two hosts with one peer name: one is a copy of the other's disk (docs/protocol/mesh.md#name-conflicts).
+"""Two hosts with the same peer name, after a disk was cloned (docs/protocol/mesh.md#name-conflicts).
 
-The host that has had the name for longer at its address keeps it, the other one stays out of the mesh. All
-hosts are told, so that any of them can say what to do. No I/O.
+The host that has had the name at its address for longer is the original and keeps it. The copy stays out of
+the mesh. The conflict is gossiped, so that every host can report it.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ from weave_cli.router.mesh.gossip import Gossiper
 
 CHANNEL: Final = "name-conflicts"
 
-#: Features that Go routers ignore: since when we have our name at our address, and the conflicts we know of.
+#: Features that Go routers ignore: since when we have had our name at our address, and the known conflicts.
 SINCE_FEATURE: Final = "NameSince"
 CONFLICTS_FEATURE: Final = "NameConflicts"
 
-#: A conflict is over when nobody has seen both hosts for so long. The copy shows itself more often.
+#: A conflict expires when no router has seen both hosts for this long. The copy reconnects more often.
 EXPIRY_S: Final = 45.0
-#: News of a known conflict are passed on only if they make it last longer by this.
-_WORTH_TELLING_S: Final = 5.0
+#: An update of a known conflict is relayed only if it extends the expiry by more than this.
+_MIN_EXTENSION_S: Final = 5.0
 _MAX_CONFLICTS: Final = 32
-#: Characters of a nickname that are told, so that all conflicts together fit the next limit.
-_MAX_OF_NICKNAME: Final = 64
+#: Nicknames are truncated to this many characters, so that all conflicts together fit in _MAX_BYTES.
+_MAX_NICKNAME_LENGTH: Final = 64
 _MAX_BYTES: Final = 16_384
-#: For every number in the news.
-_TOO_HIGH: Final = 1 << 64
+#: Exclusive upper limit of every number in a message.
+_NUMBER_LIMIT: Final = 1 << 64
 
-#: A router that restarted and its earlier connection: the kernel of its host ends that within a second of
-#: silence. If packets still arrive on it after this time, its router is alive, too.
+#: After a router restarts, its host's kernel resets the old connection within a second of idle time. If
+#: packets still arrive on it after this many seconds, the old router is still running.
 _PROOF_S: Final = 2.0
 _MARGIN_S: Final = 1.0
 _MAX_NEWCOMERS: Final = 256
@@ -46,9 +46,11 @@ _MAX_NEWCOMERS: Final = 256
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NameConflict:
-    """original and copy are addresses; nickname: of the original. since: since when it has had the name
-    there, in Unix seconds; None if it does not tell. copy_uid: of the copy's router, which changes
-    with each start.
+    """A copy of a host that uses the original's peer name.
+
+    `original` and `copy` are IP addresses. `nickname` is the original's, and `since` is the Unix time since
+    which it has had the name at that address (None if not reported). `copy_uid` changes each time the copy's
+    router starts.
     """
 
     name: PeerName
@@ -61,8 +63,9 @@ class NameConflict:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EarlierConnection:
-    """The earlier connection of a peer that introduces itself again with another uid. silence: seconds since
-    its last packet, and how many of ours it has not answered; None if unknown.
+    """The existing connection of a peer that introduces itself again with another UID.
+
+    `silence` is (seconds since its last packet, our unacknowledged packets), or None if unknown.
     """
 
     address: str
@@ -73,7 +76,7 @@ class EarlierConnection:
 
 
 class DuplicateNameDetector:
-    """Tells two routers with one name from one that restarted."""
+    """Distinguishes two routers with the same name from one router that restarted."""
 
     def __init__(self) -> None:
         self._first_seen: dict[tuple[PeerName, int], float] = {}
@@ -81,7 +84,7 @@ class DuplicateNameDetector:
     def are_both_alive(
         self, name: PeerName, uid: int, silence: tuple[float, int] | None, now: float
     ) -> bool | None:
-        """Whether the earlier connection is alive, too; None if that shows only when the newcomer returns."""
+        """Whether the earlier connection is still alive; None if undecided until the new router retries."""
         if silence is None or is_silent(*silence):
             return False
         waited_s = now - self._first_seen.setdefault((name, uid), now)
@@ -90,8 +93,8 @@ class DuplicateNameDetector:
         return None if waited_s < _PROOF_S else silence[0] < waited_s - _MARGIN_S
 
 
-class ConflictNews:
-    """Conflicts with the time at which both hosts were seen last. Only ages travel, as clocks differ."""
+class ConflictUpdate:
+    """Conflicts with the time when both hosts were last seen. Sent as ages, because clocks differ."""
 
     def __init__(self, seen: Mapping[NameConflict, float]) -> None:
         self.seen = seen
@@ -107,29 +110,29 @@ class ConflictNews:
 
 
 class NameConflicts(Gossiper):
-    """All conflicts in the mesh. `since`: since when we have our name at our address."""
+    """All conflicts in the mesh. `since` is when this host got its name at its address."""
 
     def __init__(self, us: PeerName, uid: int, since: int) -> None:
         self._us = us
         self._uid = uid
         self.since = since
         self._seen: dict[NameConflict, float] = {}
-        #: When conflicts ended, lest late news of others bring them back.
+        #: When conflicts ended, so that delayed gossip does not bring them back.
         self._ended: dict[NameConflict, float] = {}
 
     def note(self, conflict: NameConflict, now: float) -> None:
-        """We have seen both hosts just now."""
-        if news := self._learn({conflict: now}, now):
-            self.channel.broadcast(news)
+        """Record and broadcast that both hosts were just seen."""
+        if update := self._learn({conflict: now}, now):
+            self.channel.broadcast(update)
 
     def current(self, now: float) -> tuple[NameConflict, ...]:
         # A time in the future is from before the clock was set back.
-        for conflict in [one for one, seen in self._seen.items() if abs(now - seen) > EXPIRY_S]:
+        for conflict in [key for key, seen in self._seen.items() if abs(now - seen) > EXPIRY_S]:
             del self._seen[conflict]
         return tuple(self._seen)
 
     def end(self, address: str, name: PeerName, now: float) -> None:
-        """The host at this address introduced itself by this name: if it was a copy, it has its own now."""
+        """End the conflict of a former copy at this address that now introduces itself by another name."""
         for conflict in self.current(now):
             if conflict.copy == address and conflict.name != name:
                 self._ended[conflict] = now
@@ -137,52 +140,55 @@ class NameConflicts(Gossiper):
 
     def against_us(self, now: float) -> NameConflict | None:
         """The conflict in which this host is the copy."""
-        ours = (one for one in self.current(now) if one.name == self._us)
-        # Both have the same `since` if the copy has the same address, behind another NAT.
-        return next((one for one in ours if one.since != self.since or one.copy_uid == self._uid), None)
+        ours = (conflict for conflict in self.current(now) if conflict.name == self._us)
+        # Both have the same `since` if the copy has the same address behind another NAT.
+        return next(
+            (conflict for conflict in ours if conflict.since != self.since or conflict.copy_uid == self._uid),
+            None,
+        )
 
     def features(self, now: float) -> dict[str, str]:
-        """What to say when we introduce ourselves. A copy is refused, so it learns of it in no other way."""
+        """Features for our introduction: the only way for a rejected copy to learn of the conflict."""
         features = {SINCE_FEATURE: str(self.since)}
         if self.current(now):
             features[CONFLICTS_FEATURE] = encode_conflicts(self._seen, now)
         return features
 
     def learn_from(self, features: Mapping[str, str], now: float) -> None:
-        """Raises RemoteProtocolError."""
-        if told := features.get(CONFLICTS_FEATURE):
-            self._learn(decode_conflicts(told.encode(), now), now)
+        """Apply the conflicts in a peer's features. Raises RemoteProtocolError."""
+        if text := features.get(CONFLICTS_FEATURE):
+            self._learn(decode_conflicts(text.encode(), now), now)
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> ConflictNews | None:
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> ConflictUpdate | None:
         return self._learn(decode_conflicts(data, now), now)
 
-    def on_gossip(self, data: bytes, now: float) -> ConflictNews | None:
+    def on_gossip(self, data: bytes, now: float) -> ConflictUpdate | None:
         return self._learn(decode_conflicts(data, now), now)
 
-    def complete_state(self, now: float) -> ConflictNews | None:
-        return ConflictNews(dict(self._seen)) if self.current(now) else None
+    def complete_state(self, now: float) -> ConflictUpdate | None:
+        return ConflictUpdate(dict(self._seen)) if self.current(now) else None
 
-    def _learn(self, told: Mapping[NameConflict, float], now: float) -> ConflictNews | None:
-        """Returns what was new."""
+    def _learn(self, received: Mapping[NameConflict, float], now: float) -> ConflictUpdate | None:
+        """Store the conflicts and return those that were new."""
         self._ended = {conflict: end for conflict, end in self._ended.items() if 0 <= now - end <= EXPIRY_S}
-        news = {
+        update = {
             conflict: seen
-            for conflict, seen in told.items()
+            for conflict, seen in received.items()
             if now - seen <= EXPIRY_S
-            and seen > self._seen.get(conflict, 0.0) + _WORTH_TELLING_S
+            and seen > self._seen.get(conflict, 0.0) + _MIN_EXTENSION_S
             and seen > self._ended.get(conflict, 0.0)
         }
         self.current(now)
-        room = _MAX_CONFLICTS - len(self._seen.keys() - news.keys())
-        news = dict(list(news.items())[:room])
-        for conflict, seen in news.items():
+        capacity = _MAX_CONFLICTS - len(self._seen.keys() - update.keys())
+        update = dict(list(update.items())[:capacity])
+        for conflict, seen in update.items():
             self._seen.pop(conflict, None)  # its copy may have restarted
             self._seen[conflict] = seen
-        return ConflictNews(news) if news else None
+        return ConflictUpdate(update) if update else None
 
 
 def has_had_name_longer(ours: int, theirs: int | None) -> bool | None:
-    """Whether the first of two hosts keeps their name, by since when they have had it; None if unknown."""
+    """Whether we have had the name for longer than the other host; None if undecidable."""
     return None if theirs is None or ours == theirs else ours < theirs
 
 
@@ -192,23 +198,23 @@ def read_since(features: Mapping[str, str]) -> int | None:
 
 
 def encode_conflicts(seen: Mapping[NameConflict, float], now: float) -> str:
-    told = [
+    rows = [
         {
-            "name": format_peer_name(one.name),
-            "nickname": one.nickname[:_MAX_OF_NICKNAME],
-            **_encode_address("original", one.original),
-            **_encode_address("copy", one.copy),
-            "since": one.since,
-            "copyUid": one.copy_uid,
+            "name": format_peer_name(conflict.name),
+            "nickname": conflict.nickname[:_MAX_NICKNAME_LENGTH],
+            **_encode_address("original", conflict.original),
+            **_encode_address("copy", conflict.copy),
+            "since": conflict.since,
+            "copyUid": conflict.copy_uid,
             "age": max(0, math.ceil(now - when)),
         }
-        for one, when in list(seen.items())[-_MAX_CONFLICTS:]
+        for conflict, when in list(seen.items())[-_MAX_CONFLICTS:]
     ]
-    return json.dumps(told, separators=(",", ":"), ensure_ascii=False)
+    return json.dumps(rows, separators=(",", ":"), ensure_ascii=False)
 
 
 def _encode_address(key: str, ip: str) -> dict[str, str]:
-    """Earlier releases close the connection for anything but IPv4 under that key."""
+    """weave 0.2.0 closes the connection if the original key holds anything but an IPv4 address."""
     return {key: "0.0.0.0", f"{key}6": ip} if is_ipv6(ip) else {key: ip}
 
 
@@ -222,19 +228,19 @@ def _decode_address(ipv4: str, ipv6: object) -> str:
 def decode_conflicts(data: bytes, now: float) -> dict[NameConflict, float]:
     """Raises RemoteProtocolError."""
     if len(data) > _MAX_BYTES:
-        raise RemoteProtocolError(f"message about name conflicts has {len(data)} bytes")
+        raise RemoteProtocolError(f"message about name conflicts is too long: {len(data)} bytes")
     try:
-        told = json.loads(data)
+        rows = json.loads(data)
     except (ValueError, RecursionError):
-        raise RemoteProtocolError("message about name conflicts is not JSON") from None
-    if not isinstance(told, list):
+        raise RemoteProtocolError("message about name conflicts is not valid JSON") from None
+    if not isinstance(rows, list):
         raise RemoteProtocolError("message about name conflicts is not a list")
-    return dict(_read_all(told, now))
+    return dict(_decode_rows(rows, now))
 
 
-def _read_all(told: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, float]]:
-    for one in told:
-        match one:
+def _decode_rows(rows: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, float]]:
+    for row in rows:
+        match row:
             case {
                 "name": str(name),
                 "nickname": str(nickname),
@@ -243,13 +249,17 @@ def _read_all(told: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, f
                 "since": int() | None as since,
                 "copyUid": int(copy_uid),
                 "age": int(age),
-            } if 0 <= age < _TOO_HIGH and 0 <= copy_uid < _TOO_HIGH and 0 <= (since or 0) < _TOO_HIGH:
+            } if (
+                0 <= age < _NUMBER_LIMIT
+                and 0 <= copy_uid < _NUMBER_LIMIT
+                and 0 <= (since or 0) < _NUMBER_LIMIT
+            ):
                 try:
                     conflict = NameConflict(
                         name=parse_peer_name(name),
                         nickname=escape_line(nickname),
-                        original=_decode_address(original, one.get("original6")),
-                        copy=_decode_address(copy, one.get("copy6")),
+                        original=_decode_address(original, row.get("original6")),
+                        copy=_decode_address(copy, row.get("copy6")),
                         since=since,
                         copy_uid=copy_uid,
                     )
@@ -257,4 +267,4 @@ def _read_all(told: Iterable[Any], now: float) -> Iterator[tuple[NameConflict, f
                     raise RemoteProtocolError(f"malformed name conflict: {error}") from None
                 yield conflict, now - age
             case _:
-                raise RemoteProtocolError(f"malformed name conflict: {one!r:.80}")
+                raise RemoteProtocolError(f"malformed name conflict: {row!r:.80}")

@@ -1,8 +1,8 @@
-"""A mesh node without I/O: peers, routes, gossip and targets.
+"""A mesh node without I/O: peers, routes, gossip and dial targets.
 
-The runtime owns sockets and clock. It reports what happened (`add_connection`, `receive`, `connection_ended`,
-`dial_failed`, ...), acts on `next_event`, sends what `send_pending` returns, and calls `on_wake` at
-`next_wake`. Times are Unix time in seconds.
+The runtime owns the sockets and the clock. It reports what happened (`add_connection`, `receive`,
+`connection_ended`, `dial_failed`, ...), acts on `next_event`, sends what `send_pending` returns, and calls
+`on_wake` at `next_wake`. Times are Unix time in seconds.
 """
 
 from __future__ import annotations
@@ -22,55 +22,36 @@ from weave_cli.base.connection_failures import (
     PeerRejectedError,
 )
 from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
-from weave_cli.net.addresses import split_host_port
-from weave_cli.router.mesh import rejections, topology
+from weave_cli.router.mesh import topology
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.dial_schedule import DirectTarget, TargetStatus
-from weave_cli.router.mesh.events import (
-    CloseConnection,
-    DataPending,
-    Dial,
-    MeshEvent,
-    PeersForgotten,
-    RoutesChanged,
-)
+from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, MeshEvent
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
+from weave_cli.router.mesh.membership import Membership
 from weave_cli.router.mesh.name_conflicts import read_since
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.peers import Applied, Peer, PeerTable
-from weave_cli.router.mesh.rate_limit import RateLimiter
+from weave_cli.router.mesh.peers import Peer, PeerTable
+from weave_cli.router.mesh.rejections import PROBATION_S, Rejections
 from weave_cli.router.mesh.routes import Routes
-from weave_cli.router.mesh.topology import (
-    TopologyChannel,
-    TopologyUpdates,
-    are_well_connected,
-    sends_to_all,
-    topology_features,
-)
+from weave_cli.router.mesh.topology import are_well_connected, sends_to_all, topology_features
 from weave_cli.router.wire.intro import Features
 
 _log = logging.getLogger(__name__)
 
-#: Feature with `ip:port` of a router in the address family that the connection does not have.
+#: Feature with the sender's `ip:port` in the address family that the connection does not use.
 OTHER_ADDRESS_FEATURE = "OtherAddress"
-#: `true` if the sender dialled an address that its user named, else `false`.
+#: `true` if the sender dialled an address that its user specified, otherwise `false`.
 _NAMED_FEATURE = "Named"
 #: The sender's time in Unix seconds.
 _CLOCK_FEATURE = "Clock"
 
-_COLLECT_GAP_S = 1.0
-_ROUTES_GAP_S = 0.1
-_ROUTES_GAP_PER_PEER_S = 0.005
-#: The same for further connections between other peers, which only shorten routes, in large meshes.
-_SHORTCUTS_GAP_PER_PEER_S = 0.025
-_LARGE_MESH = 32
-
 
 class MeshNode:
-    """`port` is the default for addresses without one."""
+    """One router's part of the mesh. `port` is the default for addresses without one."""
 
     def __init__(
         self,
@@ -92,45 +73,36 @@ class MeshNode:
         self._channels = Channels(self._local_peer, self._routes, rng)
         self._maker = ConnectionMaker(self._local_peer, self._peers, port=port, discovery=discovery, rng=rng)
         self._events: deque[MeshEvent] = deque()
-        self._topology = TopologyUpdates(
-            self._local_peer, self._peers, self._routes, self._channels, rng, self._maker.pause_s
+        self._membership = Membership(
+            self._local_peer, self._peers, self._routes, self._channels, self._maker, rng, self._events.append
         )
-        self._collection_limit = RateLimiter(_COLLECT_GAP_S)
-        self._route_reports = RateLimiter(_ROUTES_GAP_S)
-        self._shortcuts = RateLimiter(0.0)
-        # spread out, for routers that start together
+        # Randomized, so that routers that start together do not gossip at the same time.
         self._next_gossip = now + rng.uniform(0, GOSSIP_INTERVAL_S)
-        self._channels.open(
-            topology.CHANNEL,
-            TopologyChannel(self._local_peer, self._peers, self._on_applied, self._maker.pause_s),
-        )
-        self.rejections = rejections.Rejections(self.is_known)
-        self._channels.open(rejections.CHANNEL, self.rejections)
 
     # Gossip channels
 
     def open_channel(self, name: str, gossiper: Gossiper) -> None:
-        """Let `gossiper` receive the messages of a channel, and send through it."""
+        """Register `gossiper` for a channel's messages, and give it the Channel to send with."""
         self._channels.open(name, gossiper)
 
     def is_neighbour_of(self, name: PeerName) -> bool:
-        """Whether that peer says that it is connected to us; the news may have come through others."""
+        """Whether that peer's description, which may have been relayed, lists a connection to us."""
         peer = self._peers.get(name)
         return peer is not None and self._local_peer.name in peer.linked
 
     def has_closed(self, conn_id: int) -> bool:
-        """Whether the remote's description lacks the connection, and not because it is announced later."""
+        """Whether the remote no longer lists the connection, as opposed to not listing it yet."""
         connection = self._local_peer.connection(conn_id)
         if connection is None or self.is_neighbour_of(connection.remote):
             return False
         return connection.was_announced or not connection.is_shortcut
 
     def is_known(self, name: PeerName) -> bool:
-        """True for ourselves and every peer in the topology."""
+        """True for the local peer and every peer in the topology."""
         return name in self._peers
 
     def nickname_of(self, name: PeerName) -> str:
-        """The nickname of a known peer, an empty string for others."""
+        """The peer's nickname; empty if the peer is unknown."""
         peer = self._peers.get(name)
         return "" if peer is None else peer.nickname
 
@@ -141,12 +113,12 @@ class MeshNode:
         return topology_features(len(self._local_peer.peer.links))
 
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
-        """Further features for one connection; dialled: its address if it is outbound."""
+        """Additional features for one connection; `dialled` is its address if it is outbound."""
         is_named = dialled is not None and self._maker.is_direct(dialled)
         return {_NAMED_FEATURE: "true" if is_named else "false", _CLOCK_FEATURE: str(int(now))}
 
     def check_introduction(self, features: Features, address: str, outbound: bool) -> None:
-        """Raise RemoteProtocolError for a peer that must be refused (docs/protocol/mesh.md#features)."""
+        """Raise RemoteProtocolError if the peer must be rejected (docs/protocol/mesh.md#features)."""
         ours = self._local_peer.peer
         if features.name == ours.name:
             failure = SELF_CONNECTION
@@ -177,11 +149,11 @@ class MeshNode:
         is_old_silent: bool = False,
         sent: Mapping[str, str] | None = None,
     ) -> None:
-        """Add a connection after its introduction; may produce CloseConnection for it or for a duplicate.
+        """Add an introduced connection, before any `receive`. May emit CloseConnection for it or a duplicate.
 
-        `address` is the one that we dialled, or `ip:port` of an inbound connection's remote end. Must precede
-        `receive`. `is_old_silent`: an earlier connection to the peer gets no response. `sent`: the result
-        of `connection_features` for this connection.
+        `address` is the dialled address, or the remote `ip:port` of an inbound connection. `is_old_silent`
+        means that an existing connection to the peer is unresponsive. `sent` is what `connection_features`
+        returned for this connection.
         """
         named = [(sent or {}).get(_NAMED_FEATURE), features.extra.get(_NAMED_FEATURE)]
         clock = features.extra.get(_CLOCK_FEATURE, "")
@@ -218,11 +190,11 @@ class MeshNode:
         )
         decision = self._local_peer.decide(candidate, described, is_old_silent=is_old_silent)
         if decision.loser is not None:
-            problem = f"Multiple connections to {described} added to {self._local_peer.peer}"
-            self._close(decision.loser, Failure(problem), now)
+            reason = f"Multiple connections to {described} added to {self._local_peer.peer}"
+            self._close(decision.loser, Failure(reason), now)
         if decision.refusal is not None:
             if decision.loser is not None:
-                self._collect(now)
+                self._membership.collect(now)
             raise RemoteProtocolError(decision.refusal)
         known = self._peers.get(features.name)
         is_undescribed = known is None or known.uid == 0
@@ -232,57 +204,58 @@ class MeshNode:
         candidate.is_shortcut = is_reached and are_well_connected(self._local_peer.peer, features.extra)
         if is_undescribed:
             self._peers.put(described)
-            self._check_short_ids((described.name,), now)
+            self._membership.check_short_ids((described.name,), now)
         self._local_peer.add(candidate)
         if candidate.outbound:
             self._maker.connected(candidate.address, candidate.remote, now)
-        self._topology_changed(now)
+        self._membership.topology_changed(now)
         if candidate.is_shortcut:
-            self._topology.announce_later(now)
+            self._membership.updates.announce_later(now)
         else:
-            self._topology.announce(() if is_reached else {candidate.remote}, now)
+            self._membership.updates.announce(() if is_reached else {candidate.remote}, now)
         if needs_state:
-            # A peer that gossip already reaches through others gets topology updates. Sending all of the
-            # topology on each new connection would be most of the traffic while a mesh forms.
+            # A peer that gossip already reaches gets topology updates anyway. Sending the whole topology on
+            # each new connection would be most of the traffic while a mesh forms.
             without = {topology.CHANNEL} if is_reached else frozenset[str]()
             self._channels.send_complete_states(candidate, now, without=without)
 
     def connection_established(self, conn_id: int, now: float) -> None:
-        """An overlay of the connection works in both directions."""
+        """Record that one of the connection's overlays works in both directions."""
         connection = self._local_peer.connection(conn_id)
         if connection is not None and not connection.established:
             self._local_peer.establish(connection)
-            self._topology_changed(now)
+            self._membership.topology_changed(now)
             if connection.is_shortcut:
-                self._topology.announce_later(now)
+                self._membership.updates.announce_later(now)
             else:
-                self._topology.announce((), now)
+                self._membership.updates.announce((), now)
         self._do_due_work(now)
 
     def receive(self, conn_id: int, tag: int, payload: bytes, now: float) -> None:
-        """Handle a message with tag 4, 5 or 6. An invalid one closes the connection and is not relayed."""
+        """Handle a GOSSIP, UNICAST or BROADCAST message. An invalid one closes the connection."""
         connection = self._local_peer.connection(conn_id)
         if connection is None:
             return
         try:
             self._channels.receive(tag, payload, now)
         except RemoteProtocolError as error:
-            _log.warning("Bad message from %s: %s", format_peer_name(connection.remote), error)
+            _log.warning("Invalid message from %s: %s", format_peer_name(connection.remote), error)
             self._close(connection, Failure.from_error(error), now)
-            self._collect(now)
+            self._membership.collect(now)
         self._do_due_work(now)
 
     def connection_ended(self, conn_id: int, failure: Failure | str, now: float) -> None:
-        """The connection has ended or has to be closed; unknown ones are ignored."""
+        """Remove a connection that has ended; unknown ones are ignored."""
         failure = Failure.from_legacy_text(failure) if isinstance(failure, str) else failure
         connection = self._local_peer.connection(conn_id)
         if connection is not None:
-            # Only the side that receives DNS entries checks the clocks, and it closes without a reason.
-            is_brief = now - connection.introduced_at < rejections.PROBATION_S
+            # Only the side that receives DNS entries checks the clocks, and it closes without giving a
+            # reason.
+            is_brief = now - connection.introduced_at < PROBATION_S
             if is_brief and abs(connection.clock_skew_s) > CLOCK_SKEW_LIMIT_S:
                 failure = Failure.clock_skew(connection.clock_skew_s)
             self._remove(connection, failure, now)
-            self._collect(now)
+            self._membership.collect(now)
         self._do_due_work(now)
 
     def _close(self, connection: LocalConnection, failure: Failure, now: float) -> None:
@@ -293,10 +266,10 @@ class MeshNode:
         self._local_peer.remove(connection)
         if connection.outbound:
             self._maker.ended(connection.address, failure, now, was_established=connection.established)
-        self._topology_changed(now)
+        self._membership.topology_changed(now)
         if failure.code in INCOMPATIBILITIES:
-            self.rejections.add(connection.remote, split_host_port(connection.address)[0], failure, now)
-        self._topology.announce_loss(now)
+            self.rejections.add(connection.remote, host_of(connection.address), failure, now)
+        self._membership.updates.announce_loss(now)
 
     def send_pending(self, conn_id: int, now: float) -> list[tuple[int, bytes]]:
         """Take all pending messages for a connection as (tag, payload)."""
@@ -306,12 +279,12 @@ class MeshNode:
     # Targets
 
     def connect(self, targets: Sequence[DirectTarget], *, replace: bool, now: float) -> None:
-        """Add direct targets, or replace all of them by these."""
+        """Add direct targets, or replace the current ones with them."""
         self._maker.connect(targets, replace=replace, now=now)
         self._do_due_work(now)
 
     def retry(self, now: float) -> None:
-        """Dial all direct targets now that have no connection."""
+        """Dial all unconnected direct targets now."""
         self._maker.retry(now)
         self._do_due_work(now)
 
@@ -321,22 +294,22 @@ class MeshNode:
         self._do_due_work(now)
 
     def update_addresses(self, targets: Iterable[DirectTarget], now: float) -> None:
-        """Use newly resolved addresses of direct targets; unknown ones are ignored."""
+        """Apply newly resolved addresses of direct targets; unknown ones are ignored."""
         for target in self._maker.update_addresses(targets, now):
-            _log.info("Peer %s has the address %s now", target.text, " or ".join(target.addresses))
+            _log.info("Peer %s now resolves to %s", target.text, " or ".join(target.addresses))
         self._do_due_work(now)
 
     def fail_over(self, silent: frozenset[PeerName], now: float) -> None:
-        """These neighbours do not respond; their addresses in the other family are dialled."""
+        """Dial these unresponsive neighbours at their addresses in the other address family."""
         self._maker.fail_over(silent, now)
         self._do_due_work(now)
 
     def dial_answered(self, address: str, round_trip_s: float) -> None:
-        """The TCP connection of a Dial is open."""
+        """Record that the TCP connection of a Dial is open."""
         self._maker.dial_answered(address, round_trip_s)
 
     def dial_failed(self, address: str, failure: Failure | str, now: float) -> None:
-        """A Dial failed before `add_connection`."""
+        """Record that a Dial failed before `add_connection`."""
         failure = Failure.from_legacy_text(failure) if isinstance(failure, str) else failure
         self._maker.dial_failed(address, failure, now)
         self._do_due_work(now)
@@ -344,134 +317,69 @@ class MeshNode:
     # Time and events
 
     def next_event(self) -> MeshEvent | None:
-        """What the runtime has to do next; None for nothing."""
+        """The next event for the runtime, if any."""
         return self._events.popleft() if self._events else None
 
     def next_wake(self) -> float:
-        moments = (
-            self._next_gossip,
-            self._topology.next_wake(),
-            self._collection_limit.due,
-            self._route_reports.due,
-            self._shortcuts.due,
-            self._maker.next_wake(),
-        )
-        return min(moment for moment in moments if moment is not None)
+        times = (self._next_gossip, self._membership.next_wake(), self._maker.next_wake())
+        return min(time for time in times if time is not None)
 
     def on_wake(self, now: float) -> None:
         if now >= self._next_gossip:
             self._next_gossip = now + GOSSIP_INTERVAL_S
-            self._collect_first(now)
+            self._membership.collect_if_requested(now)
             self._channels.gossip_complete_states(now)
         self._do_due_work(now)
 
     def set_back(self, by_s: float) -> None:
-        """The clock was set back by this many seconds; timers are moved accordingly."""
+        """Adjust all timers after the clock was set back by this many seconds."""
         self._next_gossip -= by_s
-        for part in (
-            self._topology,
-            self._collection_limit,
-            self._route_reports,
-            self._shortcuts,
-            self._maker,
-            self.rejections,
-        ):
-            part.set_back(by_s)
+        self._membership.set_back(by_s)
+        self._maker.set_back(by_s)
 
     def _do_due_work(self, now: float) -> None:
-        """Do rate-limited work that is due. Every public method that may request some ends with this."""
-        if self._shortcuts.take(now):
-            self._topology_changed(now)
-        if self._collection_limit.take(now):
-            self._collect(now)
-        if (due := self._topology.next_wake()) is not None and due <= now:
-            self._collect_first(now)
-            self._topology.send(now)
+        """Run due rate-limited work. Every public method that may schedule some ends with this."""
+        self._membership.do_due_work(now)
         self._events.extend(Dial(address) for address in self._maker.evaluate(now))
-        if self._route_reports.take(now):
-            self._events.append(RoutesChanged())
-
-    # Topology
-
-    def _on_applied(self, applied: Applied, to_pass_on: frozenset[PeerName], now: float) -> None:
-        if applied.stale_self is not None:
-            self._local_peer.exceed_version(applied.stale_self)
-            self._topology.announce((), now)
-        self._check_short_ids(applied.improved, now)
-        for connection in filter(None, map(self._local_peer.connection_to, applied.improved)):
-            connection.was_announced |= self.is_neighbour_of(connection.remote)
-        if to_pass_on and applied.has_only_shortcuts:
-            self._topology.relay_later(to_pass_on, now)
-        elif to_pass_on:
-            self._topology.relay(to_pass_on, now)
-        if not applied.has_only_shortcuts:
-            if applied.improved:
-                self._topology_changed(now)
-            self._collection_limit.request(now)
-        elif applied.improved:
-            self._routes.invalidate()
-            is_large = len(self._peers) >= _LARGE_MESH
-            self._shortcuts.gap_s = _SHORTCUTS_GAP_PER_PEER_S * len(self._peers) * is_large
-            self._shortcuts.request(now)
-
-    def _topology_changed(self, now: float) -> None:
-        self._routes.invalidate()
-        self._route_reports.gap_s = max(_ROUTES_GAP_S, _ROUTES_GAP_PER_PEER_S * len(self._peers))
-        self._route_reports.request(now)
-        self.rejections.topology_changed(now)
-        self._maker.refresh(now)
-
-    def _check_short_ids(self, names: Iterable[PeerName], now: float) -> None:
-        if self._local_peer.resolve_short_id_conflict(names):
-            self._topology.announce((), now)
-
-    def _collect_first(self, now: float) -> None:
-        """Remove unreachable peers before gossiping: in a ring, news about them could circulate forever."""
-        if self._collection_limit.take_early(now):
-            self._collect(now)
-
-    def _collect(self, now: float) -> None:
-        lost = self._peers.collect()
-        if not lost:
-            return
-        self._topology_changed(now)
-        names = frozenset(peer.name for peer in lost)
-        self.rejections.peers_forgotten(names, now)
-        self._events.append(PeersForgotten(names))
+        self._membership.report_routes(now)
 
     # Status
+
+    @property
+    def rejections(self) -> Rejections:
+        return self._membership.rejections
 
     @property
     def local_peer(self) -> Peer:
         return self._local_peer.peer
 
     def peers(self) -> tuple[Peer, ...]:
-        """Every known peer with its connections: ourselves first, then by name."""
+        """Every known peer: the local one first, then by name."""
         us = self._local_peer.name
         return tuple(sorted(self._peers, key=lambda peer: (peer.name != us, peer.name)))
 
     def connections(self) -> tuple[LocalConnection, ...]:
-        """Oldest first."""
+        """The local connections, oldest first."""
         return tuple(self._local_peer.connections)
 
     def targets(self) -> tuple[TargetStatus, ...]:
-        """Addresses that are waiting for an attempt or being dialled."""
+        """Addresses that are being dialled or waiting for an attempt."""
         return self._maker.targets()
 
     def direct_targets(self) -> tuple[str, ...]:
         return self._maker.direct_targets()
 
     def unconnected_targets(self) -> tuple[str, ...]:
-        """Direct targets without a connection, except ourselves."""
+        """Direct targets without a connection, except this host."""
         return self._maker.unconnected_targets()
 
     def count_hosts(self, texts: Iterable[str]) -> int:
-        """The number of other hosts among these direct targets, as far as known."""
+        """Count the other hosts among these direct targets, as far as they are identified."""
         return self._maker.count_hosts(texts)
 
     @property
     def frame_routes(self) -> Mapping[PeerName, PeerName]:
-        """Next hops of frames by destination; UNKNOWN_PEER for ourselves."""
+        """Next hops of frames by destination; UNKNOWN_PEER for the local peer."""
         return self._routes.unicast
 
     def frame_broadcast(self, source: PeerName) -> tuple[PeerName, ...]:

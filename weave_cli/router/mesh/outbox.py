@@ -1,7 +1,7 @@
-"""Queues what waits to be sent over one connection.
+"""The send queue of one connection.
 
-Each channel has one merged gossip item, and one merged broadcast item per source. They are encoded when they
-are sent, so several updates may leave as one. Unicasts and messages of unknown channels stay as they are, in
+Each channel has one merged gossip item, and one merged broadcast item per source. They are encoded at send
+time, so several updates may leave as one. Unicasts and messages of unknown channels are sent unchanged and in
 order.
 """
 
@@ -20,9 +20,9 @@ from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 _log = logging.getLogger(__name__)
 
 
-#: Most bytes of finished messages that wait for one neighbour: a few of the largest possible ones.
+#: Maximum bytes of encoded messages queued for one neighbour: a few of the largest possible size.
 _RAW_LIMIT: Final = 32 * 1024 * 1024
-#: Memory that a message takes besides its payload.
+#: Memory per message in addition to its payload.
 _RAW_OVERHEAD: Final = 200
 
 #: The same message often goes to all neighbours.
@@ -38,10 +38,7 @@ class _ChannelQueue:
 
 
 class Outbox:
-    """The queues of one connection.
-
-    `on_pending` is called when the first item is queued, and again only after a `take`.
-    """
+    """The queues of one connection. `on_pending` is called for the first item after each `take`."""
 
     def __init__(self, us: PeerName, on_pending: Callable[[], None]) -> None:
         self._us = us
@@ -53,42 +50,42 @@ class Outbox:
         self._channels: dict[str, _ChannelQueue] = {}
 
     def add_raw(self, tag: int, payload: bytes) -> None:
-        """Queue a finished message, which is neither merged nor reordered.
+        """Queue an encoded message, which is neither merged nor reordered.
 
-        If the neighbour reads nothing for long, the newest messages are dropped to limit memory.
+        If the neighbour stops reading, the newest messages are dropped to limit memory use.
         """
         if self._raw_bytes + len(payload) > _RAW_LIMIT:
             self.dropped += 1
             if self.dropped == 1:
-                _log.warning("A neighbour takes no messages: dropping those of others for it")
+                _log.warning("Send queue of a neighbour is full; dropping unicast and relayed messages")
             return
         self._raw.append((tag, payload))
         self._raw_bytes += len(payload) + _RAW_OVERHEAD
         self._notify()
 
     def add_gossip(self, channel: str, data: GossipData) -> None:
-        """Queue data for the neighbour itself (tag 4)."""
-        waiting = self._channels.setdefault(channel, _ChannelQueue())
-        waiting.gossip = data if waiting.gossip is None else waiting.gossip.merge(data)
+        """Queue data for a GOSSIP message."""
+        queue = self._channels.setdefault(channel, _ChannelQueue())
+        queue.gossip = data if queue.gossip is None else queue.gossip.merge(data)
         self._notify()
 
     def add_broadcast(self, channel: str, source: PeerName, data: GossipData) -> None:
-        """Queue data that `source` broadcasts (tag 6)."""
+        """Queue data for a BROADCAST message from `source`."""
         broadcasts = self._channels.setdefault(channel, _ChannelQueue()).broadcasts
         broadcasts[source] = broadcasts[source].merge(data) if source in broadcasts else data
         self._notify()
 
     def take(self, now: float) -> list[tuple[int, bytes]]:
-        """Remove and return everything that waits, as (tag, payload)."""
+        """Remove and return all queued messages as (tag, payload)."""
         self._notified = False
         messages = list(self._raw)
         self._raw.clear()
         self._raw_bytes = self.dropped = 0
         channels, self._channels = self._channels, {}
-        for channel, waiting in channels.items():
-            items = [(Tag.BROADCAST, source, data) for source, data in waiting.broadcasts.items()]
-            if waiting.gossip is not None:
-                items.insert(0, (Tag.GOSSIP, self._us, waiting.gossip))
+        for channel, queue in channels.items():
+            items = [(Tag.BROADCAST, source, data) for source, data in queue.broadcasts.items()]
+            if queue.gossip is not None:
+                items.insert(0, (Tag.GOSSIP, self._us, queue.gossip))
             for tag, source, data in items:
                 for part in data.split():
                     messages.append((tag, _encode(Gossip(channel, source, part.encode(now)))))

@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 
-#: Versions are 64-bit counters; a higher one cannot be sent.
-HIGHEST_VERSION: Final = 2**64 - 1
+#: Versions are unsigned 64-bit counters on the wire.
+MAX_VERSION: Final = 2**64 - 1
 
-#: Short ids are 12-bit numbers, 0 included.
+#: Short IDs are 12-bit numbers, including 0.
 SHORT_IDS: Final = 4096
 
-#: Far more than a mesh has hosts, but a few malicious messages could name millions.
+#: Far more than any real mesh has. Without a limit, a few malicious messages could add millions.
 MAX_PEERS: Final = 1 << 14
 
 
@@ -31,7 +31,7 @@ class Link(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Peer:
-    """A peer's description of itself. A peer that others only mentioned has uid 0 and version 0."""
+    """A peer's description of itself. A peer known only from others' links has UID 0 and version 0."""
 
     name: PeerName
     nickname: str = ""
@@ -42,17 +42,17 @@ class Peer:
 
     @cached_property
     def linked(self) -> frozenset[PeerName]:
-        """The peers that it lists a connection to."""
+        """The peers to which it lists a connection."""
         return frozenset([link.remote for link in self.links])
 
     @cached_property
     def established(self) -> frozenset[PeerName]:
-        """The peers that it lists an established connection to."""
+        """The peers to which it lists an established connection."""
         names = [link.remote for link in self.links if link.established]
         return self.linked if len(names) == len(self.links) else frozenset(names)
 
     def __hash__(self) -> int:
-        # Lists of links are long, and descriptions that agree on these three are nearly always equal.
+        # Hashing the links is slow, and descriptions that agree on these fields are nearly always equal.
         return hash((self.name, self.uid, self.version))
 
     def __str__(self) -> str:
@@ -60,25 +60,25 @@ class Peer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Applied:
-    """The result of an update: the described peers, those that were new or changed, and the version of an
-    earlier run of ours that is still circulating, if ours has to exceed it.
-    """
+class UpdateResult:
+    """The result of applying a topology update."""
 
     received: frozenset[PeerName]
+    #: The received peers that were new or changed.
     improved: frozenset[PeerName]
-    #: Whether all that is new is further connections between known peers.
+    #: Whether the only changes are additional connections between known peers.
     has_only_shortcuts: bool = field(default=False, compare=False)
+    #: The version of a previous run of this router that is still circulating and must be exceeded.
     stale_self: int | None
 
 
 class PeerTable:
-    """Every known peer by name, always including ourselves."""
+    """Every known peer by name, always including the local peer."""
 
     def __init__(self, local_peer: Peer) -> None:
         self._our_name = local_peer.name
         self._peers = {local_peer.name: local_peer}
-        #: Number of changes so far: anything computed from the table is valid while it stays the same.
+        #: Change counter: anything computed from the table is valid while it stays the same.
         self.changes = 0
 
     def __contains__(self, name: object) -> bool:
@@ -101,16 +101,16 @@ class PeerTable:
         return frozenset(self._peers)
 
     def put(self, peer: Peer) -> None:
-        """Add or replace an entry regardless of its version: ourselves, or a peer that introduced itself."""
+        """Add or replace an entry regardless of version: the local peer, or a new neighbour."""
         self._peers[peer.name] = peer
         self.changes += 1
 
-    def apply(self, update: Sequence[Peer]) -> Applied:
+    def apply(self, update: Sequence[Peer]) -> UpdateResult:
         """Apply a decoded update.
 
         Raises RemoteProtocolError, and changes nothing, if there would be too many peers.
         """
-        # Peers that known descriptions mention are known already, or were removed as unreachable.
+        # The links of a known description lead to peers that are known or were removed as unreachable.
         unread = [peer for peer in update if not self._has(peer)]
         mentioned = set[PeerName]().union(*(peer.linked for peer in unread))
         unknown = mentioned.union(peer.name for peer in unread) - self._peers.keys()
@@ -130,10 +130,10 @@ class PeerTable:
                 self.changes += 1
                 improved.add(peer.name)
         for name in mentioned - self._peers.keys():
-            # mentioned, but not described by anybody yet
+            # Placeholder until the peer's own description arrives.
             self._peers[name] = Peer(name=name)
             self.changes += 1
-        return Applied(
+        return UpdateResult(
             received=frozenset(peer.name for peer in update),
             improved=frozenset(improved),
             has_only_shortcuts=has_only_shortcuts,
@@ -149,7 +149,7 @@ class PeerTable:
 
     def _is_earlier_self(self, peer: Peer) -> bool:
         ours = self._peers[self._our_name]
-        return peer.uid != ours.uid and ours.version <= peer.version < HIGHEST_VERSION
+        return peer.uid != ours.uid and ours.version <= peer.version < MAX_VERSION
 
     def _is_newer(self, peer: Peer) -> bool:
         known = self._peers.get(peer.name)
@@ -165,11 +165,11 @@ class PeerTable:
         All connections count, established or not. Our own entry must be up to date.
         """
         unreached = self._peers.keys() - {self._our_name}
-        waiting = [self._our_name]
-        while waiting and unreached:
-            found = unreached & self._peers[waiting.pop()].linked
-            unreached -= found
-            waiting += found
+        pending = [self._our_name]
+        while pending and unreached:
+            reached = unreached & self._peers[pending.pop()].linked
+            unreached -= reached
+            pending += reached
         lost = tuple(peer for name, peer in self._peers.items() if name in unreached)
         for peer in lost:
             del self._peers[peer.name]
@@ -177,6 +177,6 @@ class PeerTable:
         return lost
 
     def unused_short_ids(self) -> list[int]:
-        """The ids that nobody uses, ascending."""
+        """The free short IDs, ascending."""
         used = {peer.short_id for peer in self}
         return [short_id for short_id in range(SHORT_IDS) if short_id not in used]

@@ -1,14 +1,14 @@
-"""Limits how often some work is done: at once after a quiet time, otherwise after a minimum interval.
+"""Timers that limit how often work is done.
 
-Go routers always collect events for a fixed time before they act. Acting on the first event at once makes
-small meshes converge faster, and the interval still limits the traffic.
+Go routers always collect events for a fixed time before they act. Acting on the first event immediately makes
+small meshes converge faster, and a minimum interval still limits the traffic.
 """
 
 from __future__ import annotations
 
 
 class RateLimiter:
-    """One kind of work; `gap_s` is the minimum time between two rounds."""
+    """Allows a run immediately after a quiet period, and otherwise `gap_s` after the previous run."""
 
     def __init__(self, gap_s: float) -> None:
         self.gap_s = gap_s
@@ -16,7 +16,7 @@ class RateLimiter:
         self._due: float | None = None
 
     def request(self, now: float) -> None:
-        """Request a round; further requests before it is due change nothing."""
+        """Request a run; further requests before it is due have no effect."""
         if self._due is None:
             self._due = max(now, self._last + self.gap_s)
 
@@ -27,11 +27,11 @@ class RateLimiter:
 
     @property
     def due(self) -> float | None:
-        """When the requested round may be done; None if there is none."""
+        """When the requested run is due; None if there is none."""
         return self._due
 
     def take_early(self, now: float) -> bool:
-        """True once for each requested round, due or not; the caller does it then."""
+        """Consume the request even if it is not due yet. If True, the caller must do the work."""
         if self._due is None:
             return False
         self._due = None
@@ -39,31 +39,32 @@ class RateLimiter:
         return True
 
     def take(self, now: float) -> bool:
-        """True once for each round that is due; the caller does it then."""
+        """Consume the request if it is due. If True, the caller must do the work."""
         return self._due is not None and self._due <= now and self.take_early(now)
 
 
 class Debouncer:
-    """Work that waits until its requests have stopped coming."""
+    """Delays work until its requests stop arriving."""
 
     def __init__(self) -> None:
         self._first: float | None = None
-        #: When the work may be done; None if it was not requested.
+        #: When the work is due; None if it was not requested.
         self.due: float | None = None
         self._done_at = float("-inf")
 
-    def request(self, now: float, *, quiet_s: float, longest_s: float, gap_s: float = 0.0) -> None:
-        """It is due `quiet_s` after the last request, and at the latest `longest_s` after the first; but
-        never sooner than `gap_s` after it was done.
+    def request(self, now: float, *, quiet_s: float, max_wait_s: float, gap_s: float = 0.0) -> None:
+        """Schedule the work `quiet_s` after the last request, but at most `max_wait_s` after the first.
+
+        It is never due sooner than `gap_s` after the previous run.
         """
         self._first = now if self._first is None else self._first
-        self.due = max(min(now + quiet_s, self._first + longest_s), self._done_at + gap_s)
+        self.due = max(min(now + quiet_s, self._first + max_wait_s), self._done_at + gap_s)
 
     def is_due(self, now: float) -> bool:
         return self.due is not None and self.due <= now
 
     def finish(self, now: float) -> None:
-        """The work was done. If that was for another reason, before it was due, no gap follows."""
+        """Record a run. One that happened early, for another reason, does not start a gap."""
         self._done_at = now if self.is_due(now) else float("-inf")
         self._first = self.due = None
 

@@ -1,6 +1,6 @@
-"""Which neighbour leads to which peer (docs/protocol/mesh.md#routes).
+"""Next hops for unicast and broadcast (docs/protocol/mesh.md#routes).
 
-Tables are computed on demand. Routers with the same data compute the same ones.
+Tables are computed on demand. Routers with the same topology compute the same routes.
 """
 
 from __future__ import annotations
@@ -14,37 +14,39 @@ from collections.abc import Callable, Iterable, Mapping
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.peers import PeerTable
 
-#: Returns those of some peers that a peer has a link to, for one of the two kinds of links.
+#: Given a peer and candidates, returns the candidates that the peer has a usable link to.
 Neighbours = Callable[[PeerName, set[PeerName]], set[PeerName]]
 
 
 def find_routes(
     start: PeerName, neighbours: Neighbours, known: Iterable[PeerName], stop: PeerName | None = None
 ) -> tuple[bool, dict[PeerName, PeerName]]:
-    """Breadth first from `start`: whether `stop` was met, and every known peer reached with its next hop.
+    """Search breadth first from `start`; return whether `stop` was reached, and each peer's next hop.
 
-    Peers of a level are visited in ascending order of their names.
+    Peers at the same distance are visited in ascending order of name.
     """
     hops = {start: UNKNOWN_PEER}
     unreached = set(known) - {start}
     level = [start]
     while level:
-        following: list[PeerName] = []
+        next_level: list[PeerName] = []
         for name in sorted(level):
             if name == stop:
                 return True, hops
-            found = neighbours(name, unreached)
-            hops.update(zip(found, found if name == start else itertools.repeat(hops[name]), strict=False))
-            unreached -= found
+            reached = neighbours(name, unreached)
+            hops.update(
+                zip(reached, reached if name == start else itertools.repeat(hops[name]), strict=False)
+            )
+            unreached -= reached
             if not unreached:
                 return stop in hops, hops
-            following += found
-        level = following
+            next_level += reached
+        level = next_level
     return False, hops
 
 
 class _Tree:
-    """Unicast and broadcast tables for one kind of links."""
+    """Unicast and broadcast tables for one kind of link."""
 
     def __init__(self, us: PeerName, peers: PeerTable, neighbours: Neighbours) -> None:
         self._us = us
@@ -62,14 +64,14 @@ class _Tree:
     def broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
         if source not in self._broadcast:
             known = self._peers.names
-            found, hops = find_routes(source, self._neighbours, known, stop=self._us)
-            onwards = self._neighbours(self._us, set(known) - hops.keys()) if found else ()
+            is_reached, hops = find_routes(source, self._neighbours, known, stop=self._us)
+            onwards = self._neighbours(self._us, set(known) - hops.keys()) if is_reached else ()
             self._broadcast[source] = tuple(sorted(onwards))
         return self._broadcast[source]
 
 
 class Routes:
-    """All routes; call `invalidate` after every change of the peers."""
+    """All routes; call `invalidate` after every change to the peer table."""
 
     def __init__(self, us: PeerName, peers: PeerTable) -> None:
         self._us = us
@@ -77,7 +79,7 @@ class Routes:
         self.invalidate()
 
     def invalidate(self) -> None:
-        """Drop the tables."""
+        """Discard the cached tables."""
         self._frames = _Tree(self._us, self._peers, self._symmetric_neighbours)
         self._gossip = _Tree(self._us, self._peers, self._all_neighbours)
 
@@ -92,20 +94,20 @@ class Routes:
         return self._gossip.unicast
 
     def broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
-        """The neighbours that get a frame which `source` broadcast, ascending."""
+        """The neighbours to which we relay a frame that `source` broadcast, ascending."""
         return self._frames.broadcast(source) if source in self._peers else ()
 
     def broadcast_all(self, source: PeerName) -> tuple[PeerName, ...]:
-        """The neighbours that get a gossip broadcast of `source`, ascending."""
+        """The neighbours to which we relay a gossip broadcast from `source`, ascending."""
         return self._gossip.broadcast(source) if source in self._peers else ()
 
     def random_neighbours(self, rng: random.Random, *, excluding: PeerName) -> list[PeerName]:
-        """Some neighbours for tag 4; the more peers one leads to, the likelier it is chosen."""
+        """Choose neighbours for gossip at random, weighted by the number of peers that each leads to."""
         weights = Counter(hop for hop in self.unicast_all.values() if hop not in (UNKNOWN_PEER, excluding))
         wanted = math.floor(2 * math.log2(len(self.unicast_all)))
         if wanted >= len(weights):
             return sorted(weights)
-        # taking the largest u ** (1 / w) draws without repetition in proportion to the weights
+        # Taking the largest u ** (1 / weight) is weighted sampling without replacement.
         draws = {name: rng.random() ** (1 / weight) for name, weight in sorted(weights.items())}
         return sorted(draws, key=draws.__getitem__, reverse=True)[:wanted]
 

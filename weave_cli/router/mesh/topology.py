@@ -1,8 +1,9 @@
-"""The gossip channel `topology` (docs/protocol/mesh.md#topology).
+"""Gossip channel `topology` (docs/protocol/mesh.md#topology).
 
-Go routers send their changes, and relay those of others, to a few random neighbours. In a full mesh everybody
-then hears everything several times. Our routers send their own changes to all neighbours, and announce this
-with a feature. So their descriptions are relayed and repeated only to those that are not their neighbours.
+Go routers send their own changes, and relay those of others, to a few random neighbours, so in a full mesh
+every peer receives each change several times. Our routers send their own changes to all neighbours and
+announce this in a feature. Their descriptions are therefore relayed and repeated only to peers that are not
+their neighbours.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.local_peer import LocalPeer
-from weave_cli.router.mesh.peers import Applied, Peer, PeerTable
+from weave_cli.router.mesh.peers import Peer, PeerTable, UpdateResult
 from weave_cli.router.mesh.rate_limit import Debouncer, RateLimiter
 from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
@@ -28,30 +29,30 @@ _FEATURE: Final = "TopologyNews"
 _ALL: Final = "all"
 #: Announces that we have at least _WELL_CONNECTED connections.
 _CONNECTIONS_FEATURE: Final = "WellConnected"
-#: The first connections of a peer are announced at once: without them, others would forget it when its only
-#: known neighbour fails.
+#: A peer's first connections are announced immediately. Otherwise other peers would forget it if its only
+#: known neighbour failed.
 _WELL_CONNECTED: Final = 4
-#: Every update costs each peer work, so the interval grows with the mesh: seconds per known peer, and the
+#: Every update costs each peer work, so the interval grows with the mesh: seconds per known peer, then the
 #: limits.
 _GAP_PER_PEER_S: Final = 0.025
-_SHORTEST_GAP_S: Final = 0.1
-_LONGEST_GAP_S: Final = 5.0
-#: For changes of who can be reached; Go routers always wait that long.
-_LONGEST_URGENT_GAP_S: Final = 1.0
-#: Further connections are announced when there was no new one for an interval, or else after this many.
+_MIN_GAP_S: Final = 0.1
+_MAX_GAP_S: Final = 5.0
+#: The limit for changes in reachability; Go routers always wait this long.
+_MAX_URGENT_GAP_S: Final = 1.0
+#: Shortcuts are announced after one interval without a new one, or at the latest after this many intervals.
 _MAX_GAPS: Final = 12
-#: A round of such announcements is a message for each pair of peers. So the time between two rounds grows
-#: with the square of the mesh, in steps of so many peers: 3 s from 32 on, 108 s from 192 on.
+#: A round of shortcut announcements is one message per pair of peers, so the time between rounds grows with
+#: the square of the mesh size, in steps of this many peers: 3 s from 32 peers, 108 s from 192.
 _PEERS_PER_STEP: Final = 32
 _ROUND_GAP_S: Final = 3.0
 _MAX_STEPS: Final = 6
-#: When a host fails, all of its neighbours tell all of theirs. From so many neighbours on, lost connections
-#: are collected, as hosts often fail together; and rounds are further apart. Seconds per neighbour.
+#: When a host fails, each of its neighbours notifies all of its own. With this many neighbours or more,
+#: losses are batched, as hosts often fail together, and rounds are further apart. Times are per neighbour.
 _MANY_NEIGHBOURS: Final = 32
 _LOSS_QUIET_S: Final = 0.01
 _LOSS_GAP_S: Final = 0.05
-#: While we pause between dials, routers have no time for rounds that are soon outdated. Further connections
-#: are then announced when there was no new one for so many pauses, or else after this many.
+#: While dialling is paced, routers have no time for announcements that will soon be outdated. Shortcuts are
+#: then announced after _QUIET_PAUSES without a new one, or at the latest after _MAX_PAUSES.
 _QUIET_PAUSES: Final = 4
 _MAX_PAUSES: Final = 500
 
@@ -62,7 +63,7 @@ class TopologyData:
     def __init__(self, peers: PeerTable, names: frozenset[PeerName]) -> None:
         self.peers = peers
         self.names = names
-        #: Cached for one state of the table, because an update goes to several neighbours.
+        #: Cached per state of the table, because an update goes to several neighbours.
         self._encoded: tuple[int, bytes] | None = None
 
     def merge(self, other: Self) -> Self:
@@ -73,24 +74,24 @@ class TopologyData:
 
     def encode(self, now: float) -> bytes:
         if self._encoded is None or self._encoded[0] != self.peers.changes:
-            told = (self.peers[name] for name in sorted(self.names) if name in self.peers)
-            self._encoded = (self.peers.changes, encode_peers(told))
+            peers = (self.peers[name] for name in sorted(self.names) if name in self.peers)
+            self._encoded = (self.peers.changes, encode_peers(peers))
         return self._encoded[1]
 
 
 class TopologyChannel(Gossiper):
-    """Applies updates to `peers`, and reports the effect to `on_applied`.
+    """Applies updates to `peers`, and reports the result to `on_applied`.
 
-    New information is not relayed at once but with the node's next update, so that a forming mesh is not
-    flooded. Broadcasts, which come from routers before 2.6, are relayed as such. `dial_pause_s` returns the
-    current pause between our dials.
+    Changes are relayed with the node's next update instead of immediately, so that a forming mesh is not
+    flooded. Broadcasts, which Go routers before 2.6 send, are relayed as broadcasts. `dial_pause_s` returns
+    the current pause between dials.
     """
 
     def __init__(
         self,
         local_peer: LocalPeer,
         peers: PeerTable,
-        on_applied: Callable[[Applied, frozenset[PeerName], float], None],
+        on_applied: Callable[[UpdateResult, frozenset[PeerName], float], None],
         dial_pause_s: Callable[[], float],
     ) -> None:
         self._dial_pause_s = dial_pause_s
@@ -102,28 +103,30 @@ class TopologyChannel(Gossiper):
         raise RemoteProtocolError(f"unexpected topology gossip unicast from {format_peer_name(source)}")
 
     def on_broadcast(self, source: PeerName, data: bytes, now: float) -> TopologyData | None:
-        applied = self._peers.apply(decode_peers(data))
-        self._on_applied(applied, frozenset(), now)
-        return TopologyData(self._peers, applied.received) if applied.received else None
+        result = self._peers.apply(decode_peers(data))
+        self._on_applied(result, frozenset(), now)
+        return TopologyData(self._peers, result.received) if result.received else None
 
     def on_gossip(self, data: bytes, now: float) -> TopologyData | None:
-        applied = self._peers.apply(decode_peers(data))
-        self._on_applied(applied, applied.improved, now)
+        result = self._peers.apply(decode_peers(data))
+        self._on_applied(result, result.improved, now)
         return None
 
     def complete_state(self, now: float) -> TopologyData | None:
         return TopologyData(self._peers, self._peers.names)
 
     def periodic_state(self, neighbour: PeerName, now: float) -> TopologyData | None:
-        """All descriptions of a full mesh of 200 take more than a megabyte."""
+        """Omit what the neighbour receives directly: a full mesh of 200 takes more than a megabyte."""
         if self._dial_pause_s():
             return None
-        untold = (peer.name for peer in self._peers if neighbour not in _told_by(peer, self._local_peer))
-        return TopologyData(self._peers, frozenset(untold))
+        names = (
+            peer.name for peer in self._peers if neighbour not in _direct_recipients(peer, self._local_peer)
+        )
+        return TopologyData(self._peers, frozenset(names))
 
 
-def _told_by(peer: Peer, local_peer: LocalPeer) -> frozenset[PeerName]:
-    """Those who get this description from the peer itself, as far as we know."""
+def _direct_recipients(peer: Peer, local_peer: LocalPeer) -> frozenset[PeerName]:
+    """The peers known to receive this description directly from its author."""
     connection = local_peer.connection_to(peer.name)
     if connection is None or not connection.sends_to_all or connection.remote_uid != peer.uid:
         return frozenset()
@@ -135,12 +138,12 @@ def topology_features(connections: int = 0) -> Mapping[str, str]:
 
 
 def are_well_connected(local_peer: Peer, features: Mapping[str, str]) -> bool:
-    """Do we and a peer with these features have so many connections that another one is no urgent news?"""
+    """Whether both peers have enough connections that another one need not be announced urgently."""
     return len(local_peer.links) >= _WELL_CONNECTED and _CONNECTIONS_FEATURE in features
 
 
 def sends_to_all(features: Mapping[str, str]) -> bool:
-    """Does a peer with these features send its own changes to all of its neighbours?"""
+    """Whether a peer with these features sends its own changes to all its neighbours."""
     return features.get(_FEATURE) == _ALL
 
 
@@ -163,53 +166,53 @@ class TopologyUpdates:
         self._routes = routes
         self._channels = channels
         self._rng = rng
-        self._urgent = RateLimiter(_SHORTEST_GAP_S)
+        self._urgent = RateLimiter(_MIN_GAP_S)
         self._routine = Debouncer()
         self._losses = Debouncer()
-        self._relays = RateLimiter(_SHORTEST_GAP_S)
-        #: Peers that our changes have brought into the mesh.
+        self._relays = RateLimiter(_MIN_GAP_S)
+        #: Peers that joined the mesh through one of our connections.
         self._introduced: set[PeerName] = set()
         self._relayed: set[PeerName] = set()
         self._late_relays = Debouncer()
         self._relayed_late: set[PeerName] = set()
 
     def announce(self, names: Iterable[PeerName], now: float) -> None:
-        """Something about us has changed that others have to know soon, with descriptions of these peers."""
+        """Schedule an urgent update with our own description and those of these peers."""
         self._introduced.update(names)
-        self._urgent.gap_s = min(self._gap_s, _LONGEST_URGENT_GAP_S)
+        self._urgent.gap_s = min(self._gap_s, _MAX_URGENT_GAP_S)
         self._urgent.request(now)
 
     def announce_loss(self, now: float) -> None:
-        """One of our connections has ended."""
+        """Schedule an update after one of our connections has ended."""
         count = len(self._local_peer.peer.links)
         if count < _MANY_NEIGHBOURS:
             self.announce((), now)
         else:
             gap_s = _LOSS_GAP_S * count
-            self._losses.request(now, quiet_s=_LOSS_QUIET_S * count, longest_s=gap_s, gap_s=gap_s)
+            self._losses.request(now, quiet_s=_LOSS_QUIET_S * count, max_wait_s=gap_s, gap_s=gap_s)
 
     def announce_later(self, now: float) -> None:
-        """A connection has changed that only shortens routes. More of them are likely to follow."""
+        """Schedule a batched update for a connection that only shortens routes."""
         self._request(self._routine, now)
 
     def relay(self, names: Iterable[PeerName], now: float) -> None:
-        """A neighbour sent something new about these peers."""
+        """Schedule relaying the changed descriptions of these peers."""
         self._relayed.update(names)
         self._relays.gap_s = self._gap_s
         self._relays.request(now)
 
     def relay_later(self, names: Iterable[PeerName], now: float) -> None:
-        """These peers have further connections. Most neighbours will soon hear it from them directly."""
+        """Schedule a batched relay of these peers' new shortcuts; most neighbours get them directly."""
         self._relayed_late.update(names)
         self._request(self._late_relays, now)
 
-    def _request(self, work: Debouncer, now: float) -> None:
+    def _request(self, debouncer: Debouncer, now: float) -> None:
         steps = min(len(self._peers) // _PEERS_PER_STEP, _MAX_STEPS)
         pause_s = self._dial_pause_s()
-        work.request(
+        debouncer.request(
             now,
             quiet_s=max(self._gap_s, _QUIET_PAUSES * pause_s),
-            longest_s=max(_MAX_GAPS * self._gap_s, _MAX_PAUSES * pause_s),
+            max_wait_s=max(_MAX_GAPS * self._gap_s, _MAX_PAUSES * pause_s),
             gap_s=_ROUND_GAP_S * steps**2,
         )
 
@@ -217,44 +220,50 @@ class TopologyUpdates:
         others = (
             (self._relays.due, self._late_relays.due) if self._urgent.due is None else (self._urgent.due,)
         )
-        moments = (self._routine.due, self._losses.due, *others)
-        return min((moment for moment in moments if moment is not None), default=None)
+        times = (self._routine.due, self._losses.due, *others)
+        return min((time for time in times if time is not None), default=None)
 
     def set_back(self, by_s: float) -> None:
         for timer in (self._urgent, self._routine, self._losses, self._relays, self._late_relays):
             timer.set_back(by_s)
 
     def send(self, now: float) -> None:
-        """Queue what is due for our neighbours."""
+        """Queue the updates that are due."""
         if self._urgent.take(now) or self._routine.is_due(now) or self._losses.is_due(now):
             self._routine.finish(now)
             self._losses.finish(now)
             ours = TopologyData(self._peers, frozenset({self._us, *self._introduced}))
             self._introduced.clear()
             self._channels.gossip_to_each(CHANNEL, lambda neighbour: ours)
-        # Not before our own news: a peer that nobody is known to be connected to is forgotten at once.
+        # Our own update must go first: receivers immediately forget a peer that has no known connection.
         if self._urgent.due is not None:
             return
         if self._relays.take(now):
             self._send_relayed(self._relayed, self._routes.random_neighbours(self._rng, excluding=self._us))
         if self._late_relays.is_due(now):
             self._late_relays.finish(now)
-            self._send_relayed(self._relayed_late, [one.remote for one in self._channels.few_neighbours()])
+            self._send_relayed(
+                self._relayed_late, [connection.remote for connection in self._channels.few_neighbours()]
+            )
 
-    def _send_relayed(self, waiting: set[PeerName], neighbours: Collection[PeerName]) -> None:
-        told = {
-            name: _told_by(self._peers[name], self._local_peer) for name in waiting if name in self._peers
+    def _send_relayed(self, pending: set[PeerName], neighbours: Collection[PeerName]) -> None:
+        recipients = {
+            name: _direct_recipients(self._peers[name], self._local_peer)
+            for name in pending
+            if name in self._peers
         }
-        waiting.clear()
+        pending.clear()
 
         def choose(neighbour: PeerName) -> TopologyData | None:
             if neighbour not in neighbours:
                 return None
-            names = frozenset(name for name in told if name != neighbour and neighbour not in told[name])
+            names = frozenset(
+                name for name in recipients if name != neighbour and neighbour not in recipients[name]
+            )
             return TopologyData(self._peers, names) if names else None
 
         self._channels.gossip_to_each(CHANNEL, choose)
 
     @property
     def _gap_s(self) -> float:
-        return min(max(_GAP_PER_PEER_S * len(self._peers), _SHORTEST_GAP_S), _LONGEST_GAP_S)
+        return min(max(_GAP_PER_PEER_S * len(self._peers), _MIN_GAP_S), _MAX_GAP_S)

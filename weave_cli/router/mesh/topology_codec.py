@@ -1,8 +1,8 @@
-"""Encodes and decodes updates of the topology channel (docs/protocol/mesh.md#topology).
+"""Encodes and decodes topology updates (docs/protocol/mesh.md#topology).
 
-An update is a gob stream with two values for each peer: a struct `peerSummary` and a slice of struct
-`connectionSummary`. While a mesh grows, most of the traffic is lists of connections that differ in one entry.
-So entries in the form that all routers write are found with a regular expression, and each is decoded only
+An update is a gob stream with two values per peer: a `peerSummary` struct and a slice of `connectionSummary`
+structs. While a mesh grows, most traffic consists of connection lists that differ in one entry. Entries in
+the form that all routers write are therefore matched with a regular expression, and each is decoded only
 once.
 """
 
@@ -41,31 +41,30 @@ _LINKS: Final = SliceOf(
 )
 
 #: A 16-bit field in Go routers, which close the connection for larger values.
-_HIGHEST_SHORT_ID: Final = 2**16 - 1
+_MAX_SHORT_ID: Final = 2**16 - 1
 
 
-#: The same descriptions arrive from every neighbour and every 30 s. So they are cached for as long as they
-#: are in use.
+#: The same descriptions arrive from every neighbour every 30 s, so they are cached while in use.
 _DECODED: Final[WeakValueDictionary[tuple[bytes, bytes], Peer]] = WeakValueDictionary()
 _ENCODED: Final[WeakKeyDictionary[Peer, tuple[bytes, bytes]]] = WeakKeyDictionary()
 _CACHED_NAMES: Final = 1024
-#: Type definitions differ between programs, but hardly within one.
+#: Type definitions differ between senders, but each sender repeats its own.
 _CACHED_SENDERS: Final = 64
 
-#: Field numbers are relative to the previous field: name (6 bytes), address, and two flags if they are set.
+#: Field numbers are relative to the previous field: name (6 bytes), address, and two flags if set.
 _ENTRY: Final = re.compile(
     rb"(?s:\x01\x06.{6}\x01[\x01-\x7f])[!-~]+(?:\x01\x01\x01\x01\x00|\x01\x01\x00|\x02\x01\x00|\x00)"
 )
 _NAME_AT: Final = 2
 _SIZE_AT: Final = 9
 _ADDRESS_AT: Final = 10
-_MARKS: Final = {
+_FLAGS: Final = {
     b"\0": (False, False),
     b"\1\1\0": (True, False),
     b"\1\1\1\1\0": (True, True),
     b"\2\1\0": (False, True),
 }
-#: A mesh of two hundred peers has this many entries, as those of outbound connections repeat.
+#: Enough for a mesh of 200 peers, as the entries of outbound connections repeat.
 _CACHED_LINKS: Final = 1 << 15
 
 
@@ -82,13 +81,13 @@ def decode_peers(data: bytes) -> list[Peer]:
     """Decode an update. Raises RemoteProtocolError if any part is invalid."""
     peers = []
     definitions = b""
-    at = 0
-    while at < len(data):
-        summary_at = skip_definitions(data, at)
+    offset = 0
+    while offset < len(data):
+        summary_at = skip_definitions(data, offset)
         links_after = end_of_message(data, summary_at)
         links_at = skip_definitions(data, links_after)
         end = end_of_message(data, links_at)
-        definitions += data[at:summary_at]
+        definitions += data[offset:summary_at]
         summary = data[summary_at:links_after]
         if links_at > links_after:
             # Definitions between the two values do not apply to the first one.
@@ -98,7 +97,7 @@ def decode_peers(data: bytes) -> list[Peer]:
         if (peer := _DECODED.get(key)) is None:
             peer = _DECODED[key] = _decode_peer(*key)
         peers.append(peer)
-        at = end
+        offset = end
     return peers
 
 
@@ -115,24 +114,24 @@ def _encoder() -> tuple[GobEncoder, bytes, bytes]:
 
 @functools.cache
 def _links_prefix() -> bytes:
-    """What precedes the count in each list of links: type id, and a zero as it is not a struct."""
+    """The bytes before the count in each list of links: the type ID, and the zero that marks a non-struct."""
     encoder, _, _ = _encoder()
     return encoder.encode(_LINKS, [])[1:-1]
 
 
 def _encode_peer(peer: Peer) -> tuple[bytes, bytes]:
     """Summary and links of a peer, without type definitions."""
-    if (known := _ENCODED.get(peer)) is None:
+    if (encoded := _ENCODED.get(peer)) is None:
         encoder, _, _ = _encoder()
         body = _links_prefix() + encode_uint(len(peer.links)) + write_entries(peer.links)
-        known = _ENCODED[peer] = encoder.encode(_SUMMARY, _summary_of(peer)), encode_uint(len(body)) + body
-    return known
+        encoded = _ENCODED[peer] = encoder.encode(_SUMMARY, _summary_of(peer)), encode_uint(len(body)) + body
+    return encoded
 
 
 def _decode_peer(definitions: bytes, messages: bytes) -> Peer:
-    decoder = _decoder_for(definitions).begin(messages)
+    decoder = _decoder_for(definitions).with_data(messages)
     summary = decoder.decode(_SUMMARY)
-    links = _read_links(decoder, messages[decoder.at :])
+    links = _read_links(decoder, messages[decoder.offset :])
     if links is None:
         links = _links_from(decoder.decode(_LINKS))
     return _peer_from(summary, links)
@@ -148,19 +147,19 @@ def _decoder_for(definitions: bytes) -> GobDecoder:
 
 def _read_links(decoder: GobDecoder, message: bytes) -> tuple[Link, ...] | None:
     """Decode a list of links in the common form; None for any other form."""
-    size, at = read_uint(message, 0)
-    if at + size != len(message):
+    size, offset = read_uint(message, 0)
+    if offset + size != len(message):
         return None
-    number, at = read_uint(message, at)
-    is_zero_there = message[at : at + 1] == b"\0"
-    if number & 1 or not is_zero_there or not decoder.sends_just(number >> 1, _LINKS):
+    number, offset = read_uint(message, offset)
+    has_zero_byte = message[offset : offset + 1] == b"\0"
+    if number & 1 or not has_zero_byte or not decoder.has_same_layout(number >> 1, _LINKS):
         return None
-    count, at = read_uint(message, at + 1)
+    count, offset = read_uint(message, offset + 1)
     if count > MAX_ELEMENTS:
         return None
     try:
-        links = read_entries(message[at:])
-    except UncommonEntry:
+        links = read_entries(message[offset:])
+    except UncommonEntryError:
         return None
     return links if len(links) == count else None
 
@@ -190,8 +189,8 @@ def _links_from(links: list[dict[str, Any]]) -> tuple[Link, ...]:
 
 def _peer_from(summary: dict[str, Any], links: tuple[Link, ...]) -> Peer:
     short_id = summary["ShortID"]
-    if short_id > _HIGHEST_SHORT_ID:
-        raise RemoteProtocolError(f"short peer id {short_id} is more than 16 bits")
+    if short_id > _MAX_SHORT_ID:
+        raise RemoteProtocolError(f"short peer ID {short_id} exceeds 16 bits")
     return Peer(
         name=_name_from(summary["NameByte"]),
         nickname=summary["NickName"],
@@ -208,15 +207,15 @@ def _name_from(data: bytes) -> PeerName:
     return unpack_peer_name(data)
 
 
-class UncommonEntry(Exception):
-    """An entry in another form, which may be valid."""
+class UncommonEntryError(Exception):
+    """An entry that is not in the common form, but may still be valid."""
 
 
 def read_entries(data: bytes) -> tuple[Link, ...]:
     """Decode the entries after their count. Raises UncommonEntry unless all are in the common form."""
     entries = _ENTRY.findall(data)
     if sum(map(len, entries)) != len(data):
-        raise UncommonEntry
+        raise UncommonEntryError
     return tuple(map(_read_entry, entries))
 
 
@@ -227,18 +226,18 @@ def write_entries(links: Iterable[Link]) -> bytes:
 @functools.lru_cache(_CACHED_LINKS)
 def _read_entry(data: bytes) -> Link:
     end = _ADDRESS_AT + data[_SIZE_AT]
-    marks = _MARKS.get(data[end:])
-    if marks is None:
+    flags = _FLAGS.get(data[end:])
+    if flags is None:
         # Some bytes of the address look like flags, or its length is wrong.
-        raise UncommonEntry
-    return Link(_read_name(data[_NAME_AT : _SIZE_AT - 1]), data[_ADDRESS_AT:end].decode("ascii"), *marks)
+        raise UncommonEntryError
+    return Link(_read_name(data[_NAME_AT : _SIZE_AT - 1]), data[_ADDRESS_AT:end].decode("ascii"), *flags)
 
 
-#: One object for each name saves memory, and sets find it without comparing.
+#: Interning names saves memory and lets sets match them by identity.
 _read_name = functools.lru_cache(_CACHED_NAMES)(unpack_peer_name)
 
 
-@functools.lru_cache(_CACHED_NAMES)  # for our own, which are written most often
+@functools.lru_cache(_CACHED_NAMES)  # sized for our own links, which are written most often
 def _write_entry(link: Link) -> bytes:
     address = link.address.encode("utf-8", "surrogateescape")
     data = bytearray(b"\1\6" + pack_peer_name(link.remote))

@@ -1,13 +1,12 @@
-"""One connection of the mesh, without I/O: takes bytes and the time, and returns events, bytes and the next
-timer.
+"""One mesh connection without I/O: takes bytes and the time, and produces events, bytes and a timer.
 
-Stages (docs/protocol/mesh.md#connection-setup): header; in version 2 the encryption flag and, with a
-password, the public key; features; then messages. Each side sends what it can without waiting: the header at
-once, the rest once the version is known, and encrypted features once the other side's key is known. With two
-passwords, features may have to wait for the other side's: see ConnectionCipher.
+Stages (docs/protocol/mesh.md#connection-setup): header; in version 2, the encryption flag and, with a
+password, the public key; features; then messages. Each side sends as early as it can: the header immediately,
+the rest once the version is known, and encrypted features once the peer's key is known. With two passwords,
+features may have to wait for the peer's: see ConnectionCipher.
 
-With a password, no event reports the remote's features before it has proved that it knows the password.
-Version 1 sends features in clear, so there the first message after them is the proof.
+With a password, no event reports the peer's features until it has proved that it knows the password. Version
+1 sends features unencrypted, so the first message after them is the proof.
 """
 
 from __future__ import annotations
@@ -53,10 +52,10 @@ HEARTBEAT_INTERVAL_S: Final = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Introduced:
-    """The remote has introduced itself; messages may be sent.
+    """The peer has introduced itself; messages may be sent.
 
-    connection_uid: the same number on both sides. session_key: 32 bytes, None without a password.
-    uses_old_password: the peer does not have our new one, or prefers the old one.
+    `connection_uid` is the same on both sides. `session_key` has 32 bytes, or is None without a password.
+    `uses_old_password` means that the peer lacks our new password or prefers the old one.
     """
 
     features: Features
@@ -104,7 +103,7 @@ class _Stage(Enum):
 
 
 class WireConnection:
-    """Call `receive` and `on_wake`, then take `next_event`, `data_to_send` and `next_wake`."""
+    """Call `receive` and `on_wake`, then read `next_event`, `data_to_send` and `next_wake`."""
 
     def __init__(
         self,
@@ -115,23 +114,23 @@ class WireConnection:
         secret: Secret | None = None,
         lowest_version: int = LOWEST_VERSION,
     ) -> None:
-        """initiator: whether we dialled. features: our introduction. secret: only with a password."""
+        """`initiator` is True if we dialled; `features` is our introduction; `secret` holds the password."""
         self.initiator = initiator
         self._features = features
         self._secret = secret
         self._lowest_version = lowest_version
         self._version = HIGHEST_VERSION
         self._cipher: ConnectionCipher | None = None
-        self._peer_has_two = False
-        #: Our first encrypted message, while it waits for the peer's.
+        self._peer_has_two_passwords = False
+        #: Our first encrypted message, held until the peer's arrives.
         self._delayed: bytes | None = None
         self._common_overlays: int | None = None
         self._stage = _Stage.HEADER
         self._incoming = ReceiveBuffer()
         self._definitions = bytearray()
-        self._claimed: Features | None = None
+        self._unverified_features: Features | None = None
         self._events: deque[WireEvent] = deque()
-        self._read_by = now + HEADER_TIMEOUT_S
+        self._read_deadline = now + HEADER_TIMEOUT_S
         self._heartbeat_at: float | None = None
         highest = HIGHEST_VERSION
         if secret is not None and secret.old_password is not None:
@@ -149,7 +148,7 @@ class WireConnection:
             self._close(error.message, Failure.from_error(error).code)
 
     def receive_eof(self, now: float) -> None:
-        """The remote has closed or reset the connection."""
+        """Handle a close or reset by the peer."""
         reason, code = "connection closed by peer", FailureCode.OTHER
         if self._stage is not _Stage.MESSAGES:
             reason += f" while waiting for the {self._stage.value}"
@@ -163,7 +162,7 @@ class WireConnection:
         self._close(reason, code)
 
     def send(self, tag: int, payload: bytes, now: float) -> None:
-        """Queue a message. Raises LocalProtocolError before the introduction, and if it is not safe."""
+        """Queue a message. Raises LocalProtocolError before the introduction or if it is unsafe to send."""
         if self._stage is _Stage.CLOSED:
             return
         if self._stage is not _Stage.MESSAGES:
@@ -173,7 +172,7 @@ class WireConnection:
             raise LocalProtocolError(
                 f"message of {len(payload) + 1 + self._overhead} bytes exceeds the limit of {MAX_MESSAGE}"
             )
-        self._put(bytes((tag,)) + payload)
+        self._send_message(bytes((tag,)) + payload)
         # Any message keeps the other end from timing out.
         self._heartbeat_at = now + HEARTBEAT_INTERVAL_S
 
@@ -186,15 +185,19 @@ class WireConnection:
         return self._events.popleft() if self._events else None
 
     def next_wake(self) -> float | None:
-        """When to call on_wake, on the clock of `now`."""
+        """When to call `on_wake`, on the same clock as `now`."""
         if self._stage is _Stage.CLOSED:
             return None
-        return self._read_by if self._heartbeat_at is None else min(self._read_by, self._heartbeat_at)
+        return (
+            self._read_deadline
+            if self._heartbeat_at is None
+            else min(self._read_deadline, self._heartbeat_at)
+        )
 
     def on_wake(self, now: float) -> None:
         if self._stage is _Stage.CLOSED:
             return
-        if now >= self._read_by:
+        if now >= self._read_deadline:
             self._close(
                 f"timeout: nothing received while waiting for the {self._stage.value}", FailureCode.TIMEOUT
             )
@@ -209,7 +212,7 @@ class WireConnection:
             case _Stage.HEADER:
                 if (piece := self._incoming.take(HEADER_SIZE)) is None:
                     return False
-                self._peer_has_two = has_two_passwords(piece)
+                self._peer_has_two_passwords = has_two_passwords(piece)
                 self._begin(negotiate_version(piece, lowest=self._lowest_version))
             case _Stage.FLAG:
                 if (piece := self._incoming.take(len(WITH_PASSWORD))) is None:
@@ -218,7 +221,7 @@ class WireConnection:
             case _Stage.KEY:
                 if (piece := self._incoming.take(PUBLIC_KEY_SIZE)) is None:
                     return False
-                self._agree(piece, self._features.encode())
+                self._exchange_keys(piece, self._features.encode())
                 self._stage = _Stage.FEATURES
             case _Stage.FEATURES:
                 if not self._take_features(now):
@@ -226,8 +229,8 @@ class WireConnection:
             case _Stage.PROOF:
                 if (message := self._take_message(MAX_PROOF)) is None:
                     return False
-                assert self._claimed is not None
-                self._introduce(self._claimed, now)
+                assert self._unverified_features is not None
+                self._introduce(self._unverified_features, now)
                 self._deliver(message)
             case _Stage.MESSAGES:
                 if (message := self._take_message(MAX_MESSAGE)) is None:
@@ -235,16 +238,15 @@ class WireConnection:
                 self._deliver(message)
             case _Stage.CLOSED:
                 return False
-        # Only complete pieces extend the deadline, so a peer cannot hold the connection by sending single
-        # bytes.
-        self._read_by = now + READ_TIMEOUT_S
+        # Only complete pieces extend the deadline, so trickling bytes cannot keep a connection open.
+        self._read_deadline = now + READ_TIMEOUT_S
         if self._heartbeat_at is not None:
-            # If the clock was set back, the next heartbeat must not be delayed by that.
+            # A clock that was set back must not delay the next heartbeat.
             self._heartbeat_at = min(self._heartbeat_at, now + HEARTBEAT_INTERVAL_S)
         return True
 
     def _begin(self, version: int) -> None:
-        """The version is known: send what precedes the features, and unencrypted features."""
+        """Send what follows the header: the flag and public key, or the unencrypted features."""
         self._version = version
         public_key = None if self._secret is None else self._secret.public_key
         if version == 1:
@@ -253,7 +255,7 @@ class WireConnection:
             return
         if public_key is None:
             self._outgoing += NO_PASSWORD
-            self._put(self._features.encode())
+            self._send_message(self._features.encode())
         else:
             self._outgoing += WITH_PASSWORD + public_key
         self._stage = _Stage.FLAG
@@ -264,11 +266,11 @@ class WireConnection:
         check_encryption(ours=self._secret is not None, theirs=flag == WITH_PASSWORD)
         self._stage = _Stage.FEATURES if self._secret is None else _Stage.KEY
 
-    def _agree(self, public_key: bytes, message: bytes) -> None:
+    def _exchange_keys(self, public_key: bytes, message: bytes) -> None:
         """Derive the session key, and send our first encrypted message as soon as possible."""
         assert self._secret is not None
         self._cipher = self._secret.agree(
-            public_key, initiator=self.initiator, peer_has_two=self._peer_has_two
+            public_key, initiator=self.initiator, peer_has_two=self._peer_has_two_passwords
         )
         sealed = self._cipher.begin(message)
         if sealed is None:
@@ -282,7 +284,7 @@ class WireConnection:
             if message is not None:
                 self._introduce(Features.decode(message), now)
             return message is not None
-        # Version 1: type definitions, each in a message of its own, then the value. All count towards the
+        # Version 1 sends each type definition in its own message, then the value. All count towards the
         # limit.
         while (piece := self._incoming.take_gob_message(MAX_FEATURES - len(self._definitions))) is not None:
             if not is_definition(piece):
@@ -291,9 +293,9 @@ class WireConnection:
                 if public_key is None:
                     self._introduce(remote, now)
                     return True
-                # This proves that we know the password, as we may have no other message to send yet.
-                self._agree(public_key, bytes((Tag.HEARTBEAT,)))
-                self._claimed = remote
+                # A heartbeat proves that we know the password, as there may be nothing else to send yet.
+                self._exchange_keys(public_key, bytes((Tag.HEARTBEAT,)))
+                self._unverified_features = remote
                 self._stage = _Stage.PROOF
                 return True
             self._definitions += piece
@@ -319,7 +321,7 @@ class WireConnection:
     def _overhead(self) -> int:
         return 0 if self._cipher is None else self._cipher.overhead
 
-    def _put(self, message: bytes) -> None:
+    def _send_message(self, message: bytes) -> None:
         self._write(message if self._cipher is None else self._cipher.seal(message))
 
     def _write(self, message: bytes) -> None:
@@ -331,16 +333,16 @@ class WireConnection:
         elif (piece := self._incoming.take_gob_message(limit)) is None:
             message = None
         else:
-            # Other types are refused, and definitions, too: the table of types must not grow without end.
+            # Other types and definitions are rejected, so that the type table cannot grow without bound.
             (message,) = decode_stream(piece, BYTES)
         if message is None or self._cipher is None:
             return message
         try:
             return self._cipher.open(message)
         finally:
-            # Even if the peer has neither password: then it can tell its operator, too.
+            # Sent even if decryption failed, so that the peer can report the mismatch too.
             if self._delayed is not None:
-                self._put(self._delayed)
+                self._send_message(self._delayed)
                 self._delayed = None
 
     def _close(self, reason: str, code: FailureCode) -> None:

@@ -17,19 +17,19 @@ from weave_cli.router.wire.gob_types import (
     StructOf,
 )
 
-#: Types of this protocol nest only a few levels.
+#: The protocol's types nest only a few levels deep.
 _MAX_DEPTH: Final = 32
-#: Most types, and elements of slices and maps, in one stream. An empty struct takes one byte on the wire and
-#: hundreds in memory, so the message size does not limit the memory. Real messages have far fewer.
+#: Maximum number of types plus slice and map elements in one stream, far above real messages. An empty struct
+#: takes one byte on the wire and hundreds in memory, so the message size alone does not bound memory use.
 MAX_ELEMENTS: Final = 1 << 18
 
 #: Longer definitions are not cached; real ones are shorter.
-_LONGEST_REMEMBERED: Final = 1024
+_MAX_CACHED_DEFINITION: Final = 1024
 
 
 @dataclass(slots=True)
 class _SentType:
-    """A type as the sender defined it: its kind, and the ids of its parts."""
+    """A type as the sender defined it: its kind, and the type IDs and names of its parts."""
 
     kind: str
     parts: list[int] = field(default_factory=list)
@@ -41,44 +41,45 @@ class GobDecoder:
 
     def __init__(self, data: bytes) -> None:
         self._data = data
-        self._at = 0
+        self._offset = 0
         self._end = len(data)
         self._types: dict[int, _SentType] = {}
         self._elements = 0
 
-    def begin(self, data: bytes) -> GobDecoder:
-        """A decoder of other data that knows all types defined so far."""
+    def with_data(self, data: bytes) -> GobDecoder:
+        """Return a decoder for other data that knows all types defined so far."""
         other = GobDecoder(data)
         other._types = dict(self._types)
         other._elements = self._elements
         return other
 
     def read_definitions(self) -> None:
-        """Read the rest, which must consist of definitions; raises GobError otherwise."""
+        """Read the remaining data, which must consist of definitions; raises GobError otherwise."""
         while not self.at_end:
             self._next(None)
 
-    def sends_just(self, type_id: int, kind: GobType) -> bool:
+    def has_same_layout(self, type_id: int, kind: GobType) -> bool:
         """Whether the sender's type has exactly our fields, in our order."""
         if isinstance(kind, Basic):
             return type_id == kind.value
         sent = self._types.get(type_id)
         match kind, sent:
             case SliceOf(element), _SentType(kind="slice"):
-                return self.sends_just(sent.parts[0], element)
+                return self.has_same_layout(sent.parts[0], element)
             case StructOf(fields=fields), _SentType(kind="struct"):
                 return sent.names == [name for name, _ in fields] and all(
-                    self.sends_just(part, inner) for part, (_, inner) in zip(sent.parts, fields, strict=True)
+                    self.has_same_layout(part, inner)
+                    for part, (_, inner) in zip(sent.parts, fields, strict=True)
                 )
         return False
 
     @property
-    def at(self) -> int:
-        return self._at
+    def offset(self) -> int:
+        return self._offset
 
     @property
     def at_end(self) -> bool:
-        return self._at >= len(self._data)
+        return self._offset >= len(self._data)
 
     def decode(self, kind: GobType) -> Any:
         """The next value, read as `kind`; raises GobError."""
@@ -88,21 +89,21 @@ class GobDecoder:
                 return value
 
     def _next(self, kind: GobType | None) -> tuple[bool, Any]:
-        """The next message: whether it is a value, and the value. Without a kind it must be a definition."""
+        """Read one message and return (is_value, value). Without `kind` it must be a definition."""
         try:
             size = self._uint()
-            end = self._at + size
+            end = self._offset + size
             if not size or end > len(self._data):
-                raise GobError("gob: message longer than what came")
+                raise GobError("gob: message length exceeds the data")
             self._end = end
             type_id, value = self._int(), None
             if type_id < 0:
                 self._read_definition(-type_id)
             elif kind is None:
-                raise GobError("gob: value where definitions are due")
+                raise GobError("gob: expected a type definition, got a value")
             else:
                 value = self._top_value(type_id, kind)
-            if self._at != end:
+            if self._offset != end:
                 raise GobError("gob: message does not end with its value")
             self._end = len(self._data)
             return type_id >= 0, value
@@ -112,45 +113,45 @@ class GobDecoder:
     def _top_value(self, type_id: int, kind: GobType) -> Any:
         sent = self._types.get(type_id)
         if (sent is None or sent.kind != "struct") and self._uint() != 0:
-            raise GobError("gob: value that is no struct lacks its zero byte")
+            raise GobError("gob: non-struct value lacks its zero byte")
         return self._value(type_id, kind, 0)
 
     # Numbers and bytes
 
     def _uint(self) -> int:
-        if self._at >= self._end:
+        if self._offset >= self._end:
             raise GobError("gob: message ends too early")
-        first = self._data[self._at]
-        self._at += 1
+        first = self._data[self._offset]
+        self._offset += 1
         if first < 128:
             return first
         count = 256 - first
         if count > 8:
             raise GobError(f"gob: number of {count} bytes")
-        start, self._at = self._at, self._at + count
-        if self._at > self._end:
+        start, self._offset = self._offset, self._offset + count
+        if self._offset > self._end:
             raise GobError("gob: message ends too early")
-        return int.from_bytes(self._data[start : self._at], "big")
+        return int.from_bytes(self._data[start : self._offset], "big")
 
     def _int(self) -> int:
         value = self._uint()
         return ~(value >> 1) if value & 1 else value >> 1
 
     def _take(self, count: int) -> bytes:
-        start, self._at = self._at, self._at + count
-        if self._at > self._end:
+        start, self._offset = self._offset, self._offset + count
+        if self._offset > self._end:
             raise GobError("gob: message ends too early")
-        return self._data[start : self._at]
+        return self._data[start : self._offset]
 
     def _count(self) -> int:
-        """A number of elements, each of which takes at least one byte."""
+        """Read an element count; each element takes at least one byte."""
         count = self._uint()
-        if count > self._end - self._at:
-            raise GobError(f"gob: {count} elements announced in {self._end - self._at} bytes")
-        self._spend(count)
+        if count > self._end - self._offset:
+            raise GobError(f"gob: {count} elements announced in {self._end - self._offset} bytes")
+        self._add_elements(count)
         return count
 
-    def _spend(self, count: int) -> None:
+    def _add_elements(self, count: int) -> None:
         self._elements += count
         if self._elements > MAX_ELEMENTS:
             raise GobError(f"gob: more than {MAX_ELEMENTS} types and elements")
@@ -159,10 +160,10 @@ class GobDecoder:
 
     def _value(self, type_id: int, kind: GobType, depth: int) -> Any:
         if depth > _MAX_DEPTH:
-            raise GobError("gob: types nest too deep")
+            raise GobError("gob: types nest too deeply")
         if isinstance(kind, Basic):
             if type_id != kind:
-                raise GobError(f"gob: type {type_id} came where {kind.name.lower()} is due")
+                raise GobError(f"gob: expected {kind.name.lower()}, got type {type_id}")
             return self._uint() if kind is UINT else self._basic(kind)
         sent = self._types.get(type_id)
         match kind, sent:
@@ -178,7 +179,7 @@ class GobDecoder:
                     for _ in range(self._count())
                 ]
                 return pairs if isinstance(key, StructOf) else dict(pairs)
-        raise GobError(f"gob: type {type_id} came where {type(kind).__name__} is due")
+        raise GobError(f"gob: expected {type(kind).__name__}, got type {type_id}")
 
     def _basic(self, kind: Basic) -> Any:
         match kind:
@@ -214,7 +215,7 @@ class GobDecoder:
     def _skip(self, type_id: int, depth: int) -> None:
         """Skip a field that we do not use."""
         if depth > _MAX_DEPTH:
-            raise GobError("gob: types nest too deep")
+            raise GobError("gob: types nest too deeply")
         sent = self._types.get(type_id)
         if sent is None:
             if type_id in (1, 2, 3, 4):
@@ -242,30 +243,30 @@ class GobDecoder:
             raise GobError(f"gob: definition of the reserved type {type_id}")
         if type_id in self._types:
             raise GobError(f"gob: type {type_id} is defined twice")
-        data = self._data[self._at : self._end]
-        read = _remembered_type if len(data) <= _LONGEST_REMEMBERED else _read_type
+        data = self._data[self._offset : self._end]
+        read = _read_type_cached if len(data) <= _MAX_CACHED_DEFINITION else _read_type
         self._types[type_id], elements = read(data)
-        self._spend(1 + elements)
-        self._at = self._end
+        self._add_elements(1 + elements)
+        self._offset = self._end
 
     def read_type(self) -> _SentType:
-        """The rest of a definition, after the type's id."""
+        """Read the part of a definition that follows the type ID."""
         choice = self._uint()
         match choice:
             case 2:
-                sent = _SentType("slice", [self._described(("common", "int"))["1"]])
+                sent = _SentType("slice", [self._descriptor(("common", "int"))["1"]])
             case 3:
-                described = self._described(("common", "fields"))
-                names, parts = described["1"] or ([], [])
+                descriptor = self._descriptor(("common", "fields"))
+                names, parts = descriptor["1"] or ([], [])
                 sent = _SentType("struct", parts, names)
             case 4:
-                described = self._described(("common", "int", "int"))
-                sent = _SentType("map", [described["1"], described["2"]])
+                descriptor = self._descriptor(("common", "int", "int"))
+                sent = _SentType("map", [descriptor["1"], descriptor["2"]])
             case _:
                 raise GobError(f"gob: definition of an unexpected kind ({choice})")
         if self._uint() != 0:
             raise GobError("gob: definition of two kinds at once")
-        if self._at != self._end:
+        if self._offset != self._end:
             raise GobError("gob: message does not end with its value")
         return sent
 
@@ -273,9 +274,9 @@ class GobDecoder:
     def elements(self) -> int:
         return self._elements
 
-    def _described(self, shapes: tuple[str, ...]) -> dict[str, Any]:
-        """A descriptor struct; keys are field numbers, missing ones are zero."""
-        found: dict[str, Any] = {str(number): 0 for number in range(len(shapes))}
+    def _descriptor(self, shapes: tuple[str, ...]) -> dict[str, Any]:
+        """Read a descriptor struct into a dict keyed by field number; missing fields are zero."""
+        values: dict[str, Any] = {str(number): 0 for number in range(len(shapes))}
         number = -1
         while delta := self._uint():
             number += delta
@@ -283,26 +284,26 @@ class GobDecoder:
                 raise GobError("gob: unknown field in a definition")
             match shapes[number]:
                 case "common":
-                    found["0"] = self._described(("string", "int"))
+                    values["0"] = self._descriptor(("string", "int"))
                 case "string":
-                    found[str(number)] = self._take(self._uint())
+                    values[str(number)] = self._take(self._uint())
                 case "int":
-                    found[str(number)] = self._int()
+                    values[str(number)] = self._int()
                 case "fields":
-                    found[str(number)] = self._fields()
-        return found
+                    values[str(number)] = self._fields()
+        return values
 
     def _fields(self) -> tuple[list[str], list[int]]:
         names, parts = [], []
         for _ in range(self._count()):
-            one = self._described(("string", "int"))
-            names.append((one["0"] or b"").decode("utf-8", "surrogateescape"))
-            parts.append(one["1"])
+            descriptor = self._descriptor(("string", "int"))
+            names.append((descriptor["0"] or b"").decode("utf-8", "surrogateescape"))
+            parts.append(descriptor["1"])
         return names, parts
 
 
 def _read_type(data: bytes) -> tuple[_SentType, int]:
-    """A definition, and its number of elements."""
+    """Decode a definition; return the type and its number of elements."""
     decoder = GobDecoder(data)
     try:
         return decoder.read_type(), decoder.elements
@@ -310,8 +311,8 @@ def _read_type(data: bytes) -> tuple[_SentType, int]:
         raise GobError("gob: message ends too early") from error
 
 
-#: Programs send the same definitions in every stream.
-_remembered_type = functools.lru_cache(512)(_read_type)
+#: A sender repeats the same definitions in every stream.
+_read_type_cached = functools.lru_cache(512)(_read_type)
 
 
 def zero_of(kind: GobType) -> Any:
@@ -338,5 +339,5 @@ def decode_stream(data: bytes, *kinds: GobType) -> tuple[Any, ...]:
     decoder = GobDecoder(data)
     values = tuple(decoder.decode(kind) for kind in kinds)
     if not decoder.at_end:
-        raise GobError("gob: bytes left behind the last value")
+        raise GobError("gob: trailing bytes after the last value")
     return values

@@ -13,7 +13,7 @@ def encode_uint(value: int) -> bytes:
     if 0 <= value < 128:
         return value.to_bytes(1, "big")
     if not 0 <= value < 1 << 64:
-        raise LocalProtocolError(f"{value} is no unsigned 64-bit number")
+        raise LocalProtocolError(f"{value} is not an unsigned 64-bit integer")
     data = value.to_bytes((value.bit_length() + 7) // 8, "big")
     return (256 - len(data)).to_bytes(1, "big") + data
 
@@ -24,7 +24,7 @@ def encode_int(value: int) -> bytes:
 
 
 class GobEncoder:
-    """One stream: each type is defined once, before its first value. Ids start at 65."""
+    """Encodes one stream. Each type is defined once, before its first value, with IDs from 65."""
 
     def __init__(self) -> None:
         self._ids: dict[GobType, int] = {}
@@ -37,9 +37,7 @@ class GobEncoder:
         return b"".join(parts)
 
     def define(self, kind: GobType, parts: list[bytes]) -> int:
-        """The id of a type. Definitions that the reader does not have yet are added to parts, outer types
-        first.
-        """
+        """Return a type's ID, and append definitions not yet sent to `parts`, outer types first."""
         if isinstance(kind, Basic):
             return kind.value
         if kind in self._ids:
@@ -49,7 +47,7 @@ class GobEncoder:
         return self._ids[kind]
 
     def _assign(self, kind: GobType) -> int:
-        """Assign ids to a type and its parts: a struct before its fields, a slice or map after its parts."""
+        """Assign IDs to a type and its parts: a struct before its fields, a slice or map after its parts."""
         if isinstance(kind, Basic):
             return kind.value
         if kind not in self._ids:
@@ -80,11 +78,11 @@ class GobEncoder:
                 inner = [kind.element]
             case MapOf():
                 inner = [kind.key, kind.element]
-        for one in inner:
-            self._describe(one, parts)
+        for inner_kind in inner:
+            self._describe(inner_kind, parts)
 
     def _wire_type(self, kind: SliceOf | MapOf | StructOf) -> bytes:
-        """A wireType struct: exactly one of its fields, then the end mark."""
+        """Encode a wireType struct: exactly one of its fields, then the end marker."""
         type_id = encode_int(self._ids[kind])
         match kind:
             case SliceOf():
@@ -108,32 +106,32 @@ class GobEncoder:
 def encode_stream(*items: tuple[GobType, Any]) -> bytes:
     if len(items) == 1:
         ((kind, value),) = items
-        definitions, type_id = _begin_stream(kind)
+        definitions, type_id = _stream_prefix(kind)
         return definitions + _message(kind, type_id, value)
     encoder = GobEncoder()
     return b"".join(encoder.encode(kind, value) for kind, value in items)
 
 
-def _begin_stream(kind: GobType) -> tuple[bytes, int]:
-    """The beginning of a stream with one value, and its type's id; most messages are such streams."""
-    known = _BEGINNINGS.get(id(kind))
-    if known is None:
-        if len(_BEGINNINGS) >= _MAX_BEGINNINGS:
-            _BEGINNINGS.clear()
+def _stream_prefix(kind: GobType) -> tuple[bytes, int]:
+    """Return the definitions and type ID that start a single-value stream, the most common kind."""
+    cached = _PREFIXES.get(id(kind))
+    if cached is None:
+        if len(_PREFIXES) >= _MAX_PREFIXES:
+            _PREFIXES.clear()
         encoder, parts = GobEncoder(), list[bytes]()
         type_id = encoder.define(kind, parts)
-        # holds a reference to the type, so that no other one can get its id()
-        known = _BEGINNINGS[id(kind)] = (b"".join(parts), type_id, kind)
-    return known[0], known[1]
+        # Holds a reference to the type, so that its id() cannot be reused.
+        cached = _PREFIXES[id(kind)] = (b"".join(parts), type_id, kind)
+    return cached[0], cached[1]
 
 
-#: The router has fewer such types; only tests make more.
-_MAX_BEGINNINGS: Final = 64
-_BEGINNINGS: Final[dict[int, tuple[bytes, int, GobType]]] = {}
+#: Bounds the cache; the router itself uses fewer types.
+_MAX_PREFIXES: Final = 64
+_PREFIXES: Final[dict[int, tuple[bytes, int, GobType]]] = {}
 
 
 def _message(kind: GobType, type_id: int, value: Any) -> bytes:
-    """One value as a message."""
+    """Encode one value as a message."""
     body = bytearray(encode_int(type_id))
     if not isinstance(kind, StructOf):
         body += b"\0"
@@ -160,13 +158,13 @@ def _append(out: bytearray, kind: GobType, value: Any) -> None:
             _append_struct(out, kind, value)
         case SliceOf(element):
             out += encode_uint(len(value))
-            for one in value:
-                _append(out, element, one)
+            for item in value:
+                _append(out, element, item)
         case MapOf(key_kind, element):
             out += encode_uint(len(value))
-            for key, one in value.items() if isinstance(value, dict) else value:
+            for key, item in value.items() if isinstance(value, dict) else value:
                 _append(out, key_kind, key)
-                _append(out, element, one)
+                _append(out, element, item)
 
 
 def _append_struct(out: bytearray, kind: StructOf, value: dict[str, Any]) -> None:

@@ -14,11 +14,11 @@ from weave_cli.base.errors import RemoteProtocolError
 
 
 class GobError(RemoteProtocolError):
-    """The data is no gob stream, or not of the requested type."""
+    """The data is not a valid gob stream, or not of the requested type."""
 
 
 class Basic(IntEnum):
-    """Types without parts; the value is Go's fixed type id."""
+    """Primitive types; the value is Go's fixed type ID."""
 
     BOOL = 1
     INT = 2
@@ -68,6 +68,6 @@ class StructOf:
 
 GobType = Basic | SliceOf | MapOf | StructOf
 
-#: The first id for user-defined types.
+#: The first ID that we assign to a user-defined type, and the lowest that we accept.
 FIRST_USER_ID: Final = 65
 LOWEST_USER_ID: Final = 64

@@ -1,7 +1,8 @@
-"""Refuses to send what would crash a Go router (docs/protocol/mesh.md#what-ends-a-go-router).
+"""Blocks overlay control messages that would crash a Go router.
 
-This covers overlay control messages. Duplicate names, empty unicasts, and rings that take unused ranges from
-others are prevented where these messages are made: nameserver.gossip, mesh.channels and ipam.ring.
+See docs/protocol/mesh.md#what-ends-a-go-router. The other dangerous messages are prevented where they are
+built: duplicate names in dns/registry/gossip.py, empty unicasts in mesh/channels.py, and rings that take
+another peer's unused ranges in ipam/ring.py.
 """
 
 from __future__ import annotations
@@ -14,16 +15,16 @@ _COMPATIBILITY_TAGS = frozenset({Tag.OVERLAY_ESTABLISHED, Tag.OVERLAY_FRAGMENTAT
 
 
 def count_common_overlays(ours: Features, theirs: Features) -> int | None:
-    """Number of overlays that tag 7 may refer to; None in compatibility mode, if a side announced none."""
+    """Count the overlays that OVERLAY_CONTROL may index; None in compatibility mode (a side lists none)."""
     if ours.overlays is None or theirs.overlays is None:
         return None
     return len(set(ours.overlays) & set(theirs.overlays))
 
 
 def check_outgoing(tag: int, payload: bytes, common_overlays: int | None) -> None:
-    """Raise LocalProtocolError for a message that a Go router would index without checking.
+    """Raise LocalProtocolError for a message that a Go router would index without a bounds check.
 
-    In compatibility mode Go routers do check: there is one overlay and no index.
+    Compatibility mode is safe, as it has one overlay and no index.
     """
     if common_overlays is None:
         return

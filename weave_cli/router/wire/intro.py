@@ -19,10 +19,10 @@ PROTOCOL_MAGIC: Final = b"weave"
 LOWEST_VERSION: Final = 1
 HIGHEST_VERSION: Final = 2
 HEADER_SIZE: Final = 7
-#: A router with two passwords adds this to its highest version; others use the lower version then.
+#: Flag that a router with two passwords sets in its highest version; other routers use their own highest.
 TWO_PASSWORDS: Final = 0x80
 
-#: Follows the header in version 2; a password is announced with the public key.
+#: Follows the header in version 2; WITH_PASSWORD is followed by the public key.
 NO_PASSWORD: Final = b"\x00"
 WITH_PASSWORD: Final = b"\x01"
 PUBLIC_KEY_SIZE: Final = 32
@@ -33,19 +33,20 @@ _FLAVOUR: Final = "mac"
 _KNOWN_KEYS: Final = frozenset(
     {"PeerNameFlavour", "Name", "NickName", "UID", "ConnID", "ShortID", "Trusted", "Overlays"}
 )
-#: Version 1 sends features in clear, so only these, and the public key if there is a password.
+#: Version 1 sends features unencrypted, so it sends only these and, with a password, the public key.
 _VERSION_1_KEYS: Final = frozenset({"ConnID", "Name", "NickName", "PeerNameFlavour", "UID"})
 _PUBLIC_KEY: Final = "PublicKey"
-_TRUE_WORDS: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-_FALSE_WORDS: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+_TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Features:
-    """How one side introduces itself on one connection (docs/protocol/mesh.md#features).
+    """One side's introduction on one connection (docs/protocol/mesh.md#features).
 
-    uid: random at each start. conn_id: random for each connection and side. short_id: 0 to 4095. overlays: in
-    order of preference; None for peers that only know sleeve. extra: keys that Go routers ignore.
+    `uid` is random per router start, `conn_id` per connection and side. `short_id` is 0 to 4095. `overlays`
+    is in order of preference, or None for peers that support only sleeve. `extra` has the keys that Go
+    routers ignore.
     """
 
     name: PeerName
@@ -58,11 +59,11 @@ class Features:
     extra: Mapping[str, str] = field(default_factory=dict)
 
     def encode(self) -> bytes:
-        """A gob stream for version 2."""
+        """Encode as a gob stream for version 2."""
         return encode_stream((FEATURES, self.to_map()))
 
     def encode_version_1(self, public_key: bytes | None) -> bytes:
-        """The beginning of a gob stream for version 1."""
+        """Encode as the start of the gob stream of version 1."""
         features = {key: value for key, value in self.to_map().items() if key in _VERSION_1_KEYS}
         if public_key is not None:
             features[_PUBLIC_KEY] = public_key.hex()
@@ -120,9 +121,9 @@ class Features:
 
 
 def negotiate_version(header: bytes, *, lowest: int = LOWEST_VERSION) -> int:
-    """Derive the connection's version from the remote's header. Raises RemoteProtocolError.
+    """Return the connection's version, given the peer's header. Raises RemoteProtocolError.
 
-    lowest: the lowest version that we offer.
+    `lowest` is the lowest version that we offer.
     """
     if header[:5] != PROTOCOL_MAGIC:
         raise RemoteProtocolError(f"not the weave protocol: {header[:5]!r}")
@@ -136,7 +137,7 @@ def negotiate_version(header: bytes, *, lowest: int = LOWEST_VERSION) -> int:
 
 
 def has_two_passwords(header: bytes) -> bool:
-    """Whether the remote's header says that it accepts two passwords."""
+    """Whether the peer's header says that it accepts two passwords."""
     return bool(header[6] & TWO_PASSWORDS)
 
 
@@ -158,7 +159,7 @@ def check_encryption(*, ours: bool, theirs: bool) -> None:
 
 def _parse_public_key(text: str) -> bytes:
     if not re.fullmatch(r"[0-9a-fA-F]{64}", text, re.ASCII):
-        raise RemoteProtocolError(f"field {_PUBLIC_KEY} is no key of {PUBLIC_KEY_SIZE} bytes: {text[:80]!r}")
+        raise RemoteProtocolError(f"field {_PUBLIC_KEY} is not a {PUBLIC_KEY_SIZE}-byte key: {text[:80]!r}")
     return bytes.fromhex(text)
 
 
@@ -168,17 +169,17 @@ def _parse_name(text: str) -> PeerName:
     except UsageError as error:
         raise RemoteProtocolError(str(error)) from error
     if name == UNKNOWN_PEER:
-        raise RemoteProtocolError(f"peer calls itself nobody: {text}")
+        raise RemoteProtocolError(f"peer uses the reserved name: {text}")
     return name
 
 
 def _parse_number(key: str, text: str, limit: int) -> int:
     if not re.fullmatch(r"[0-9]{1,20}", text, re.ASCII) or int(text) >= limit:
-        raise RemoteProtocolError(f"field {key} is no number below {limit}: {text[:40]!r}")
+        raise RemoteProtocolError(f"field {key} is not a number below {limit}: {text[:40]!r}")
     return int(text)
 
 
 def _parse_bool(key: str, text: str) -> bool:
-    if text in _TRUE_WORDS or text in _FALSE_WORDS:
-        return text in _TRUE_WORDS
+    if text in _TRUE_VALUES or text in _FALSE_VALUES:
+        return text in _TRUE_VALUES
     raise RemoteProtocolError(f"field {key} is neither true nor false: {text[:40]!r}")

@@ -46,7 +46,7 @@ class Unicast:
 
 @dataclass(frozen=True, slots=True)
 class OverlayControl:
-    """Payload of OVERLAY_CONTROL; index is the position among the overlays that both sides have."""
+    """Payload of OVERLAY_CONTROL; `index` is the position among the overlays that both sides support."""
 
     index: int
     sub_tag: int
@@ -54,7 +54,7 @@ class OverlayControl:
 
 
 def encode_gossip(message: Gossip) -> bytes:
-    """The payload of tags 4 and 6."""
+    """Encode the payload of GOSSIP or BROADCAST."""
     return encode_stream((STRING, message.channel), (UINT, message.source), (BYTES, message.data))
 
 
@@ -65,7 +65,7 @@ def decode_gossip(payload: bytes) -> Gossip:
 
 
 def encode_unicast(message: Unicast) -> bytes:
-    """The payload of tag 5."""
+    """Encode the payload of UNICAST."""
     return encode_stream(
         (STRING, message.channel), (UINT, message.source), (UINT, message.destination), (BYTES, message.data)
     )
@@ -78,7 +78,7 @@ def decode_unicast(payload: bytes) -> Unicast:
 
 
 def encode_overlay_control(control: OverlayControl) -> bytes:
-    """The payload of tag 7: two bytes and the body."""
+    """Encode the payload of OVERLAY_CONTROL: two bytes and the body."""
     return bytes((control.index, control.sub_tag)) + control.body
 
 

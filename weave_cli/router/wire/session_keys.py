@@ -1,6 +1,6 @@
 """Key exchange and encryption of a connection (docs/protocol/mesh.md#encryption).
 
-The caller passes in a random private key for each connection. Nothing here is ever printed.
+The caller supplies a random private key for each connection. Keys and passwords never appear in a repr.
 """
 
 from __future__ import annotations
@@ -31,10 +31,7 @@ _DAMAGED: Final = Failure("Unable to decrypt TCP msg", FailureCode.DECRYPTION_FA
 
 @dataclass(frozen=True, slots=True)
 class Secret:
-    """The password and a fresh private key of one side.
-
-    old_password: accepted as well while hosts change from it to the other one.
-    """
+    """One side's password and fresh private key. `old_password` is also accepted during a rotation."""
 
     password: bytes = field(repr=False)
     private_key: bytes = field(repr=False)
@@ -47,32 +44,32 @@ class Secret:
     def agree(
         self, remote_public_key: bytes, *, initiator: bool, peer_has_two: bool = False
     ) -> ConnectionCipher:
-        """Derive the session keys. initiator: whether we dialled. peer_has_two: passwords, as it says.
+        """Derive the session keys. Raises RemoteProtocolError.
 
-        Raises RemoteProtocolError.
+        `initiator` is True if we dialled, and `peer_has_two` if the peer announced two passwords.
         """
         try:
             shared = bindings.crypto_box_beforenm(remote_public_key, self.private_key)
         except CryptoError as error:
-            # One of the few points that give everybody the same shared key.
-            raise RemoteProtocolError("the peer's public key is none") from error
-        passwords = [one for one in (self.password, self.old_password) if one is not None]
-        seals = [Seal(sha256(shared + one).digest(), initiator=initiator) for one in passwords]
+            # A low-order point, which would give the same shared key for every private key.
+            raise RemoteProtocolError("the peer's public key is invalid") from error
+        passwords = [password for password in (self.password, self.old_password) if password is not None]
+        seals = [Seal(sha256(shared + password).digest(), initiator=initiator) for password in passwords]
         return ConnectionCipher(seals, initiator=initiator, peer_has_two=peer_has_two)
 
 
 class ConnectionCipher:
-    """Encrypts a connection with the password that both sides have, if one of them has two.
+    """Encrypts a connection, and selects the common password if either side has two.
 
-    Whoever has two waits for the peer's first message, which shows the password, and answers with the same.
-    If both have two, the initiator begins: it sends its first message encrypted with each of its passwords.
+    A side with two passwords waits for the peer's first message, which shows which one to use. If both have
+    two, the initiator goes first and sends its first message encrypted with each of its passwords.
     """
 
     #: Number of bytes that encryption adds.
     overhead: Final = bindings.crypto_secretbox_MACBYTES
 
     def __init__(self, seals: Sequence[Seal], *, initiator: bool, peer_has_two: bool) -> None:
-        """seals: for each of our passwords, the preferred one first."""
+        """`seals` has one entry per password of ours, the preferred one first."""
         self._seals = seals
         self._chosen = seals[0] if len(seals) == 1 else None
         self._begins_with_both = initiator and peer_has_two
@@ -87,7 +84,7 @@ class ConnectionCipher:
         return self._seal is not self._seals[0]
 
     def begin(self, message: bytes) -> bytes | None:
-        """Encrypt our first message; None if it has to wait until the peer's was opened."""
+        """Encrypt our first message; None if it must wait until the peer's has been decrypted."""
         if self._chosen is not None:
             return self._chosen.seal(message)
         return b"".join(seal.seal(message) for seal in self._seals) if self._begins_with_both else None
@@ -139,7 +136,7 @@ class Seal:
                 sealed, _nonce(self._theirs, self._opened), self.session_key
             )
         except CryptoError as error:
-            # The first message shows whether the passwords are equal; later ones can only be damaged.
+            # The first message shows whether the passwords match; a later failure means corruption.
             raise PeerRejectedError(_DAMAGED if self._opened else _MISMATCH) from error
         self._opened += 1
         return message

@@ -17,8 +17,8 @@ from weave_cli.router.wire.messages import Gossip, Tag, Unicast, encode_gossip, 
 US = PeerName(1)
 
 
-class Middle:
-    """We between peers 2, 3 and 4, who know only us; peer 5 is behind 2."""
+class Hub:
+    """The local peer with neighbours 2, 3 and 4, which know no other peer except 5, a neighbour of 2."""
 
     def __init__(self) -> None:
         table = PeerTable(Peer(name=US, uid=1))
@@ -59,8 +59,8 @@ class Middle:
 
 
 @pytest.fixture
-def middle() -> Middle:
-    return Middle()
+def hub() -> Hub:
+    return Hub()
 
 
 def gossip(source: int, data: bytes, channel: str = "words") -> bytes:
@@ -73,61 +73,61 @@ def unicast(source: int, destination: int, channel: str = "words", data: bytes =
     )
 
 
-def test_unicasts_are_delivered_or_forwarded(middle: Middle) -> None:
-    middle.channels.receive(Tag.UNICAST, unicast(5, 1), 0)
-    assert middle.words.unicasts == [(5, b"x")]
-    assert middle.sent() == {}
+def test_unicasts_are_delivered_or_forwarded(hub: Hub) -> None:
+    hub.channels.receive(Tag.UNICAST, unicast(5, 1), 0)
+    assert hub.words.unicasts == [(5, b"x")]
+    assert hub.sent() == {}
     payload = unicast(3, 5, "anything")
-    middle.channels.receive(Tag.UNICAST, payload, 0)
-    assert middle.sent() == {2: [(Tag.UNICAST, payload)]}
+    hub.channels.receive(Tag.UNICAST, payload, 0)
+    assert hub.sent() == {2: [(Tag.UNICAST, payload)]}
 
 
-def test_unroutable_unicasts_are_dropped(middle: Middle) -> None:
-    middle.channels.receive(Tag.UNICAST, unicast(3, 77), 0)
-    middle.channels.receive(Tag.UNICAST, unicast(3, 1, "unknown"), 0)
-    assert middle.sent() == {} and middle.words.unicasts == []
+def test_unroutable_unicasts_are_dropped(hub: Hub) -> None:
+    hub.channels.receive(Tag.UNICAST, unicast(3, 77), 0)
+    hub.channels.receive(Tag.UNICAST, unicast(3, 1, "unknown"), 0)
+    assert hub.sent() == {} and hub.words.unicasts == []
 
 
-def test_empty_unicasts_are_never_sent(middle: Middle) -> None:
+def test_empty_unicasts_are_never_sent(hub: Hub) -> None:
     with pytest.raises(LocalProtocolError, match="empty unicast on channel words"):
-        middle.channels.unicast("words", PeerName(5), b"")
-    middle.channels.receive(Tag.UNICAST, unicast(3, 5, data=b""), 0)
-    assert middle.sent() == {}
+        hub.channels.unicast("words", PeerName(5), b"")
+    hub.channels.receive(Tag.UNICAST, unicast(3, 5, data=b""), 0)
+    assert hub.sent() == {}
 
 
-def test_broadcasts_are_delivered_and_relayed(middle: Middle) -> None:
-    middle.channels.receive(Tag.BROADCAST, gossip(5, b"a"), 0)
-    assert middle.words.broadcasts == [(5, frozenset({"a"}))]
-    assert middle.sent() == {name: [(Tag.BROADCAST, gossip(5, b"a"))] for name in (3, 4)}
+def test_broadcasts_are_delivered_and_relayed(hub: Hub) -> None:
+    hub.channels.receive(Tag.BROADCAST, gossip(5, b"a"), 0)
+    assert hub.words.broadcasts == [(5, frozenset({"a"}))]
+    assert hub.sent() == {name: [(Tag.BROADCAST, gossip(5, b"a"))] for name in (3, 4)}
 
 
-def test_own_broadcasts_are_not_relayed(middle: Middle) -> None:
+def test_own_broadcasts_are_not_relayed(hub: Hub) -> None:
     for channel in ("words", "unknown"):
-        middle.channels.receive(Tag.BROADCAST, gossip(1, b"a", channel), 0)
-    assert middle.sent() == {} and middle.words.broadcasts == []
+        hub.channels.receive(Tag.BROADCAST, gossip(1, b"a", channel), 0)
+    assert hub.sent() == {} and hub.words.broadcasts == []
 
 
-def test_only_new_gossip_is_relayed(middle: Middle) -> None:
-    middle.words.known = {"a"}
-    middle.channels.receive(Tag.GOSSIP, gossip(2, b"a\nb"), 0)
-    assert middle.sent() == {name: [(Tag.GOSSIP, gossip(1, b"b"))] for name in (3, 4)}
-    middle.channels.receive(Tag.GOSSIP, gossip(3, b"a\nb"), 0)
-    assert middle.sent() == {}
+def test_only_new_gossip_is_relayed(hub: Hub) -> None:
+    hub.words.known = {"a"}
+    hub.channels.receive(Tag.GOSSIP, gossip(2, b"a\nb"), 0)
+    assert hub.sent() == {name: [(Tag.GOSSIP, gossip(1, b"b"))] for name in (3, 4)}
+    hub.channels.receive(Tag.GOSSIP, gossip(3, b"a\nb"), 0)
+    assert hub.sent() == {}
 
 
-def test_unknown_channels_are_relayed_unchanged(middle: Middle) -> None:
-    middle.channels.receive(Tag.BROADCAST, gossip(5, b"\xff\x00", "unknown"), 0)
-    assert middle.sent() == {name: [(Tag.BROADCAST, gossip(5, b"\xff\x00", "unknown"))] for name in (3, 4)}
-    middle.channels.receive(Tag.GOSSIP, gossip(3, b"\xff", "unknown"), 0)
-    assert middle.sent() == {name: [(Tag.GOSSIP, gossip(1, b"\xff", "unknown"))] for name in (2, 4)}
+def test_unknown_channels_are_relayed_unchanged(hub: Hub) -> None:
+    hub.channels.receive(Tag.BROADCAST, gossip(5, b"\xff\x00", "unknown"), 0)
+    assert hub.sent() == {name: [(Tag.BROADCAST, gossip(5, b"\xff\x00", "unknown"))] for name in (3, 4)}
+    hub.channels.receive(Tag.GOSSIP, gossip(3, b"\xff", "unknown"), 0)
+    assert hub.sent() == {name: [(Tag.GOSSIP, gossip(1, b"\xff", "unknown"))] for name in (2, 4)}
 
 
-def test_unknown_gossip_is_relayed_once(middle: Middle) -> None:
-    middle.channels.receive(Tag.GOSSIP, gossip(3, b"s", "unknown"), 100)
-    assert middle.sent()
-    middle.channels.receive(Tag.GOSSIP, gossip(2, b"s", "unknown"), 129)
-    assert middle.sent() == {}
-    middle.channels.receive(Tag.GOSSIP, gossip(2, b"s", "other"), 129)
-    assert set(middle.sent()) == {3, 4}
-    middle.channels.receive(Tag.GOSSIP, gossip(2, b"s", "unknown"), 131)
-    assert set(middle.sent()) == {3, 4}
+def test_unknown_gossip_is_relayed_once(hub: Hub) -> None:
+    hub.channels.receive(Tag.GOSSIP, gossip(3, b"s", "unknown"), 100)
+    assert hub.sent()
+    hub.channels.receive(Tag.GOSSIP, gossip(2, b"s", "unknown"), 129)
+    assert hub.sent() == {}
+    hub.channels.receive(Tag.GOSSIP, gossip(2, b"s", "other"), 129)
+    assert set(hub.sent()) == {3, 4}
+    hub.channels.receive(Tag.GOSSIP, gossip(2, b"s", "unknown"), 131)
+    assert set(hub.sent()) == {3, 4}

@@ -16,7 +16,7 @@ from weave_cli.router.mesh.peers import Link, Peer, PeerTable
 A = "10.0.0.1:6783"
 B = "10.0.0.2:6783"
 REFUSED = Failure("refused", FailureCode.CONNECTION_REFUSED)
-NOBODY = frozenset[PeerName]()
+NO_PEERS = frozenset[PeerName]()
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def due(
     wanted: Collection[str] = (A,),
     *,
     direct: Collection[str] = (),
-    connected: Collection[PeerName] = NOBODY,
+    connected: Collection[PeerName] = NO_PEERS,
 ) -> list[str]:
     return targets.due(wanted, direct, connected.__contains__, now)
 
@@ -50,14 +50,14 @@ def local(remote: int, address: str, *, outbound: bool) -> LocalConnection:
 def test_new_target_is_dialled_once(targets: Targets) -> None:
     assert due(targets, 5) == [A]
     assert due(targets, 6) == []
-    assert [view.state for view in targets.views()] == ["connecting"]
+    assert [status.state for status in targets.statuses()] == ["connecting"]
     assert targets.next_try is None
 
 
 def test_deferred_targets_are_dialled_later(targets: Targets) -> None:
-    assert targets.due((A, B), (), NOBODY.__contains__, 5, deferred={A}) == [B]
+    assert targets.due((A, B), (), NO_PEERS.__contains__, 5, deferred={A}) == [B]
     assert 7 <= (targets.next_try or 0) <= 9.2
-    assert targets.due((A, B), (), NOBODY.__contains__, 9.3, deferred={A}) == [A]
+    assert targets.due((A, B), (), NO_PEERS.__contains__, 9.3, deferred={A}) == [A]
 
 
 def test_host_with_another_password_is_dialled_every_few_seconds(targets: Targets) -> None:
@@ -94,14 +94,14 @@ def test_status_has_state_error_and_next_try(targets: Targets) -> None:
     due(targets, 0)
     targets.failed(A, REFUSED, 0)
     due(targets, 0)
-    (view,) = targets.views()
-    assert (view.address, view.state, view.last_error) == (A, "failed", "refused")
-    assert view.next_try == targets.next_try
+    (status,) = targets.statuses()
+    assert (status.address, status.state, status.last_error) == (A, "failed", "refused")
+    assert status.next_try == targets.next_try
     assert due(targets, 10) == [A]
-    (view,) = targets.views()
-    assert (view.state, view.last_error, view.next_try) == ("retrying", "refused", None)
+    (status,) = targets.statuses()
+    assert (status.state, status.last_error, status.next_try) == ("retrying", "refused", None)
     targets.connected(A, PeerName(2), 0.0)
-    assert targets.views() == ()
+    assert targets.statuses() == ()
 
 
 def test_stable_connection_is_redialled_at_once(targets: Targets) -> None:
@@ -144,18 +144,18 @@ def test_unwanted_target_is_forgotten_unless_direct(targets: Targets) -> None:
     for address in (A, B):
         targets.failed(address, REFUSED, 0)
     due(targets, 0, (), direct=(A,))
-    assert targets.views() == ()
+    assert targets.statuses() == ()
     assert due(targets, 0.5, (A, B), direct=(A,)) == [B]
-    assert [(view.address, view.state) for view in targets.views()] == [(A, "failed"), (B, "connecting")]
+    assert [(status.address, status.state) for status in targets.statuses()] == [(A, "failed"), (B, "connecting")]
 
 
 def test_running_attempt_of_an_unwanted_target_is_kept(targets: Targets) -> None:
     due(targets, 0)
     assert due(targets, 1, ()) == []
-    assert len(targets.views()) == 1
+    assert len(targets.statuses()) == 1
     targets.failed(A, REFUSED, 2)
     due(targets, 2, ())
-    assert targets.views() == ()
+    assert targets.statuses() == ()
 
 
 def test_given_up_target_is_retried_only_on_request(targets: Targets) -> None:
@@ -163,8 +163,8 @@ def test_given_up_target_is_retried_only_on_request(targets: Targets) -> None:
     targets.give_up(A, None, SELF_CONNECTION)
     targets.failed(A, SELF_CONNECTION, 0)
     assert due(targets, 1e9) == []
-    (view,) = targets.views()
-    assert (view.state, view.last_error, view.next_try) == ("failed", "cannot connect to ourself", None)
+    (status,) = targets.statuses()
+    assert (status.state, status.last_error, status.next_try) == ("failed", "cannot connect to ourself", None)
     targets.try_now([A], 1e9)
     assert due(targets, 1e9) == [A]
     targets.failed(A, REFUSED, 1e9)
@@ -182,7 +182,7 @@ def test_target_of_a_connected_peer_is_suspended(targets: Targets) -> None:
     due(targets, 0)
     targets.refused(A, PeerName(2), Failure("Multiple connections"), 0)
     assert due(targets, 100, connected={PeerName(2)}) == []
-    assert targets.views() == ()
+    assert targets.statuses() == ()
     assert due(targets, 101) == [A]
 
 
@@ -192,7 +192,7 @@ def test_results_for_unknown_addresses_are_ignored(targets: Targets) -> None:
     targets.ended(A, Failure("reset"), 0)
     targets.refused(A, PeerName(2), Failure("limit"), 0)
     targets.give_up(A, None, SELF_CONNECTION)
-    assert targets.views() == ()
+    assert targets.statuses() == ()
 
 
 @pytest.mark.parametrize(
@@ -217,7 +217,7 @@ def test_direct_peer_without_port_is_not_dialled_while_connected_inbound() -> No
     assert [target.text for target in find_unconnected(direct, connections, 6783)] == ["b"]
 
 
-def found(links: list[Link], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:
+def discover(links: list[Link], *, connected: tuple[int, ...] = ()) -> list[tuple[str, int]]:
     table = PeerTable(Peer(name=PeerName(1)))
     table.apply([Peer(name=PeerName(2), version=1, links=tuple(links))])
     return sorted(Discovery(table, 7000).find(table.names - {1, *connected}))
@@ -230,7 +230,7 @@ def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
         Link(remote=PeerName(1), address="10.0.0.5:6783", outbound=True, established=True),
         Link(remote=PeerName(6), address="10.0.0.6:6783", outbound=True, established=True),
     ]
-    assert found(links, connected=(2, 6)) == [("10.0.0.3:6000", 3), ("10.0.0.4:7000", 4)]
+    assert discover(links, connected=(2, 6)) == [("10.0.0.3:6000", 3), ("10.0.0.4:7000", 4)]
 
 
 @pytest.mark.parametrize(
@@ -238,7 +238,7 @@ def test_discovery_uses_dialled_addresses_and_inbound_hosts() -> None:
     ["", "10.0.0.3", ":1", "10.0.0.3:", "10.0.0.3:x", "a b:1", "x\n:1", "h:123456", "[fe80::1%eth0]:6783"],
 )
 def test_discovery_ignores_invalid_addresses(address: str) -> None:
-    assert found([Link(remote=PeerName(3), address=address, outbound=True, established=True)]) == []
+    assert discover([Link(remote=PeerName(3), address=address, outbound=True, established=True)]) == []
 
 
 def test_discovery_follows_changes_of_descriptions() -> None:
@@ -255,7 +255,7 @@ def test_discovery_follows_changes_of_descriptions() -> None:
 MANY = [f"10.0.1.{number}:6783" for number in range(80)]
 
 
-def test_hosts_that_are_down_delay_the_others_only_briefly(targets: Targets) -> None:
+def test_hosts_that_are_down_delay_others_only_briefly(targets: Targets) -> None:
     assert len(due(targets, 0, MANY)) == 4
     assert due(targets, 0.1, MANY) == []
     assert targets.next_try == 0.2
@@ -276,10 +276,10 @@ def test_busy_routers_are_dialled_one_by_one_but_distant_ones_are_not(
 
 
 def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bool = False) -> float:
-    """Seconds until each of MANY was tried. delay_s: of an introduction; None if hosts refuse at once."""
+    """Seconds until each of MANY was tried. `delay_s` is the introduction's; None if hosts refuse."""
     left, now = set(MANY), 0.0
     while left:
-        dialled = targets.due(left, (), NOBODY.__contains__, now, missing=missing)
+        dialled = targets.due(left, (), NO_PEERS.__contains__, now, missing=missing)
         now = now + (delay_s or 0) if dialled else targets.next_try or 0.0
         for address in dialled:
             left.remove(address)
@@ -308,26 +308,26 @@ def test_hosts_that_start_together_slow_down_if_routers_are_slow(targets: Target
 
 def test_pauses_end_although_a_host_always_accepts_and_hangs(targets: Targets) -> None:
     for now in range(0, 1500, 100):
-        if targets.due([A], (), NOBODY.__contains__, now, missing=19_900):
+        if targets.due([A], (), NO_PEERS.__contains__, now, missing=19_900):
             targets.answered(A, 0.0)
             targets.failed(A, Failure("timeout"), now + 10)
     assert not targets.pace.pause_s
 
 
-def test_a_peer_that_the_user_named_is_dialled_during_a_pause(targets: Targets) -> None:
-    assert targets.due([A, *MANY], [A], NOBODY.__contains__, 0, missing=19_900) == [A]
+def test_direct_target_is_dialled_during_a_pause(targets: Targets) -> None:
+    assert targets.due([A, *MANY], [A], NO_PEERS.__contains__, 0, missing=19_900) == [A]
 
 
 def test_there_is_no_pause_without_anything_to_dial(targets: Targets) -> None:
-    """As without discovery. A pause would hold back announcements and periodic gossip."""
-    targets.due(MANY, (), NOBODY.__contains__, 0, missing=19_900)
+    """This is the case without discovery. A pause would delay announcements and periodic gossip."""
+    targets.due(MANY, (), NO_PEERS.__contains__, 0, missing=19_900)
     assert targets.pace.pause_s
-    targets.due((), (), NOBODY.__contains__, 1, missing=19_900)
+    targets.due((), (), NO_PEERS.__contains__, 1, missing=19_900)
     assert not targets.pace.pause_s
 
 
-def test_peers_that_are_to_dial_us_get_more_time_while_they_do(targets: Targets) -> None:
+def test_deferral_is_extended_while_deferred_peers_dial_us(targets: Targets) -> None:
     for second in range(len(MANY) - 1):
         left = MANY[second:]
-        assert targets.due(left, (), NOBODY.__contains__, second, left) == []
-    assert targets.due(left, (), NOBODY.__contains__, second + 3, left) == sorted(left)
+        assert targets.due(left, (), NO_PEERS.__contains__, second, left) == []
+    assert targets.due(left, (), NO_PEERS.__contains__, second + 3, left) == sorted(left)

@@ -13,17 +13,17 @@ def detector() -> FailureDetector:
     return FailureDetector()
 
 
-def test_nobody_is_watched_without_connections(detector: FailureDetector) -> None:
+def test_no_check_is_scheduled_without_connections(detector: FailureDetector) -> None:
     assert detector.check([], 0.0) is None
     assert not detector.silent
 
 
-def test_the_next_check_is_when_an_idle_neighbour_could_have_become_silent(detector: FailureDetector) -> None:
+def test_next_check_is_when_an_idle_neighbour_could_become_silent(detector: FailureDetector) -> None:
     assert detector.check([(ONE, 0.2, 0), (TWO, 1.0, 1)], 0.0) == pytest.approx(SILENCE_LIMIT_S - 1.0)
     assert not detector.silent
 
 
-def test_a_neighbour_that_answers_no_probes_is_silent_until_it_answers(detector: FailureDetector) -> None:
+def test_neighbour_that_ignores_probes_is_silent_until_it_responds(detector: FailureDetector) -> None:
     assert detector.check([(ONE, 2.3, 2), (TWO, 0.0, 0)], 0.0) == 1.0
     assert detector.silent == {ONE}
     detector.check([(ONE, 30.0, 30), (TWO, 0.0, 0)], 28.0)
@@ -32,14 +32,14 @@ def test_a_neighbour_that_answers_no_probes_is_silent_until_it_answers(detector:
     assert not detector.silent
 
 
-def test_silence_without_unanswered_packets_is_no_sign(detector: FailureDetector) -> None:
-    """So it is when this machine was suspended, or when a busy program's window is closed."""
+def test_idle_time_without_unacknowledged_packets_is_not_a_failure(detector: FailureDetector) -> None:
+    """This happens after this machine was suspended, or when a busy peer's TCP window is closed."""
     assert detector.check([(ONE, 3600.0, 0), (TWO, 3600.0, 1)], 0.0) == pytest.approx(0.2)
     assert not detector.silent
 
 
-def test_a_neighbour_with_two_connections_is_there_if_one_of_them_is(detector: FailureDetector) -> None:
-    """A host that came back has dialled anew, and the old connection has not ended yet."""
+def test_neighbour_is_responsive_if_one_of_two_connections_is(detector: FailureDetector) -> None:
+    """A host that came back has dialled again, and the old connection has not ended yet."""
     for connections in ([(ONE, 9.0, 9), (ONE, 0.1, 0)], [(ONE, 0.1, 0), (ONE, 9.0, 9)]):
         detector.check(connections, 0.0)
         assert not detector.silent
@@ -55,16 +55,16 @@ def test_a_silent_neighbour_is_remembered_when_its_connection_ends(detector: Fai
     assert not detector.silent
 
 
-def test_a_silent_neighbour_that_connects_again_is_there(detector: FailureDetector) -> None:
+def test_silent_neighbour_that_reconnects_is_responsive(detector: FailureDetector) -> None:
     detector.check([(ONE, 59.0, 59)], 0.0)
     detector.check([(ONE, 0.0, 0)], 1.0)
     assert not detector.silent
 
 
-def test_neighbours_that_were_heard_just_now_are_left_out_of_the_next_check(
+def test_recently_heard_neighbours_are_skipped_by_the_next_check(
     detector: FailureDetector,
 ) -> None:
-    """With many neighbours the first probe is put off, so silences begin below zero."""
+    """With many neighbours the first probe is delayed, so idle times start below zero."""
     assert detector.check([(ONE, -2.0, 0), (TWO, 1.2, 0)], 0.0) == pytest.approx(1.0)
     assert detector.list_recent(1.0) == {ONE}
     assert detector.check([], 1.0) == pytest.approx(3.2)

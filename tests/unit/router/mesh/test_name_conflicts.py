@@ -34,7 +34,7 @@ class _Channel:
         return False
 
 
-def conflicts_of(since: int, name: PeerName = US) -> NameConflicts:
+def make_conflicts(since: int, name: PeerName = US) -> NameConflicts:
     conflicts = NameConflicts(name, since, since)
     conflicts.channel = _Channel()
     return conflicts
@@ -42,19 +42,19 @@ def conflicts_of(since: int, name: PeerName = US) -> NameConflicts:
 
 @pytest.fixture
 def original() -> Iterator[NameConflicts]:
-    yield conflicts_of(100)
+    yield make_conflicts(100)
 
 
 def test_copy_learns_of_a_conflict_from_an_introduction(original: NameConflicts) -> None:
     original.note(CONFLICT, 1000.0)
-    copy = conflicts_of(200)
+    copy = make_conflicts(200)
     copy.learn_from(original.features(1001.0), 5000.0)  # clocks differ
     assert copy.against_us(5000.0) == CONFLICT
     assert original.against_us(1001.0) is None
-    assert conflicts_of(200, PeerName(2)).against_us(1001.0) is None
+    assert make_conflicts(200, PeerName(2)).against_us(1001.0) is None
 
 
-def test_conflict_ends_when_nobody_sees_both_any_more(original: NameConflicts) -> None:
+def test_conflict_expires_when_both_hosts_are_no_longer_seen(original: NameConflicts) -> None:
     original.note(CONFLICT, 1000.0)
     assert original.current(1000.0 + EXPIRY_S) == (CONFLICT,)
     assert original.current(1001.0 + EXPIRY_S) == ()
@@ -62,18 +62,18 @@ def test_conflict_ends_when_nobody_sees_both_any_more(original: NameConflicts) -
     assert original.current(1000.0) == (), "the clock was set back"
 
 
-def test_news_are_passed_on_only_while_they_are_new(original: NameConflicts) -> None:
+def test_updates_are_relayed_only_while_they_are_new(original: NameConflicts) -> None:
     original.note(CONFLICT, 1000.0)
     state = original.complete_state(1010.0)
     assert state is not None
-    third = conflicts_of(0, PeerName(3))
+    third = make_conflicts(0, PeerName(3))
     assert third.on_gossip(state.encode(1010.0), 1010.0) is not None
     assert third.current(1010.0) == (CONFLICT,)
     assert third.on_gossip(state.encode(1012.0), 1012.0) is None
     assert third.current(1001.0 + EXPIRY_S) == ()
 
 
-def test_copy_with_another_name_ends_the_conflict_for_good(original: NameConflicts) -> None:
+def test_renamed_copy_ends_the_conflict_permanently(original: NameConflicts) -> None:
     original.note(CONFLICT, 1000.0)
     late = original.complete_state(1001.0)
     assert late is not None
@@ -105,14 +105,14 @@ def test_copy_with_another_name_ends_the_conflict_for_good(original: NameConflic
         b"[" + b" " * 20_000 + b"]",
     ],
 )
-def test_malformed_news_are_refused(data: bytes) -> None:
+def test_malformed_updates_are_rejected(data: bytes) -> None:
     with pytest.raises(RemoteProtocolError):
         decode_conflicts(data, 1.0)
 
 
-def test_all_that_we_tell_is_short_enough_for_others() -> None:
-    """Else all hosts would refuse each other."""
-    conflicts = conflicts_of(100)
+def test_our_largest_update_is_accepted_by_other_routers() -> None:
+    """Otherwise all hosts would reject each other."""
+    conflicts = make_conflicts(100)
     for number in range(100):
         conflict = NameConflict(
             name=PeerName(number + 1),
@@ -126,24 +126,24 @@ def test_all_that_we_tell_is_short_enough_for_others() -> None:
     state = conflicts.complete_state(1000.0)
     assert state is not None
     assert decode_conflicts(state.encode(1000.0), 1000.0)
-    conflicts_of(200).learn_from(conflicts.features(1000.0), 1000.0)
+    make_conflicts(200).learn_from(conflicts.features(1000.0), 1000.0)
 
 
-def test_since_of_others_may_be_missing_or_odd() -> None:
+def test_missing_or_invalid_since_feature_is_ignored() -> None:
     assert read_since({"NameSince": "12"}) == 12
     assert [read_since({"NameSince": text}) for text in ("", "x", "-1", "²", "1" * 20)] == [None] * 5
 
 
-def test_restarted_router_is_no_rival_of_itself() -> None:
+def test_restarted_router_is_not_a_duplicate() -> None:
     detector = DuplicateNameDetector()
     assert detector.are_both_alive(US, 2, (5.0, 4), 10.0) is False, "its host lost power"
     assert detector.are_both_alive(US, 2, None, 10.0) is False
-    # The end of the old connection got lost; the next packet of its host will tell.
+    # The old connection's reset was lost; the next keepalive probe will reveal that.
     assert detector.are_both_alive(US, 3, ALIVE, 10.0) is None
     assert detector.are_both_alive(US, 3, (2.1, 1), 12.1) is False
 
 
-def test_two_routers_that_both_go_on_sending_are_rivals() -> None:
+def test_two_routers_that_both_keep_sending_are_duplicates() -> None:
     detector = DuplicateNameDetector()
     assert detector.are_both_alive(US, 2, ALIVE, 10.0) is None
     assert detector.are_both_alive(US, 2, ALIVE, 11.0) is None

@@ -5,7 +5,6 @@ import pytest
 from tests.fakes.gossip import words
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.wire.messages import Gossip, Tag, decode_gossip
 
 US = PeerName(1)
@@ -60,28 +59,12 @@ def test_messages_for_a_stuck_neighbour_are_dropped(outbox: Outbox) -> None:
 
 
 def test_pending_is_reported_once_until_taken() -> None:
-    said: list[str] = []
-    outbox = Outbox(US, lambda: said.append("pending"))
+    notifications: list[str] = []
+    outbox = Outbox(US, lambda: notifications.append("pending"))
     outbox.add_gossip("c", words("a"))
     outbox.add_broadcast("c", US, words("a"))
     outbox.add_raw(Tag.UNICAST, b"")
-    assert said == ["pending"]
+    assert notifications == ["pending"]
     outbox.take(0.0)
     outbox.add_raw(Tag.UNICAST, b"")
-    assert said == ["pending"] * 2
-
-
-def test_rate_limiter_allows_the_first_request_at_once() -> None:
-    pacer = RateLimiter(10.0)
-    assert not pacer.take(100.0)
-    pacer.request(100.0)
-    assert pacer.due == 100.0
-    assert pacer.take(100.0)
-    assert not pacer.take(100.0)
-    pacer.request(103.0)
-    pacer.request(104.0)
-    assert pacer.due == 110.0
-    assert not pacer.take(109.0)
-    assert pacer.take(112.0)
-    pacer.request(130.0)
-    assert pacer.due == 130.0
+    assert notifications == ["pending"] * 2

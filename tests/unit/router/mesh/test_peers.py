@@ -9,7 +9,7 @@ from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.local_peer import LocalPeer
-from weave_cli.router.mesh.peers import HIGHEST_VERSION, MAX_PEERS, Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION, Link, Peer, PeerTable
 from weave_cli.router.mesh.topology_codec import decode_peers
 
 VECTORS = load("topology-apply")["vectors"]
@@ -19,7 +19,7 @@ def link_to(remote: int) -> Link:
     return Link(remote=PeerName(remote), address="10.0.0.9:6783", outbound=True, established=True)
 
 
-def shown(table: PeerTable) -> list[dict[str, Any]]:
+def rows_of(table: PeerTable) -> list[dict[str, Any]]:
     return [
         {
             "Name": format_peer_name(peer.name),
@@ -34,7 +34,7 @@ def shown(table: PeerTable) -> list[dict[str, Any]]:
 
 
 def expected_table(table: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """A table of the vectors in the form of `shown`: without HasShortID the number means nothing."""
+    """A vector's table in the form of `rows_of`; ShortID is meaningless without HasShortID."""
     rows = [{**row, "ShortID": row["ShortID"] if row["HasShortID"] else None} for row in table]
     for row in rows:
         del row["HasShortID"]
@@ -42,14 +42,14 @@ def expected_table(table: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 class Replay:
-    """Does the steps of a vector."""
+    """Replays the steps of a vector."""
 
-    def __init__(self, described: dict[str, Any]) -> None:
+    def __init__(self, fields: dict[str, Any]) -> None:
         us = Peer(
-            name=parse_peer_name(described["Name"]),
-            nickname=described["NickName"],
-            uid=described["UID"],
-            short_id=described["ShortID"],
+            name=parse_peer_name(fields["Name"]),
+            nickname=fields["NickName"],
+            uid=fields["UID"],
+            short_id=fields["ShortID"],
         )
         self.table = PeerTable(us)
         self.local_peer = LocalPeer(us, self.table, connection_limit=0, rng=random.Random(1))
@@ -90,9 +90,9 @@ def test_updates_have_the_same_effect_as_in_go_routers(vector: dict[str, Any]) -
     replay = Replay(vector["self"])
     for step in vector["steps"]:
         replay.step(step)
-        actual, expected = shown(replay.table), expected_table(step["table"])
+        actual, expected = rows_of(replay.table), expected_table(step["table"])
         if "LOWER" in vector["name"]:
-            # The new short id is drawn at random, at their side as at ours.
+            # Both implementations choose the new short ID at random.
             assert actual[1].pop("ShortID") not in (1, None)
             expected[1].pop("ShortID")
         assert actual == expected
@@ -100,7 +100,7 @@ def test_updates_have_the_same_effect_as_in_go_routers(vector: dict[str, Any]) -
 
 def test_highest_possible_version_is_ignored() -> None:
     table = PeerTable(Peer(name=PeerName(1), uid=10))
-    applied = table.apply([Peer(name=PeerName(1), uid=9, version=HIGHEST_VERSION)])
+    applied = table.apply([Peer(name=PeerName(1), uid=9, version=MAX_VERSION)])
     assert applied.stale_self is None
 
 
@@ -145,17 +145,17 @@ def test_peer_without_short_id_never_gets_one() -> None:
 def test_oversized_update_is_refused() -> None:
     table = PeerTable(Peer(name=PeerName(1), uid=1))
 
-    def crowd(first: int, count: int) -> Peer:
+    def peer_with_links(first: int, count: int) -> Peer:
         links = tuple(
             Link(remote=PeerName(name), address="", outbound=True, established=True)
             for name in range(first, first + count)
         )
         return Peer(name=PeerName(2), uid=2, version=first, links=links)
 
-    table.apply([crowd(10, MAX_PEERS - 100)])
+    table.apply([peer_with_links(10, MAX_PEERS - 100)])
     before = table.names
     with pytest.raises(RemoteProtocolError, match="topology update with 200 new peers"):
-        table.apply([crowd(100_000, 200)])
+        table.apply([peer_with_links(100_000, 200)])
     assert table.names == before and table[PeerName(2)].version == 10
-    table.apply([crowd(100_000, 50)])
+    table.apply([peer_with_links(100_000, 50)])
     assert len(table) == len(before) + 50

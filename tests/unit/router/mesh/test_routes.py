@@ -28,7 +28,7 @@ def table_of(links: dict[int, list[Link]], us: int) -> PeerTable:
 
 
 def star(us: int, others: range) -> Routes:
-    """We in the middle, and everybody else connected to us only."""
+    """A star topology with the local peer at its centre."""
     links = {us: [link_to(other) for other in others]}
     links.update({other: [link_to(us)] for other in others})
     return Routes(PeerName(us), table_of(links, us))
@@ -52,7 +52,7 @@ def test_tables_match_those_of_go_routers(vector: dict[str, Any]) -> None:
     table = table_of_vector(vector)
     routes = Routes(parse_peer_name(vector["self"]), table)
 
-    def shown(hops: Any) -> dict[str, str]:
+    def formatted(hops: Any) -> dict[str, str]:
         return {format_peer_name(name): format_peer_name(hop) for name, hop in hops.items()}
 
     def broadcasts(of: Any) -> dict[str, list[str]]:
@@ -60,8 +60,8 @@ def test_tables_match_those_of_go_routers(vector: dict[str, Any]) -> None:
         return {format_peer_name(name): [format_peer_name(hop) for hop in of(name)] for name in names}
 
     expected = vector["routes"]
-    assert shown(routes.unicast) == expected["Unicast"]
-    assert shown(routes.unicast_all) == expected["UnicastAll"]
+    assert formatted(routes.unicast) == expected["Unicast"]
+    assert formatted(routes.unicast_all) == expected["UnicastAll"]
     assert broadcasts(routes.broadcast) == {k: sorted(v or []) for k, v in expected["Broadcast"].items()}
     assert broadcasts(routes.broadcast_all) == {
         k: sorted(v or []) for k, v in expected["BroadcastAll"].items()
@@ -101,9 +101,9 @@ def test_neighbours_are_weighted_by_reachable_peers() -> None:
     links.update({n: [link_to(2)] for n in range(100, 200)})
     routes = Routes(PeerName(1), table_of(links, 1))
     draws = [routes.random_neighbours(random.Random(seed), excluding=PeerName(1)) for seed in range(50)]
-    of_two = sum(2 in draw for draw in draws)
-    of_three = sum(3 in draw for draw in draws)
-    assert of_two > 45 > 35 > of_three
+    count_2 = sum(2 in draw for draw in draws)
+    count_3 = sum(3 in draw for draw in draws)
+    assert count_2 > 45 > 35 > count_3
     assert all(len(draw) == 14 for draw in draws)
 
 

@@ -1,32 +1,32 @@
-"""WireConnection against recorded Go routers, against itself, and against anything else."""
+"""WireConnection against recorded Go routers, against itself, and with invalid input."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import pytest
 
-from tests.vectors.load import load
+from tests.unit.router.wire.endpoints import (
+    HEADER,
+    ONE,
+    SESSION,
+    TWO,
+    by_bytes,
+    each_chunking,
+    events_of,
+    exchange,
+    in_uneven_parts,
+    recorded_stream,
+)
+from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.errors import LocalProtocolError
-from weave_cli.base.names import PeerName
-from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection, WireEvent
+from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection
 from weave_cli.router.wire.frames import MAX_FEATURES, MAX_MESSAGE, frame_message
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
 
-ONE = Features(name=PeerName(0x7A0000000001), nickname="host1", uid=1, conn_id=6, overlays=("vxlan",))
-TWO = Features(name=PeerName(0x7A0000000002), nickname="hôte-二", uid=2, conn_id=5, extra={"Own": "key"})
-
-SESSION = load("live-session")["vectors"]["tcp"]
-INTROS = {vector["name"]: vector for vector in load("intro")["vectors"]}
-HEADER = b"weave\2\2\0"
 VERSION_1 = b"weave\1\1"
-BOTH = ("initiator", "acceptor")
-
-
-def events_of(wire: WireConnection) -> list[WireEvent]:
-    return list(iter(wire.next_event, None))
 
 
 def acceptor(now: float = 0.0) -> WireConnection:
@@ -45,85 +45,54 @@ def acceptor_two(now: float) -> WireConnection:
     return WireConnection(initiator=False, features=TWO, now=now)
 
 
-def exchange(one: WireConnection, other: WireConnection, now: float) -> None:
-    """Until neither has anything more to say."""
-    while True:
-        there, back = one.data_to_send(), other.data_to_send()
-        if not there and not back:
-            return
-        other.receive(there, now)
-        one.receive(back, now)
-
-
-def whole(data: bytes) -> Iterator[bytes]:
-    yield data
-
-
-def by_bytes(data: bytes) -> Iterator[bytes]:
-    for at in range(len(data)):
-        yield data[at : at + 1]
-
-
-def in_uneven_parts(data: bytes) -> Iterator[bytes]:
-    for at in range(0, len(data), 7):
-        yield data[at : at + 7]
-
-
-WAYS = pytest.mark.parametrize("cut", [whole, by_bytes, in_uneven_parts])
-
-
-def recorded_stream(session: dict[str, Any]) -> bytes:
-    messages = (frame_message(bytes.fromhex(message["hex"])) for message in session["messages"])
-    return bytes.fromhex(session["header_hex"]) + b"".join(messages)
-
-
-@WAYS
+@each_chunking
 @pytest.mark.parametrize("session", SESSION, ids=[session["side"] for session in SESSION])
 def test_recorded_router_is_understood(
-    session: dict[str, Any], cut: Callable[[bytes], Iterable[bytes]]
+    session: dict[str, Any], split: Callable[[bytes], Iterable[bytes]]
 ) -> None:
     wire = WireConnection(initiator=session["side"] == "acceptor", features=ONE, now=0.0)
-    for piece in cut(recorded_stream(session)):
+    for piece in split(recorded_stream(session)):
         wire.receive(piece, 1.0)
     introduced, *received = events_of(wire)
     decoded = session["messages"][0]["decoded"]
     assert isinstance(introduced, Introduced)
     assert introduced.features == Features.from_map(decoded)
     assert introduced.connection_uid == int(decoded["ConnID"]) ^ ONE.conn_id
-    said = [bytes.fromhex(message["hex"]) for message in session["messages"][1:]]
-    assert received == [Received(one[0], one[1:]) for one in said if one[0] != Tag.HEARTBEAT]
+    sent = [bytes.fromhex(message["hex"]) for message in session["messages"][1:]]
+    assert received == [Received(message[0], message[1:]) for message in sent if message[0] != Tag.HEARTBEAT]
 
 
 @pytest.mark.parametrize(
-    ("data", "reason"),
+    ("data", "reason", "code"),
     [
-        (b"", "connection closed by peer while waiting for the protocol header"),
-        (b"weave\2", "connection closed by peer while waiting for the protocol header"),
+        (b"", "connection closed by peer while waiting for the protocol header", FailureCode.OTHER),
+        (b"weave\2", "connection closed by peer while waiting for the protocol header", FailureCode.OTHER),
         (
             b"weave\1\2",
             "connection closed by peer while waiting for the encryption flag; "
             "were both launched with a password, or both without?",
+            FailureCode.SUSPECTED_MISSING_PASSWORD,
         ),
-        (HEADER, "connection closed by peer while waiting for the features"),
-        (VERSION_1, "connection closed by peer while waiting for the features"),
+        (HEADER, "connection closed by peer while waiting for the features", FailureCode.OTHER),
+        (VERSION_1, "connection closed by peer while waiting for the features", FailureCode.OTHER),
     ],
 )
-def test_end_of_the_stream_says_what_was_awaited(data: bytes, reason: str) -> None:
+def test_eof_reports_the_awaited_stage(data: bytes, reason: str, code: FailureCode) -> None:
     wire = acceptor()
     wire.receive(data, 1.0)
     wire.receive_eof(1.0)
     wire.receive_eof(1.0)
-    assert events_of(wire) == [Closed(reason)]
+    assert events_of(wire) == [Closed(reason, code)]
 
 
-def test_both_ends_know_each_other_and_agree_on_the_number() -> None:
+def test_both_ends_get_the_features_and_the_same_connection_uid() -> None:
     one, two = WireConnection(initiator=True, features=ONE, now=0.0), acceptor_two(0.0)
     exchange(one, two, 0.0)
     assert events_of(one) == [Introduced(TWO, 3)]
     assert events_of(two) == [Introduced(ONE, 3)]
 
 
-def test_we_offer_both_versions_and_wait_for_the_answer() -> None:
+def test_both_versions_are_offered_before_the_features_are_sent() -> None:
     wire = acceptor()
     assert wire.data_to_send() == b"weave\1\2"
     wire.receive(b"weave\1\2", 1.0)
@@ -140,16 +109,16 @@ def test_lowest_version_can_be_raised() -> None:
 @pytest.mark.parametrize(
     "message", [(4, b""), (7, b"\0\1"), (255, b"x" * 70_000), (6, bytes(range(256)) * 300)]
 )
-def test_messages_come_over_in_order(message: tuple[int, bytes]) -> None:
+def test_messages_arrive_in_order(message: tuple[int, bytes]) -> None:
     one, two = pair()
     one.send(*message, now=1.0)
-    one.send(5, b"behind", now=1.0)
+    one.send(5, b"after", now=1.0)
     for piece in in_uneven_parts(one.data_to_send()):
         two.receive(piece, 1.0)
-    assert events_of(two) == [Received(*message), Received(5, b"behind")]
+    assert events_of(two) == [Received(*message), Received(5, b"after")]
 
 
-def test_largest_message_comes_over_and_larger_ones_are_refused() -> None:
+def test_largest_message_is_delivered_and_larger_ones_are_rejected() -> None:
     one, two = pair()
     one.send(4, bytes(MAX_MESSAGE - 1), now=1.0)
     two.receive(one.data_to_send(), 1.0)
@@ -164,7 +133,7 @@ def test_largest_message_comes_over_and_larger_ones_are_refused() -> None:
     ]
 
 
-def test_stranger_cannot_make_us_hold_long_features() -> None:
+def test_oversized_features_are_rejected() -> None:
     wire = acceptor()
     wire.receive(HEADER + (MAX_FEATURES + 1).to_bytes(4, "big"), 1.0)
     assert events_of(wire) == [
@@ -172,7 +141,7 @@ def test_stranger_cannot_make_us_hold_long_features() -> None:
     ]
 
 
-def test_empty_messages_and_heartbeats_are_not_shown() -> None:
+def test_empty_messages_and_heartbeats_produce_no_events() -> None:
     one, two = pair()
     del one
     two.receive(frame_message(b"") + frame_message(b"\0") + frame_message(b"\4x"), 1.0)
@@ -184,7 +153,7 @@ def test_nothing_can_be_sent_before_the_introduction() -> None:
         acceptor().send(4, b"", now=0.0)
 
 
-def test_nothing_happens_after_the_end() -> None:
+def test_closed_connection_ignores_everything() -> None:
     one, two = pair()
     two.receive_eof(1.0)
     two.data_to_send()
@@ -207,19 +176,23 @@ def test_header_must_come_within_ten_seconds() -> None:
     wire.on_wake(109.9)
     assert events_of(wire) == []
     wire.on_wake(110.0)
-    assert events_of(wire) == [Closed("timeout: nothing received while waiting for the protocol header")]
+    assert events_of(wire) == [
+        Closed("timeout: nothing received while waiting for the protocol header", FailureCode.TIMEOUT)
+    ]
 
 
 def test_features_must_come_within_a_minute_of_the_flag() -> None:
     wire = acceptor(now=100.0)
     wire.receive(HEADER, 105.0)
     assert wire.next_wake() == 165.0
-    wire.receive(b"\0", 164.0)  # part of a length renews nothing
+    wire.receive(b"\0", 164.0)  # a partial length prefix does not extend the deadline
     wire.on_wake(165.0)
-    assert events_of(wire) == [Closed("timeout: nothing received while waiting for the features")]
+    assert events_of(wire) == [
+        Closed("timeout: nothing received while waiting for the features", FailureCode.TIMEOUT)
+    ]
 
 
-def test_heartbeats_leave_every_thirty_seconds_and_keep_both_ends_alive() -> None:
+def test_heartbeats_every_thirty_seconds_keep_both_ends_alive() -> None:
     ends = pair(now=0.0)
     now, beats = 0.0, 0
     while now < 600:
@@ -236,7 +209,7 @@ def test_heartbeats_leave_every_thirty_seconds_and_keep_both_ends_alive() -> Non
     assert [events_of(end) for end in ends] == [[], []]
 
 
-def test_heartbeats_go_on_after_the_clock_was_set_back() -> None:
+def test_heartbeats_continue_after_the_clock_is_set_back() -> None:
     one, two = pair(now=10_000.0)
     two.on_wake(10_030.0)
     one.receive(two.data_to_send(), 6_400.0)
@@ -252,7 +225,9 @@ def test_silence_of_a_minute_ends_the_connection() -> None:
         one.on_wake(now)
     assert events_of(one) == []
     one.on_wake(110.0)
-    assert events_of(one) == [Closed("timeout: nothing received while waiting for the messages")]
+    assert events_of(one) == [
+        Closed("timeout: nothing received while waiting for the messages", FailureCode.TIMEOUT)
+    ]
 
 
 def test_single_bytes_do_not_keep_a_connection_alive() -> None:
@@ -262,4 +237,6 @@ def test_single_bytes_do_not_keep_a_connection_alive() -> None:
         one.on_wake(float(second))
         if second < 60:
             assert events_of(one) == []
-    assert events_of(one) == [Closed("timeout: nothing received while waiting for the messages")]
+    assert events_of(one) == [
+        Closed("timeout: nothing received while waiting for the messages", FailureCode.TIMEOUT)
+    ]

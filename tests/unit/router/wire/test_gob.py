@@ -1,4 +1,4 @@
-"""Gob streams: what Go's encoder wrote, what ours writes, and what must not get through."""
+"""Gob streams: output of Go's encoder, round trips with ours, and input that must be rejected."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.unit.router.wire.gob_samples import INNER as INNER
+from tests.unit.router.wire.gob_samples import KEY as KEY
+from tests.unit.router.wire.gob_samples import SAMPLE as SAMPLE
 from tests.vectors.load import load
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.router.wire.gob_decode import MAX_ELEMENTS, GobDecoder, decode_stream
@@ -25,25 +28,6 @@ from weave_cli.router.wire.gob_types import (
     SliceOf,
     StructOf,
 )
-
-INNER = StructOf("inner", (("A", UINT), ("B", STRING)))
-SAMPLE = StructOf(
-    "sample",
-    (
-        ("U", UINT),
-        ("I", INT),
-        ("S", STRING),
-        ("B", BYTES),
-        ("F", BOOL),
-        ("L", SliceOf(UINT)),
-        ("N", INNER),
-        ("M", MapOf(STRING, UINT)),
-        ("P", INNER),
-        ("Lst", SliceOf(INNER)),
-    ),
-    optional=frozenset({"M", "P"}),
-)
-KEY = StructOf("key", (("Name", UINT), ("UID", UINT)))
 
 TYPES: dict[str, tuple[GobType, ...]] = {
     "uint64": (UINT,),
@@ -67,7 +51,7 @@ VECTORS = load("gob-basics")["vectors"]
 
 
 def python_value(kind: GobType, raw: Any) -> Any:
-    """What the vector's JSON says, as our decoder gives it."""
+    """Convert a vector's JSON value to the form that our decoder returns."""
     match kind:
         case StructOf():
             return {
@@ -77,12 +61,14 @@ def python_value(kind: GobType, raw: Any) -> Any:
                 for name, inner in kind.fields
             }
         case SliceOf(element):
-            return [python_value(element, one) for one in raw]
+            return [python_value(element, item) for item in raw]
         case MapOf(key, element):
             if isinstance(key, StructOf):
-                return [(python_value(key, one["key"]), python_value(element, one["value"])) for one in raw]
+                return [
+                    (python_value(key, item["key"]), python_value(element, item["value"])) for item in raw
+                ]
             return {
-                int(name) if key is UINT else name: python_value(element, one) for name, one in raw.items()
+                int(name) if key is UINT else name: python_value(element, item) for name, item in raw.items()
             }
         case _ if kind is BYTES:
             return bytes.fromhex(raw)
@@ -133,12 +119,12 @@ def struct_type(type_id: int, *fields: tuple[str, int]) -> bytes:
     [vector for vector in VECTORS if vector["go_type"] != "float64"],
     ids=lambda vector: f"{vector['name']}-{vector['hex'][:24]}",
 )
-def test_what_go_wrote_is_read_and_written_back(vector: dict[str, Any]) -> None:
+def test_go_streams_round_trip(vector: dict[str, Any]) -> None:
     kinds, expected = TYPES[vector["go_type"]], expected_of(vector)
     assert decode_stream(bytes.fromhex(vector["hex"]), *kinds) == expected
     written = encode_stream(*zip(kinds, expected, strict=True))
     assert decode_stream(written, *kinds) == expected
-    # Ids and the order of definitions are the writer's business; the values must be Go's, byte for byte.
+    # Type IDs and the order of definitions may differ; the values must match Go's byte for byte.
     if all(not isinstance(kind, SliceOf | MapOf | StructOf) for kind in kinds):
         assert written.hex() == vector["hex"]
     else:
@@ -146,7 +132,7 @@ def test_what_go_wrote_is_read_and_written_back(vector: dict[str, Any]) -> None:
 
 
 def last_message(stream: bytes) -> bytes:
-    """The content of a stream's last message, behind its type id."""
+    """The content of a stream's last message, after its type ID."""
     at, content = 0, b""
     while at < len(stream):
         first = stream[at]
@@ -158,9 +144,9 @@ def last_message(stream: bytes) -> bytes:
 
 
 @pytest.mark.parametrize(
-    "vector", [vector for vector in VECTORS if vector["go_type"] == "float64"], ids=lambda one: one["hex"]
+    "vector", [vector for vector in VECTORS if vector["go_type"] == "float64"], ids=lambda item: item["hex"]
 )
-def test_field_of_a_type_that_we_do_not_know_is_skipped(vector: dict[str, Any]) -> None:
+def test_field_of_an_unknown_type_is_skipped(vector: dict[str, Any]) -> None:
     number = bytes.fromhex(vector["hex"])[3:]
     stream = struct_type(66, ("Ratio", 4), ("A", 3)) + value_of(66, b"\1" + number + b"\1\7\0")
     assert decode_stream(stream, INNER) == ({"A": 7, "B": ""},)
@@ -204,14 +190,14 @@ def test_each_type_is_defined_once_in_a_stream() -> None:
     )
 
 
-def test_absent_and_empty_stay_apart_for_optional_fields() -> None:
+def test_optional_fields_distinguish_absent_from_empty() -> None:
     for given_map in (None, {}, {"m": 1}):
         (value,) = decode_stream(encode_stream((SAMPLE, {"M": given_map})), SAMPLE)
         assert value["M"] == given_map
 
 
 @pytest.mark.parametrize("number", [-1, 1 << 64])
-def test_number_that_does_not_fit_is_our_mistake(number: int) -> None:
+def test_out_of_range_number_is_a_local_error(number: int) -> None:
     with pytest.raises(LocalProtocolError, match=str(number)):
         encode_uint(number)
 
@@ -242,19 +228,21 @@ def values(kind: GobType) -> st.SearchStrategy[Any]:
 
 @settings(max_examples=150, deadline=None)
 @given(value=values(SAMPLE), more=values(SliceOf(INNER)))
-def test_any_value_comes_back(value: dict[str, Any], more: list[Any]) -> None:
+def test_any_value_round_trips(value: dict[str, Any], more: list[Any]) -> None:
     stream = encode_stream((SAMPLE, value), (SliceOf(INNER), more), (SAMPLE, value))
     assert decode_stream(stream, SAMPLE, SliceOf(INNER), SAMPLE) == (value, more, value)
 
 
 @settings(max_examples=300, deadline=None)
 def types(depth: int = 3) -> st.SearchStrategy[GobType]:
-    """Types of any shape that the encoding has."""
+    """Types of any shape that the encoder supports."""
     basic: st.SearchStrategy[GobType] = st.sampled_from([BOOL, INT, UINT, BYTES, STRING])
     if not depth:
         return basic
     inner = st.deferred(lambda: types(depth - 1))
-    fields = st.lists(st.tuples(st.sampled_from("ABCDEFGH"), inner), min_size=1, unique_by=lambda one: one[0])
+    fields = st.lists(
+        st.tuples(st.sampled_from("ABCDEFGH"), inner), min_size=1, unique_by=lambda item: item[0]
+    )
     keys: st.SearchStrategy[GobType] = st.sampled_from([STRING, UINT, KEY])
     return st.one_of(
         basic,
@@ -265,16 +253,16 @@ def types(depth: int = 3) -> st.SearchStrategy[GobType]:
 
 
 @given(st.data(), types(), types())
-def test_any_value_of_any_type_comes_back(data: st.DataObject, first: GobType, second: GobType) -> None:
+def test_any_value_of_any_type_round_trips(data: st.DataObject, first: GobType, second: GobType) -> None:
     items = [(kind, data.draw(values(kind))) for kind in (first, second, first)]
     assert decode_stream(encode_stream(*items), first, second, first) == tuple(value for _, value in items)
 
 
-@given(data=st.binary(max_size=80), pick=st.integers(0, len(VECTORS) - 1), place=st.integers(0, 10_000))
-def test_any_bytes_are_a_value_or_a_gob_error(data: bytes, pick: int, place: int) -> None:
+@given(data=st.binary(max_size=80), pick=st.integers(0, len(VECTORS) - 1), position=st.integers(0, 10_000))
+def test_any_bytes_are_a_value_or_a_gob_error(data: bytes, pick: int, position: int) -> None:
     recorded = bytearray.fromhex(VECTORS[pick]["hex"])
-    cut = bytes(recorded[: place % len(recorded)])
-    recorded[place % len(recorded)] = data[0] if data else 0xFF
+    cut = bytes(recorded[: position % len(recorded)])
+    recorded[position % len(recorded)] = data[0] if data else 0xFF
     for raw in (data, bytes(recorded), cut, cut + data):
         for kind in (SAMPLE, MapOf(STRING, STRING), SliceOf(INNER), UINT, BYTES):
             try:
@@ -285,7 +273,7 @@ def test_any_bytes_are_a_value_or_a_gob_error(data: bytes, pick: int, place: int
 
 HUGE = b"\xf8" + b"\xff" * 8
 
-BOMBS = {
+INVALID_STREAMS = {
     "message of 2**64 bytes": HUGE,
     "slice of 2**64 numbers": slice_type(66, 3) + value_of(66, b"\0" + HUGE),
     "string of 2**64 bytes": value_of(6, b"\0" + HUGE),
@@ -297,13 +285,13 @@ BOMBS = {
     "skipped field whose type is itself": struct_type(66, ("Z", 67))
     + slice_type(67, 67)
     + value_of(66, b"\1" * 5000),
-    "field of a type that nobody defined": struct_type(66, ("Z", 99)) + value_of(66, b"\1\1\0"),
+    "field of an undefined type": struct_type(66, ("Z", 99)) + value_of(66, b"\1\1\0"),
     "type defined twice": slice_type(66, 3) + slice_type(66, 3) + value_of(66, b"\0\0"),
     "reserved type defined": slice_type(17, 3),
     "array": definition(66, "0101 02 ff84 00 01 06 01 04 00 00"),
-    "more elements than anybody sends": slice_type(66, 3)
+    "too many elements": slice_type(66, 3)
     + value_of(66, b"\0" + encode_uint(MAX_ELEMENTS + 1) + bytes(MAX_ELEMENTS + 1)),
-    "more skipped elements than anybody sends": struct_type(66, ("Z", 67))
+    "too many skipped elements": struct_type(66, ("Z", 67))
     + slice_type(67, 3)
     + value_of(66, b"\1" + encode_uint(MAX_ELEMENTS + 1) + bytes(MAX_ELEMENTS + 1) + b"\0"),
     "two values for one": encode_stream((UINT, 1), (UINT, 2)),
@@ -313,9 +301,9 @@ BOMBS = {
 }
 
 
-@pytest.mark.parametrize("data", BOMBS.values(), ids=BOMBS.keys())
+@pytest.mark.parametrize("data", INVALID_STREAMS.values(), ids=INVALID_STREAMS.keys())
 @pytest.mark.parametrize("kind", [INNER, SliceOf(UINT), MapOf(STRING, STRING), STRING])
-def test_bomb_is_refused_at_once(data: bytes, kind: GobType) -> None:
+def test_invalid_stream_is_rejected(data: bytes, kind: GobType) -> None:
     with pytest.raises(GobError):
         decode_stream(data, kind)
 
@@ -338,7 +326,7 @@ def test_elements_are_counted_over_the_whole_stream() -> None:
         decode_stream(stream, SliceOf(SliceOf(UINT)))
 
 
-def test_types_may_be_known_before_the_bytes_that_use_them() -> None:
+def test_definitions_can_be_reused_for_later_data() -> None:
     sample = {"U": 7}
     data = encode_stream((SAMPLE, sample))
     first = GobDecoder(data)
@@ -351,8 +339,8 @@ def test_types_may_be_known_before_the_bytes_that_use_them() -> None:
     known.read_definitions()
     assert known.at_end
     for _ in range(2):
-        assert known.begin(alone).decode(SAMPLE) == expected
-    with pytest.raises(GobError, match="value where definitions are due"):
+        assert known.with_data(alone).decode(SAMPLE) == expected
+    with pytest.raises(GobError, match="expected a type definition"):
         GobDecoder(both[0]).read_definitions()
     with pytest.raises(GobError):
         GobDecoder(alone).decode(SAMPLE)
@@ -362,12 +350,14 @@ def test_layout_of_a_senders_type_is_compared_field_by_field() -> None:
     pair = StructOf("pair", (("A", UINT), ("B", STRING)))
     decoder = GobDecoder(encode_stream((SliceOf(pair), [])))
     decoder.decode(SliceOf(pair))
-    ids = [number for number in range(60, 70) if decoder.sends_just(number, SliceOf(pair))]
+    ids = [number for number in range(60, 70) if decoder.has_same_layout(number, SliceOf(pair))]
     assert len(ids) == 1
     for other in (
         StructOf("pair", (("B", STRING), ("A", UINT))),
         StructOf("pair", (("A", UINT),)),
         StructOf("pair", (("A", UINT), ("B", BYTES))),
     ):
-        assert not decoder.sends_just(ids[0], SliceOf(other))
-    assert decoder.sends_just(Basic.UINT.value, UINT) and not decoder.sends_just(Basic.UINT.value, INT)
+        assert not decoder.has_same_layout(ids[0], SliceOf(other))
+    assert decoder.has_same_layout(Basic.UINT.value, UINT) and not decoder.has_same_layout(
+        Basic.UINT.value, INT
+    )

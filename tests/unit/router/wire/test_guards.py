@@ -27,12 +27,12 @@ OLD = replace(THEM, overlays=None)
         (OLD, None),
     ],
 )
-def test_overlays_in_common_are_counted(theirs: Features, count: int | None) -> None:
+def test_common_overlays_are_counted(theirs: Features, count: int | None) -> None:
     assert count_common_overlays(US, theirs) == count
 
 
 @pytest.mark.parametrize(
-    ("tag", "payload", "common", "problem"),
+    ("tag", "payload", "common", "message"),
     [
         (Tag.OVERLAY_CONTROL, b"", 1, "of 0 bytes"),
         (Tag.OVERLAY_CONTROL, b"\x00", 1, "of 1 bytes"),
@@ -43,10 +43,10 @@ def test_overlays_in_common_are_counted(theirs: Features, count: int | None) -> 
         (Tag.OVERLAY_MTU, b"\x05\xdc", 2, "tag 3"),
     ],
 )
-def test_what_a_go_router_would_index_without_looking_is_refused(
-    tag: Tag, payload: bytes, common: int | None, problem: str
+def test_messages_that_would_crash_a_go_router_are_blocked(
+    tag: Tag, payload: bytes, common: int | None, message: str
 ) -> None:
-    with pytest.raises(LocalProtocolError, match=problem):
+    with pytest.raises(LocalProtocolError, match=message):
         check_outgoing(tag, payload, common)
 
 
@@ -62,11 +62,11 @@ def test_what_a_go_router_would_index_without_looking_is_refused(
         (Tag.GOSSIP, b"x", None),
     ],
 )
-def test_what_it_can_read_is_let_through(tag: Tag, payload: bytes, common: int | None) -> None:
+def test_safe_messages_are_allowed(tag: Tag, payload: bytes, common: int | None) -> None:
     check_outgoing(tag, payload, common)
 
 
-def test_a_connection_holds_what_it_sends_to_the_overlays_of_its_remote() -> None:
+def test_connection_checks_outgoing_messages_against_the_peer_overlays() -> None:
     connection = WireConnection(initiator=True, features=US, now=0.0)
     connection.receive(b"weave\x01\x02\x00" + frame_message(THEM.encode()), 0.0)
     assert isinstance(connection.next_event(), Introduced)

@@ -32,7 +32,7 @@ def test_features_of_go_routers_survive_the_round_trip(items: tuple[tuple[str, s
     assert Features.decode(features.encode()) == features
 
 
-def test_fields_mean_what_the_specification_says() -> None:
+def test_fields_are_parsed_as_specified() -> None:
     features = Features.from_map(
         GOOD | {"ShortID": "4095", "Trusted": "T", "Overlays": "vxlan sleeve", "Multicast": "no"}
     )
@@ -48,19 +48,19 @@ def test_fields_mean_what_the_specification_says() -> None:
     )
 
 
-def test_peers_of_old_have_neither_short_id_nor_overlays() -> None:
+def test_old_peers_have_neither_short_id_nor_overlays() -> None:
     features = Features.from_map(GOOD)
     assert (features.short_id, features.overlays, features.trusted) == (None, None, False)
     assert "Overlays" not in features.to_map()
     assert "ShortID" not in features.to_map()
 
 
-def test_no_overlay_at_all_is_not_an_unknown_number_of_them() -> None:
+def test_empty_overlay_list_differs_from_a_missing_one() -> None:
     assert Features.from_map(GOOD | {"Overlays": ""}).overlays == ()
     assert Features.from_map(GOOD | {"Overlays": ""}).to_map()["Overlays"] == ""
 
 
-def test_our_own_keys_never_replace_the_known_ones() -> None:
+def test_extra_keys_never_replace_known_ones() -> None:
     features = Features.from_map(GOOD)
     forged = Features(
         name=features.name, nickname="host1", uid=7, conn_id=8, extra={"Name": "7a::9", "Own": "x"}
@@ -94,21 +94,21 @@ def test_missing_field_is_named(key: str) -> None:
     ],
 )
 def test_value_that_does_not_parse_is_refused(key: str, value: str) -> None:
-    with pytest.raises(RemoteProtocolError) as problem:
+    with pytest.raises(RemoteProtocolError) as caught:
         Features.from_map(GOOD | {key: value})
-    assert len(str(problem.value)) < 200
+    assert len(str(caught.value)) < 200
 
 
-def test_features_are_one_map_and_nothing_else() -> None:
+def test_features_must_be_exactly_one_map() -> None:
     for data in (b"", encode_stream((UINT, 1)), encode_stream((STRING, "x"))):
         with pytest.raises(RemoteProtocolError):
             Features.decode(data)
-    with pytest.raises(RemoteProtocolError, match="left behind"):
+    with pytest.raises(RemoteProtocolError, match="trailing bytes"):
         Features.decode(Features.from_map(GOOD).encode() + b"\x03\x06\x00\x01")
 
 
 @pytest.mark.parametrize(("header", "version"), [(b"weave\1\2", 2), (b"weave\2\2", 2), (b"weave\0\xff", 2)])
-def test_highest_common_version_is_spoken(header: bytes, version: int) -> None:
+def test_highest_common_version_is_chosen(header: bytes, version: int) -> None:
     assert negotiate_version(header) == version
 
 
@@ -122,13 +122,13 @@ def test_highest_common_version_is_spoken(header: bytes, version: int) -> None:
         (b"WEAVE\1\2", "not the weave protocol"),
     ],
 )
-def test_header_of_something_else_is_refused(header: bytes, reason: str) -> None:
+def test_foreign_or_incompatible_header_is_rejected(header: bytes, reason: str) -> None:
     with pytest.raises(RemoteProtocolError, match=f"^{reason}"):
         negotiate_version(header)
 
 
 @given(st.dictionaries(st.sampled_from([*GOOD, "ShortID", "Trusted", "Overlays", "X"]), st.text(max_size=12)))
-def test_any_map_is_features_or_a_sentence(features: dict[str, str]) -> None:
+def test_any_map_is_parsed_or_rejected_with_a_message(features: dict[str, str]) -> None:
     for candidate in (features, GOOD | features):
         try:
             parsed = Features.from_map(candidate)

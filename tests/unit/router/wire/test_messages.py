@@ -34,9 +34,9 @@ DECODERS: list[Callable[[bytes], object]] = [decode_gossip, decode_unicast, deco
 @pytest.mark.parametrize(
     "vector",
     VECTORS,
-    ids=lambda one: f"{one['name']}-{one['decoded']['channel'][:12]}-{len(one['message_hex'])}",
+    ids=lambda vector: f"{vector['name']}-{vector['decoded']['channel'][:12]}-{len(vector['message_hex'])}",
 )
-def test_envelopes_are_the_go_routers(vector: dict[str, Any]) -> None:
+def test_envelopes_match_those_of_go_routers(vector: dict[str, Any]) -> None:
     raw, decoded = bytes.fromhex(vector["message_hex"]), vector["decoded"]
     assert raw[0] == decoded["tag"]
     source, data = parse_peer_name(decoded["source"]), bytes.fromhex(decoded["payload"])
@@ -55,7 +55,7 @@ def test_envelopes_are_the_go_routers(vector: dict[str, Any]) -> None:
     names=st.tuples(*[st.integers(0, (1 << 48) - 1).map(PeerName)] * 2),
     data=st.binary(max_size=60),
 )
-def test_every_message_comes_back(channel: str, names: tuple[PeerName, PeerName], data: bytes) -> None:
+def test_every_message_round_trips(channel: str, names: tuple[PeerName, PeerName], data: bytes) -> None:
     gossip, unicast = Gossip(channel, names[0], data), Unicast(channel, *names, data)
     assert decode_gossip(encode_gossip(gossip)) == gossip
     assert decode_unicast(encode_unicast(unicast)) == unicast
@@ -75,7 +75,7 @@ def test_peer_name_of_more_than_six_bytes_is_refused() -> None:
         decode_gossip(long)
 
 
-def test_gossip_is_no_unicast_and_no_part_is_left_over() -> None:
+def test_wrong_message_kind_and_trailing_data_are_rejected() -> None:
     gossip = encode_gossip(Gossip("topology", PeerName(1), b"x"))
     unicast = encode_unicast(Unicast("topology", PeerName(1), PeerName(2), b"x"))
     for decode, data in ((decode_unicast, gossip), (decode_gossip, unicast), (decode_gossip, gossip * 2)):

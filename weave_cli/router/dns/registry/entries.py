@@ -1,53 +1,53 @@
-"""DNS entries, and the rules for merging two states of one entry.
+"""DNS entries, and the rules for merging two states of the same entry.
 
-Collections of entries are dicts by identity, so that no identity occurs twice: a message with a duplicate
-crashes Go routers.
+Collections of entries are dicts keyed by identity, because a message with a duplicate identity crashes Go
+routers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Hashable, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Final, Generic, TypeVar
 
-from weave_cli.base.names import EXTERN_OWNER, PeerName
-from weave_cli.net.addresses import Cidr
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, is_address6
 from weave_cli.net.ipv6 import find_ipv4
 
-#: (container id, origin, address, hostname), compared case-sensitively.
+#: (container ID, origin, address, hostname), compared case-sensitively.
 Identity = tuple[str, PeerName, int, str]
 
-#: Go routers keep versions in 64 signed bits.
-_HIGHEST_VERSION: Final = (1 << 63) - 1
+#: Versions are signed 64-bit integers in Go routers.
+_MAX_VERSION: Final = (1 << 63) - 1
 
-#: Every 64th version, from 63 on, is for the host names of containers. Other entries seldom get that far, and
-#: leave it out.
+#: Every 64th version, starting at 63, marks a container's own hostname. Other entries rarely get that far,
+#: and skip these versions.
 _VERSIONS_PER_HOSTNAME: Final = 64
 _HOSTNAME_VERSION: Final = 63
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """An address of a name, as its origin announced it. Version and tombstone are its state.
+    """One address of a name, as announced by its origin. `version` and `tombstone` are its state.
 
-    The version also says if the name is the container's own host name: Go routers and earlier releases pass
-    versions on, but no fields that they do not know.
+    The version also encodes whether the name is the container's own hostname, because Go routers and older
+    weave routers relay versions but drop unknown fields.
     """
 
     container_id: str
-    """The container; `weave:expose` for a host, `weave:extern` for addresses outside."""
+    """The container; `weave:expose` for a host, `weave:extern` for an external address."""
     origin: PeerName
     """The only peer that may change the entry."""
     address: int
-    """Of either family; see `is_address6`."""
+    """IPv4 or IPv6; see `is_address6`."""
     hostname: str
-    """Absolute, with the final dot, in the case in which it was registered."""
+    """Absolute, with the trailing dot, in the letter case in which it was registered."""
     version: int = 0
     tombstone: int = 0
     """0, or the Unix time of its removal."""
     local_subnet: Cidr | None = None
-    """Of the address, if its network exists on this host only. Such an entry is never sent."""
+    """The address's subnet, if its network exists only on this host. Such an entry is never sent."""
 
     @property
     def identity(self) -> Identity:
@@ -55,7 +55,7 @@ class Entry:
 
     @property
     def caseless(self) -> tuple[str, int, str]:
-        """The same for all spellings of a name of one origin."""
+        """A key that is equal for one origin's entries that differ only in letter case."""
         return (self.container_id, self.address, fold_name(self.hostname))
 
     @property
@@ -64,41 +64,41 @@ class Entry:
 
     @property
     def is_hostname(self) -> bool:
-        """Is it the container's own host name? Its other names are aliases."""
+        """Whether this is the container's own hostname rather than an alias."""
         return self.is_alive and self.version % _VERSIONS_PER_HOSTNAME == _HOSTNAME_VERSION
 
-    def is_overruled_by(self, other: Entry) -> bool:
-        """Whether `other`, of the same identity, is newer. With equal versions a removal wins."""
+    def is_superseded_by(self, other: Entry) -> bool:
+        """Whether `other`, which has the same identity, is newer. At equal versions a removal wins."""
         if other.version != self.version:
             return other.version > self.version
         return other.tombstone > self.tombstone
 
     def revived(self, *, is_hostname: bool = False) -> Entry:
-        """The entry alive, with a version that overrides the tombstone; itself if it is alive.
+        """Return the entry in a live state that supersedes its tombstone; unchanged if it is already live.
 
-        is_hostname: it is the container's own host name, from now on if that was not known before.
+        `is_hostname` also marks it as the container's own hostname.
         """
         if self.is_alive and (self.is_hostname or not is_hostname):
             return self
-        return replace(self, tombstone=0, version=_after(self.version, is_hostname=is_hostname))
+        return replace(self, tombstone=0, version=_next_version(self.version, is_hostname=is_hostname))
 
-    def buried(self, now: float) -> Entry:
-        """The entry as removed now, with a version that overrides the living state."""
-        return replace(self, tombstone=int(now), version=_after(self.version))
+    def tombstoned(self, now: float) -> Entry:
+        """Return a tombstone that supersedes this state."""
+        return replace(self, tombstone=int(now), version=_next_version(self.version))
 
-    def asserted_over(self, claimed: Entry) -> Entry:
-        """Our state with a version that overrides `claimed`, which others believe of our entry."""
-        return replace(self, version=_after(claimed.version, is_hostname=self.is_hostname))
+    def superseding(self, claimed: Entry) -> Entry:
+        """Return this state with a version that supersedes `claimed`, the state that other peers hold."""
+        return replace(self, version=_next_version(claimed.version, is_hostname=self.is_hostname))
 
 
-def _after(version: int, *, is_hostname: bool = False) -> int:
-    """The next higher version that a host name, or any other entry, may have."""
+def _next_version(version: int, *, is_hostname: bool = False) -> int:
+    """The next version that is valid for a hostname, or for an alias."""
     later = version + 1
     if is_hostname:
         later += (_HOSTNAME_VERSION - later) % _VERSIONS_PER_HOSTNAME
     elif later % _VERSIONS_PER_HOSTNAME == _HOSTNAME_VERSION:
         later += 1
-    return min(later, _HIGHEST_VERSION)
+    return min(later, _MAX_VERSION)
 
 
 def merge_entries(*sets: Iterable[Entry]) -> dict[Identity, Entry]:
@@ -107,22 +107,22 @@ def merge_entries(*sets: Iterable[Entry]) -> dict[Identity, Entry]:
     for entries in sets:
         for entry in entries:
             known = merged.get(entry.identity)
-            if known is None or known.is_overruled_by(entry):
+            if known is None or known.is_superseded_by(entry):
                 merged[entry.identity] = entry
     return merged
 
 
-def without_twins(entries: Iterable[Entry]) -> list[Entry]:
-    """Of entries that differ only in the case of the host name, one: a living one, or else the first.
+def without_case_duplicates(entries: Iterable[Entry]) -> list[Entry]:
+    """Of entries that differ only in the hostname's letter case, keep one: a live one, else the first.
 
-    Go routers sort the other one into the wrong place, later duplicate it, and crash. No name is lost, as
+    Go routers sort the others into the wrong place, later duplicate them, and crash. No name is lost, as
     lookups ignore case.
     """
     chosen: dict[Identity, Entry] = {}
     for entry in entries:
         caseless = (entry.container_id, entry.origin, entry.address, fold_name(entry.hostname))
-        twin = chosen.get(caseless)
-        if twin is None or _preference(entry) < _preference(twin):
+        duplicate = chosen.get(caseless)
+        if duplicate is None or _preference(entry) < _preference(duplicate):
             chosen[caseless] = entry
     return list(chosen.values())
 
@@ -134,7 +134,7 @@ def _preference(entry: Entry) -> tuple[bool, str]:
 def find_matching(
     entries: Iterable[Entry], hostname: str | None, container: str | None, address: int | None
 ) -> list[Entry]:
-    """Entries that match all filters; None matches everything, and an address those derived from it."""
+    """Entries that match all filters. None matches everything; IPv4 also matches its derived IPv6."""
     wanted = None if hostname is None else fold_name(hostname.removesuffix(".") + ".")
     return [
         entry
@@ -145,86 +145,90 @@ def find_matching(
     ]
 
 
-def find_news(known: Mapping[Identity, Entry], incoming: Iterable[Entry]) -> list[Entry]:
-    """Entries that `known` does not have, or has in an older state."""
+def find_newer(known: Mapping[Identity, Entry], incoming: Iterable[Entry]) -> list[Entry]:
+    """The incoming entries that `known` lacks or has in an older state."""
     return [
         entry
         for entry in incoming
-        if (ours := known.get(entry.identity)) is None or ours.is_overruled_by(entry)
+        if (ours := known.get(entry.identity)) is None or ours.is_superseded_by(entry)
     ]
 
 
-def without_silent(entries: Iterable[Entry], silent: Container[PeerName]) -> list[Entry]:
-    """Entries without the containers, and addresses of the host itself, of peers that do not respond."""
-    return [entry for entry in entries if entry.container_id == EXTERN_OWNER or entry.origin not in silent]
+def split_families(entries: Iterable[Entry]) -> tuple[list[Entry], list[Entry]]:
+    """Return (IPv4 entries, IPv6 entries)."""
+    families: tuple[list[Entry], list[Entry]] = ([], [])
+    for entry in entries:
+        families[is_address6(entry.address)].append(entry)
+    return families
 
 
 def fold_name(name: str) -> str:
-    """A host name without differences of case, for comparisons."""
+    """Normalize a hostname for case-insensitive comparison."""
     return name.lower()
 
 
 def is_in_domain(name: str, domain: str) -> bool:
-    """Whether an absolute name is the domain or below it; case does not matter."""
+    """Whether an absolute name is the domain or below it, ignoring case."""
     folded, suffix = fold_name(name), fold_name(domain)
     return folded == suffix or folded.endswith("." + suffix)
 
 
 def storage_order(entry: Entry) -> tuple[str, PeerName, str, int, str]:
-    """Order for storage and status pages; the spelling decides between names that differ in case only."""
+    """Sort key for storage and status pages; letter case only breaks ties."""
     return (fold_name(entry.hostname), entry.origin, entry.container_id, entry.address, entry.hostname)
 
 
 def wire_order(entry: Entry) -> tuple[str, PeerName, str, int]:
-    """Order within a message."""
+    """Sort key within a message."""
     return (entry.hostname, entry.origin, entry.container_id, entry.address)
 
 
 Key = TypeVar("Key", bound=Hashable)
 
 
-class LivingIndex(Generic[Key]):
-    """Living entries by the key that `key_of` returns, in storage order; other threads may read.
+class LiveIndex(Generic[Key]):
+    """Live entries by the key that `key_of` returns, in storage order.
 
-    One thread writes. Values are tuples that are replaced as a whole, so readers need no lock.
+    One thread writes and any thread may read. Values are tuples that are replaced whole, so readers need no
+    lock.
     """
 
     def __init__(self, key_of: Callable[[Entry], Key]) -> None:
         self._key_of = key_of
-        self._living: dict[Key, tuple[Entry, ...]] = {}
+        self._live: dict[Key, tuple[Entry, ...]] = {}
 
     def find(self, key: Key) -> tuple[Entry, ...]:
         """The entries of a key; can be called from any thread."""
-        return self._living.get(key, ())
+        return self._live.get(key, ())
 
     def update(self, changed: Iterable[Entry]) -> None:
-        """Apply new states: living entries are found from now on, removed ones are not."""
+        """Apply new states: add live entries and drop tombstoned ones."""
         self._replace(changed, lambda entry: entry.is_alive)
 
-    def discard(self, gone: Iterable[Entry]) -> None:
-        """Drop entries, living or removed."""
-        self._replace(gone, lambda entry: False)
+    def discard(self, removed: Iterable[Entry]) -> None:
+        """Drop entries, whatever their state."""
+        self._replace(removed, lambda entry: False)
 
     def _replace(self, changed: Iterable[Entry], is_kept: Callable[[Entry], bool]) -> None:
         by_key: dict[Key, dict[Identity, Entry]] = {}
         for entry in changed:
             by_key.setdefault(self._key_of(entry), {})[entry.identity] = entry
         for key, states in by_key.items():
-            living = [entry for entry in self.find(key) if entry.identity not in states]
-            living += filter(is_kept, states.values())
-            if living:
-                living.sort(key=storage_order)
-                self._living[key] = tuple(living)
+            live = [entry for entry in self.find(key) if entry.identity not in states]
+            live += filter(is_kept, states.values())
+            if live:
+                live.sort(key=storage_order)
+                self._live[key] = tuple(live)
             else:
-                self._living.pop(key, None)
+                self._live.pop(key, None)
 
 
 class EntryIndex:
-    """Living entries by name, whatever its case, and by address."""
+    """Live entries by case-insensitive name and by address."""
 
     def __init__(self) -> None:
-        self._by_name: LivingIndex[str] = LivingIndex(lambda entry: fold_name(entry.hostname))
-        self._by_address: LivingIndex[int] = LivingIndex(attrgetter("address"))
+        self._by_name: LiveIndex[str] = LiveIndex(lambda entry: fold_name(entry.hostname))
+        self._by_address: LiveIndex[int] = LiveIndex(attrgetter("address"))
 
     def find_name(self, name: str) -> tuple[Entry, ...]:
         return self._by_name.find(fold_name(name))
@@ -237,7 +241,7 @@ class EntryIndex:
         self._by_name.update(changed)
         self._by_address.update(changed)
 
-    def discard(self, gone: Collection[Entry]) -> None:
-        """Drop entries, living or removed."""
-        self._by_name.discard(gone)
-        self._by_address.discard(gone)
+    def discard(self, removed: Collection[Entry]) -> None:
+        """Drop entries, whatever their state."""
+        self._by_name.discard(removed)
+        self._by_address.discard(removed)

@@ -1,14 +1,21 @@
-"""DNS entries as messages: while they wait to be sent, and on the wire (docs/protocol/names.md)."""
+"""Gossip of DNS entries (docs/protocol/names.md): its encoding, and caches of received data. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+import hashlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import is_address6
-from weave_cli.router.dns.registry.entries import Entry, Identity, merge_entries, wire_order, without_twins
+from weave_cli.router.dns.registry.entries import (
+    Entry,
+    Identity,
+    merge_entries,
+    wire_order,
+    without_case_duplicates,
+)
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_int, encode_stream
 from weave_cli.router.wire.gob_scan import read_uint, skip_definitions
@@ -16,7 +23,7 @@ from weave_cli.router.wire.gob_types import INT, STRING, UINT, SliceOf, StructOf
 
 #: Target size of a message. Routers accept at most 10 MiB, and a long message delays heartbeats.
 _PART_BYTES: Final = 4 * 1024 * 1024
-#: Upper limit for the size of an entry without its texts.
+#: Upper bound for the size of an entry without its strings.
 _ENTRY_BYTES: Final = 64
 
 
@@ -29,7 +36,7 @@ class NameGossip:
     def __init__(self, entries: Iterable[Entry], timestamp: int | None = None) -> None:
         self._entries = merge_entries(entries)
         self._timestamp = timestamp
-        #: Encoded for one second, as the complete state goes to several neighbours, and again later.
+        #: Cached with its timestamp, because the complete state goes to several neighbours repeatedly.
         self._encoded: tuple[int, bytes] | None = None
         #: Empty if everything fits in one message.
         self._parts: Sequence[Self] | None = None
@@ -40,44 +47,44 @@ class NameGossip:
 
     def merge(self, other: Self) -> Self:
         """The newest states of both, with the later timestamp."""
-        moments = (self._timestamp, other._timestamp)
-        later = None if moments[0] is None or moments[1] is None else max(moments[0], moments[1])
+        timestamps = (self._timestamp, other._timestamp)
+        later = None if timestamps[0] is None or timestamps[1] is None else max(timestamps[0], timestamps[1])
         return type(self)([*self._entries.values(), *other._entries.values()], later)
 
     def split(self) -> Sequence[Self]:
-        """Itself or parts of it: receivers merge each message on its own."""
+        """Split into messages that fit; receivers merge each one independently."""
         if self._parts is None:
-            fits = sum(map(_data, self._entries.values())) <= _PART_BYTES
-            portions = () if fits else _portions(self._entries.values())
-            self._parts = [type(self)(portion, self._timestamp) for portion in portions]
+            fits = sum(map(_max_size, self._entries.values())) <= _PART_BYTES
+            parts = () if fits else _split_entries(self._entries.values())
+            self._parts = [type(self)(part, self._timestamp) for part in parts]
         return self._parts or (self,)
 
     def encode(self, now: float) -> bytes:
         timestamp = int(now) if self._timestamp is None else self._timestamp
         if self._encoded is None or self._encoded[0] != timestamp:
-            former = None if self._encoded is None else restamp_message(self._encoded[1], timestamp)
-            self._encoded = (timestamp, former or self._encode_anew(timestamp))
+            restamped = None if self._encoded is None else restamp_message(self._encoded[1], timestamp)
+            self._encoded = (timestamp, restamped or self._encode(timestamp))
         return self._encoded[1]
 
-    def _encode_anew(self, timestamp: int) -> bytes:
-        return encode_message(timestamp, without_twins(self._entries.values()))
+    def _encode(self, timestamp: int) -> bytes:
+        return encode_message(timestamp, without_case_duplicates(self._entries.values()))
 
 
-def _portions(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
-    """Lists of entries that fit. Entries that differ only in case are combined first."""
-    portion: list[Entry] = []
-    room = _PART_BYTES
-    for entry in without_twins(entries):
-        if portion and _data(entry) > room:
-            yield portion
-            portion, room = [], _PART_BYTES
-        portion.append(entry)
-        room -= _data(entry)
-    yield portion
+def _split_entries(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
+    """Yield lists that each fit in a message. Entries that differ only in case are combined first."""
+    part: list[Entry] = []
+    space = _PART_BYTES
+    for entry in without_case_duplicates(entries):
+        if part and _max_size(entry) > space:
+            yield part
+            part, space = [], _PART_BYTES
+        part.append(entry)
+        space -= _max_size(entry)
+    yield part
 
 
-def _data(entry: Entry) -> int:
-    """Upper limit for the size of the entry in a message."""
+def _max_size(entry: Entry) -> int:
+    """Upper bound for the size of the entry in a message."""
     texts = entry.container_id + entry.hostname
     return _ENTRY_BYTES + len(texts.encode("utf-8", "surrogateescape"))
 
@@ -94,14 +101,14 @@ _ENTRY: Final = StructOf(
     ),
 )
 _MESSAGE: Final = StructOf("GossipData", (("Timestamp", INT), ("Entries", SliceOf(_ENTRY))))
-#: On the channel for IPv6, `Addr` has the lower half of the address.
+#: On the IPv6 channel, `Addr` holds the low 64 bits of the address and `Prefix` the high ones.
 _ENTRY6: Final = StructOf("Entry6", (*_ENTRY.fields, ("Prefix", UINT)))
 _MESSAGE6: Final = StructOf("GossipData6", (("Timestamp", INT), ("Entries", SliceOf(_ENTRY6))))
 _HALF: Final = 1 << 64
 
 
 def encode_message(timestamp: int, entries: Iterable[Entry]) -> bytes:
-    """The bytes of a message; the entries must have different identities, and be of one family."""
+    """Encode a message. The entries must have distinct identities and the same address family."""
     fields = [
         {
             "ContainerID": entry.container_id,
@@ -119,34 +126,34 @@ def encode_message(timestamp: int, entries: Iterable[Entry]) -> bytes:
 
 
 def decode_message(data: bytes, *, ipv6: bool = False) -> tuple[int, Sequence[Entry]]:
-    """The sender's Unix seconds and the entries; raises RemoteProtocolError when it is no such message."""
+    """Return the sender's Unix time and the entries. Raises RemoteProtocolError if malformed."""
     (message,) = decode_stream(data, _MESSAGE6 if ipv6 else _MESSAGE)
     return message["Timestamp"], [_entry_of(fields) for fields in message["Entries"]]
 
 
 def split_message(data: bytes) -> tuple[int, bytes] | None:
-    """The sender's Unix seconds and all other bytes; None for what is not written as everybody writes it.
+    """Return the sender's Unix time and all other bytes; None if the encoding is not the usual one.
 
-    Two messages with the same other bytes say the same, only at different times.
+    Two messages whose other bytes are equal have the same entries.
     """
-    place = _place_of_timestamp(data)
-    if place is None:
+    span = _find_timestamp(data)
+    if span is None:
         return None
-    number, _ = read_uint(data, place.start)
-    return number >> 1, data[: place.start] + data[place.stop :]
+    number, _ = read_uint(data, span.start)
+    return number >> 1, data[: span.start] + data[span.stop :]
 
 
 def restamp_message(data: bytes, timestamp: int) -> bytes | None:
-    """The same message at another time; None when it would be of another length."""
-    place = _place_of_timestamp(data)
+    """Replace the timestamp in an encoded message; None if that would change its length."""
+    span = _find_timestamp(data)
     raw = encode_int(timestamp)
-    # Time 0 is not written at all, as no zero in a struct is.
-    if place is None or timestamp == 0 or place.stop - place.start != len(raw):
+    # Gob omits struct fields that are zero.
+    if span is None or timestamp == 0 or span.stop - span.start != len(raw):
         return None
-    return data[: place.start] + raw + data[place.stop :]
+    return data[: span.start] + raw + data[span.stop :]
 
 
-def _place_of_timestamp(data: bytes) -> slice | None:
+def _find_timestamp(data: bytes) -> slice | None:
     try:
         _, type_at = read_uint(data, skip_definitions(data, 0))
         _, field_at = read_uint(data, type_at)
@@ -160,7 +167,7 @@ def _place_of_timestamp(data: bytes) -> slice | None:
 def _entry_of(fields: dict[str, Any]) -> Entry:
     address = fields.get("Prefix", 0) * _HALF + fields["Addr"]
     if not (is_address6(address) if "Prefix" in fields else address < 1 << 32):
-        raise RemoteProtocolError(f"name record with the address {address}")
+        raise RemoteProtocolError(f"name record with invalid address {address}")
     return Entry(
         container_id=fields["ContainerID"],
         origin=PeerName(fields["Origin"]),
@@ -169,3 +176,82 @@ def _entry_of(fields: dict[str, Any]) -> Entry:
         version=fields["Version"],
         tombstone=fields["Tombstone"],
     )
+
+
+#: The number of cached digests, and the size in bytes from which a state is worth caching.
+_MAX_KNOWN_STATES: Final = 64
+MIN_KNOWN_STATE_BYTES: Final = 256
+
+
+class KnownStates:
+    """Digests of neighbours' complete states that had nothing new, with the registry's generation.
+
+    Decoding ten thousand names takes a hundred times as long as hashing them.
+    """
+
+    def __init__(self) -> None:
+        self._generations: dict[bytes, int] = {}
+
+    def has(self, state: bytes, generation: int) -> bool:
+        return self._generations.get(_digest(state)) == generation
+
+    def add(self, state: bytes, generation: int) -> None:
+        """Record that this state has nothing new until the generation changes."""
+        self._generations = {digest: seen for digest, seen in self._generations.items() if seen == generation}
+        if len(self._generations) < _MAX_KNOWN_STATES:
+            self._generations[_digest(state)] = generation
+
+
+def _digest(state: bytes) -> bytes:
+    return hashlib.sha256(state).digest()
+
+
+#: How long to hold the names of unknown peers, and those of peers that left.
+PENDING_S: Final = 10.0
+PENDING_AFTER_LEAVING_S: Final = 30.0
+_PENDING_POLL_S: Final = 0.5
+_MAX_PENDING: Final = 1 << 14
+
+
+class PendingEntries:
+    """Briefly holds entries whose origin is not in the topology. Call `take` again at `check_at`.
+
+    Names and topology travel separately, so names may arrive first. Go routers drop them and wait up to 30 s
+    for the next periodic gossip.
+
+    A peer may also leave the topology for a moment, if the update about a lost connection overtakes the one
+    about a new connection. No peer would resend its names, as none of the others saw it leave. So they are
+    held until periodic gossip would deliver them; the peer corrects any that are outdated.
+    """
+
+    def __init__(self) -> None:
+        self.check_at: float | None = None
+        self._entries: dict[Identity, Entry] = {}
+        self._until = 0.0
+
+    def keep(self, entries: Iterable[Entry], now: float, *, for_s: float = PENDING_S) -> None:
+        """Hold entries for at least this long, each in its newest state."""
+        for entry in entries:
+            known = self._entries.get(entry.identity)
+            if known is None and len(self._entries) >= _MAX_PENDING:
+                return
+            if known is None or known.is_superseded_by(entry):
+                self._entries[entry.identity] = entry
+            self._until = max(self._until, now + for_s)
+            if self.check_at is None:
+                self.check_at = now + _PENDING_POLL_S
+
+    def take(self, is_known: Callable[[PeerName], bool], now: float) -> list[Entry]:
+        """Remove and return the entries whose origin is now known; the others stay until they expire."""
+        ready = [entry for entry in self._entries.values() if is_known(entry.origin)]
+        for entry in ready:
+            del self._entries[entry.identity]
+        if now >= self._until:
+            self._entries.clear()
+        self.check_at = now + _PENDING_POLL_S if self._entries else None
+        return ready
+
+    def set_back(self, by_s: float) -> None:
+        self._until -= by_s
+        if self.check_at is not None:
+            self.check_at -= by_s

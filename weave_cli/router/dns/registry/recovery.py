@@ -1,7 +1,7 @@
-"""Answers of weaveDNS right after a restart of the router, before all names have come back. No I/O.
+"""Serves names right after a router restart, before all of them are registered again. No I/O.
 
-Plugin and proxy register the names of this host again, and peers gossip theirs: that takes a second or more.
-Until then the names that the router had before are answered, and others are not denied.
+The plugin and the proxy re-register this host's names, and peers gossip theirs, which takes a second or more.
+Until then the previous run's names are served, and unknown names do not get NXDOMAIN.
 """
 
 from __future__ import annotations
@@ -10,23 +10,20 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from weave_cli.router.dns.registry.entries import Identity, fold_name
-from weave_cli.router.dns.registry.reachability import Subnets
+from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.registry.registry import NameRegistry
 
-#: Seconds after which a name that has not come back is taken to be gone.
+#: Seconds after which a name that has not returned is considered gone.
 RECOVERY_S: Final = 10.0
 
 
 class RecoveringNames:
-    """A registry with the names of its last run behind it; can be asked from any thread."""
+    """A registry that falls back to the previous run's names; can be queried from any thread."""
 
     def __init__(
         self, registry: NameRegistry, former: Iterable[Identity] | None, clock: Callable[[], float]
     ) -> None:
-        """former: names of the last run, host names first; None if they are lost.
-
-        clock: seconds, of one that never goes back.
-        """
+        """`former` are the previous run's names, hostnames first, or None if lost. `clock` is monotonic."""
         self._registry = registry
         self._clock = clock
         self._ends_at = clock() + RECOVERY_S
@@ -35,70 +32,70 @@ class RecoveringNames:
         self._missing = len(self._former)
         self._by_name: dict[str, list[Identity]] = {}
         self._by_address: dict[int, list[Identity]] = {}
-        for one in self._former:
-            _, _, address, name = one
-            self._by_name.setdefault(fold_name(name), []).append(one)
-            self._by_address.setdefault(address, []).append(one)
+        for identity in self._former:
+            _, _, address, name = identity
+            self._by_name.setdefault(fold_name(name), []).append(identity)
+            self._by_address.setdefault(address, []).append(identity)
         self._removed: frozenset[Identity] = frozenset()
         self._is_over = False
         self._changes = 0
 
     @property
     def generation(self) -> int:
-        """Another one for each question until all names are back, so that no answer is kept."""
+        """Changes on every read until recovery is complete, so that no response is cached."""
         if self.is_complete():
             return self._registry.generation
         self._changes -= 1
         return self._changes
 
     def is_complete(self) -> bool:
-        """Does a name that is not found not exist?"""
+        """Whether recovery is over, so that a name that is not found does not exist."""
         if not self._is_over:
             is_late = self._clock() >= self._ends_at
             self._is_over = is_late or not (self._count_missing() or self._has_lost_names)
         return self._is_over
 
     def list_missing(self) -> list[Identity]:
-        """Former names that have not come back, and maybe some that have."""
+        """The former names that have not returned, and possibly some that have."""
         return self._former[: self._count_missing()]
 
     def _count_missing(self) -> int:
-        """Names at the start of the list, up to the last one that is missing."""
+        """The length of the list's prefix that ends with the last missing name."""
         count = self._missing
         while count and self._is_known(self._former[count - 1]):
             count -= 1
-        # Another thread may have counted further, which it does again then.
+        # This may overwrite another thread's lower count, which is then simply recomputed.
         self._missing = count
         return count
 
     def remove(self, hostname: str | None, container: str | None, address: int | None) -> None:
-        """Former names that match all filters will not come back; None matches everything."""
+        """Stop serving the former names that match all filters; None matches everything."""
         if self._is_over:
             return
         wanted = None if hostname is None else fold_name(hostname)
         self._removed |= {
-            one
-            for one in self._former
-            if container in (None, one[0])
-            and address in (None, one[2])
-            and wanted in (None, fold_name(one[3]))
+            identity
+            for identity in self._former
+            if container in (None, identity[0])
+            and address in (None, identity[2])
+            and wanted in (None, fold_name(identity[3]))
         }
 
     def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        found = self._registry.lookup(name, subnets)
-        if found or self.is_complete():
-            return found
+        result = self._registry.lookup(name, subnets)
+        if result or self.is_complete():
+            return result
         return [address for _, _, address, _ in self._without_known(self._by_name.get(fold_name(name), ()))]
 
     def reverse(self, address: int) -> str | None:
-        found = self._registry.reverse(address)
-        if found or self.is_complete():
-            return found
+        result = self._registry.reverse(address)
+        if result or self.is_complete():
+            return result
         return next((name for *_, name in self._without_known(self._by_address.get(address, ()))), None)
 
     def _without_known(self, former: Iterable[Identity]) -> Iterator[Identity]:
-        """What the registry knows of a name counts, also that it was removed."""
-        return (one for one in former if not self._is_known(one))
+        """The registry's state of a name takes precedence, including a tombstone."""
+        return (identity for identity in former if not self._is_known(identity))
 
     def _is_known(self, former: Identity) -> bool:
         return former in self._removed or self._registry.has_entry(former)

@@ -1,8 +1,8 @@
-"""Keeps weaveDNS on the address of Docker's bridge, which changes with the engine's option `bip`.
+"""Keeps weaveDNS on the address of Docker's bridge, which changes with the Docker daemon's `bip` option.
 
-Containers keep the name server that they were created with. So queries from Docker's bridges to an address
-that the bridge had before are redirected to the present one. The host itself does not get that address back:
-it may have been changed because another network needs it.
+Containers keep the name server that they were created with, so queries from Docker's bridges to a former
+address are redirected to the current one. The former address is not added back to the host, because it may
+have been changed to free it for another network.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-#: In the store: where weaveDNS has listened, the present address last.
+#: Store key of the addresses on which weaveDNS has listened, the current one last.
 _KEY: Final = "dns addresses"
-_BETWEEN_LOOKS_S: Final = 2.0
-#: Containers that are older than so many changes have to be created again.
+_POLL_INTERVAL_S: Final = 2.0
+#: Containers that are older than this many address changes must be recreated.
 _MAX_FORMER: Final = 8
 
 
@@ -40,21 +40,21 @@ class DnsAddressFollower:
         *,
         redirect: Callable[[str, tuple[str, ...]], Awaitable[None]],
         find_address: Callable[[str], str | None] = find_dns_address,
-        between_looks_s: float = _BETWEEN_LOOKS_S,
+        poll_interval_s: float = _POLL_INTERVAL_S,
     ) -> None:
-        """redirect: have queries to the former addresses, the second argument, answered at the first one."""
+        """`redirect(address, former)` redirects queries from the former addresses to the current one."""
         self._server = server
         self._bridge = bridge
         self._store = store
         self._redirect = redirect
         self._find_address = find_address
-        self._between_looks_s = between_looks_s
+        self._poll_interval_s = poll_interval_s
         self._is_serving = False
-        self._problem = ""
+        self._last_error = ""
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Serve, and follow from now on. Raises HostError when weaveDNS cannot listen."""
+        """Start serving and watching the bridge. Raises HostError if weaveDNS cannot listen."""
         await self._serve(self._find_address(self._bridge) or self._server.listen_address)
         self._task = asyncio.create_task(self._follow())
 
@@ -65,32 +65,32 @@ class DnsAddressFollower:
 
     async def _follow(self) -> None:
         while True:
-            await asyncio.sleep(self._between_looks_s)
+            await asyncio.sleep(self._poll_interval_s)
             address = self._find_address(self._bridge)
-            # Without address it stays where it is: Docker may be about to come back.
+            # If the bridge has no address, stay on the current one: Docker may be restarting.
             if address is None or (address == self._server.listen_address and self._is_serving):
                 continue
             try:
                 await asyncio.to_thread(self._server.stop)
                 self._is_serving = False
                 await self._serve(address)
-                self._problem = ""
+                self._last_error = ""
             except HostError as error:
-                if str(error) != self._problem:
+                if str(error) != self._last_error:
                     log.error("%s", error)
-                self._problem = str(error)
+                self._last_error = str(error)
 
     async def _serve(self, address: str) -> None:
         self._server.listen_address = address
         await asyncio.to_thread(self._server.start)
         self._is_serving = True
         known = (self._store.find_text(_KEY) or "").split()
-        former = [one for one in known if one != address][-_MAX_FORMER:]
+        former = [old for old in known if old != address][-_MAX_FORMER:]
         if known != [*former, address]:
             self._store.save_text(_KEY, " ".join([*former, address]))
-        # A container may mean the name server that the host itself uses.
+        # A container may be using that address to reach the host's own name server.
         upstream = self._server.upstream_servers()
-        redirected = tuple(one for one in former if one not in upstream)
+        redirected = tuple(old for old in former if old not in upstream)
         if redirected:
-            log.info("answering queries to %s, where weaveDNS listened before", ", ".join(redirected))
+            log.info("redirecting queries sent to former weaveDNS addresses: %s", ", ".join(redirected))
         await self._redirect(address, redirected)

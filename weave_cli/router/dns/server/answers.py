@@ -1,7 +1,7 @@
-"""From the bytes of a query to the bytes of the answer (docs/protocol/names.md). Pure.
+"""Builds the response to a DNS query (docs/protocol/names.md). No I/O.
 
-dnspython would take most of the time of an answer and 90 ms at the start of the program, so the few forms
-that weaveDNS answers in are written here; the tests let dnspython judge them.
+dnspython would dominate the response time and add 90 ms to startup, so the few response forms of weaveDNS are
+encoded here. The tests check them against dnspython.
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ from typing import Final, Protocol
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import is_address6, parse_address
-from weave_cli.router.dns.registry.reachability import Subnets
-from weave_cli.router.dns.server.edns import Edns, append_opt, encode_opt
+from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.server.queries import (
     AA,
     CD,
@@ -34,9 +33,12 @@ from weave_cli.router.dns.server.queries import (
     TYPE_DS,
     TYPE_PTR,
     ZONE_TYPES,
-    MalformedQuery,
+    Edns,
+    MalformedQueryError,
     Query,
+    append_opt,
     encode_name,
+    encode_opt,
     has_opt,
     parse_query,
 )
@@ -58,53 +60,51 @@ _ID_LENGTH: Final = 2
 _RCODE: Final = 0x000F
 _RECORD_HEAD: Final = struct.Struct("!HHIH")
 
-#: What a length of two bytes can say.
-_LONGEST_MESSAGE: Final = 65535
-#: Whatever a client takes: a short query with a forged sender must not flood anybody. Others ask by TCP.
-_LONGEST_DATAGRAM: Final = 4096
+#: The maximum that TCP's two-byte length prefix can express.
+_MAX_MESSAGE: Final = 65535
+#: Caps the client's EDNS size, to limit amplification with a forged source. Larger responses need TCP.
+_MAX_DATAGRAM: Final = 4096
 
-#: A name with several addresses gets this many orders of them made ready, and each is used this often
-#: before others are made: random enough to spread load, and hardly dearer than one fixed answer.
+#: For a name with several addresses, this many random orders are prepared, and each is used _ROUNDS times
+#: before new ones are drawn. That spreads load and costs little more than one fixed response.
 _ORDERS: Final = 16
 _ROUNDS: Final = 8
 
 
 class NameSource(Protocol):
-    """What answers are made from; a NameRegistry, or a few names of a test."""
+    """The names to answer from, such as a NameRegistry."""
 
     def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
-        """The addresses of an absolute name in any case of letters, for an client in these subnets; None: all
-        of them.
-        """
+        """The addresses of an absolute name, ignoring case, for a client in these subnets (None: all)."""
         ...
 
     def reverse(self, address: int) -> str | None:
-        """A host name of an address."""
+        """A hostname of the address, if it has one."""
         ...
 
 
 class Unanswered(Enum):
-    """What to do with a query that gets no answer here."""
+    """What to do with a query that cannot be answered from our names."""
 
     ASK_UPSTREAM = "ask upstream"
     WAIT = "wait"
-    """Not all names are known yet: try again."""
+    """Not all names are known yet; try again."""
     IGNORE = "ignore"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ready:
-    """The answers to a question, without end: each without the two bytes of the id, which go in front."""
+    """An endless sequence of responses to one query, each without the two leading ID bytes."""
 
     bodies: Iterator[bytes]
     size: int
-    """Bytes that are held at most, for a cache that wants to stay small."""
+    """Upper bound of the memory used, in bytes."""
     subnets: Subnets | None = None
-    """The answers are for those who have interfaces in these subnets; None: for everybody."""
+    """The client subnets for which the responses are valid; None for all clients."""
 
 
 class Answerer:
-    """weaveDNS's answers out of `names`, for one domain (absolute, with final dot); ttl in seconds."""
+    """Answers queries from `names` for one domain (absolute, with the trailing dot); `ttl` is in seconds."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class Answerer:
         rng: random.Random,
         is_complete: Callable[[], bool] = lambda: True,
     ) -> None:
-        """is_complete: are all names known, so that others can be denied?"""
+        """`is_complete` returns whether all names are known, so that unknown ones get NXDOMAIN."""
         self._is_complete = is_complete
         self._names = names
         self._domain = tuple(label.encode().lower() for label in domain.split(".") if label)
@@ -125,10 +125,10 @@ class Answerer:
     def prepare(
         self, packet: bytes, *, is_limited: bool, find_subnets: Callable[[], Subnets] = tuple
     ) -> Ready | Unanswered:
-        """Answers to a query, for it and for all that have the same bytes behind the id.
+        """Prepare responses to a query. They fit any query that differs only in its ID, until a name changes.
 
-        `is_limited`: the answer goes by UDP and is cut to the size that the client takes (section 4.5).
-        They hold as long as no name changes. `find_subnets` is called if the answer depends on who asks.
+        `is_limited` means UDP, where the response is truncated to the client's size limit. `find_subnets` is
+        called only if the response depends on the client.
         """
         if len(packet) < HEADER_LENGTH:
             return Unanswered.IGNORE
@@ -137,7 +137,7 @@ class Answerer:
             return Unanswered.IGNORE
         try:
             query = parse_query(packet)
-        except MalformedQuery:
+        except MalformedQueryError:
             return _bare(flags, _NOTIMP if flags & OPCODE else _FORMERR)
         if flags & OPCODE:
             return _bare(flags, _NOTIMP, query.edns)
@@ -152,7 +152,7 @@ class Answerer:
     def _route(
         self, flags: int, query: Query, is_limited: bool, find_subnets: Callable[[], Subnets]
     ) -> Ready | Unanswered:
-        """Choose the handler by name and type (section 4.1)."""
+        """Choose the handler by name and record type."""
         name = tuple(label.lower() for label in query.labels)
         if query.record_type != TYPE_DS:
             if _is_below(name, self._domain):
@@ -174,7 +174,7 @@ class Answerer:
     def _local(
         self, flags: int, query: Query, is_limited: bool, find_subnets: Callable[[], Subnets]
     ) -> Ready | Unanswered:
-        """Section 4.2."""
+        """Answer for a name in our domain."""
         addresses = self._find_addresses(query) if query.question_count == 1 else []
         if not addresses:
             if query.question_count == 1 and not self._is_complete():
@@ -189,9 +189,9 @@ class Answerer:
         size = 4 if query.record_type == TYPE_A else 16
         head = query.wire_name + _RECORD_HEAD.pack(query.record_type, CLASS_IN, self._ttl, size)
         records = [head + address.to_bytes(size, "big") for address in wanted]
-        limit = min(query.udp_limit, _LONGEST_DATAGRAM) if is_limited else _LONGEST_MESSAGE
-        room = max(limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH, 0)
-        fitting = min(len(records), room // len(records[0]))
+        limit = min(query.udp_limit, _MAX_DATAGRAM) if is_limited else _MAX_MESSAGE
+        space = max(limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH, 0)
+        fitting = min(len(records), space // len(records[0]))
         truncated = TC if fitting < len(records) else 0
 
         def make_body(chosen: Sequence[bytes]) -> bytes:
@@ -199,20 +199,22 @@ class Answerer:
 
         if len(records) == 1:
             return replace(_fixed(make_body(records[:fitting])), subnets=subnets)
-        held = len(head) * len(records) + _ORDERS * len(make_body(records[:fitting]))
-        return Ready(bodies=_shuffled(make_body, records, fitting, self._rng), size=held, subnets=subnets)
+        cached_bytes = len(head) * len(records) + _ORDERS * len(make_body(records[:fitting]))
+        return Ready(
+            bodies=_shuffled(make_body, records, fitting, self._rng), size=cached_bytes, subnets=subnets
+        )
 
     def _find_addresses(self, query: Query, subnets: Subnets | None = None) -> list[int]:
-        """Those of the name in the question; one of a single label is in our domain."""
+        """The addresses of the queried name; a single label is taken to be in our domain."""
         labels = query.labels if len(query.labels) > 1 else (*query.labels, *self._domain)
         return self._names.lookup("".join(f"{_label_text(label)}." for label in labels), subnets)
 
     def _reverse(self, flags: int, query: Query, address: int | None) -> Ready | Unanswered:
-        """Section 4.3. address: None if the name has none."""
+        """Answer a reverse lookup. `address` is None if the name does not encode a valid one."""
         if query.record_type in ZONE_TYPES:
             if address is None or self._names.reverse(address) is None:
                 return Unanswered.ASK_UPSTREAM
-            # "No such name" from upstream would be taken for an answer about the name of the container, too.
+            # NXDOMAIN from upstream would be cached for the container's PTR record too.
             return _fixed(_body(flags | AA | RA, _NOERROR, query))
         if address is None or query.question_count != 1 or query.record_type != TYPE_PTR:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
@@ -226,8 +228,10 @@ class Answerer:
 
 
 def _select(addresses: Sequence[int], record_type: int) -> list[int]:
-    """Those that answer a question of this type."""
-    return [one for one in addresses if record_type == (TYPE_AAAA if is_address6(one) else TYPE_A)]
+    """The addresses of the family that this record type asks for."""
+    return [
+        address for address in addresses if record_type == (TYPE_AAAA if is_address6(address) else TYPE_A)
+    ]
 
 
 def _read_reverse(labels: Sequence[bytes]) -> int | None:
@@ -238,15 +242,15 @@ def _read_reverse(labels: Sequence[bytes]) -> int | None:
 
 
 def _read_reverse6(labels: Sequence[bytes]) -> int | None:
-    """labels: in lower case, a hexadecimal digit each (RFC 3596, 2.5)."""
+    """`labels` are in lower case, with one hexadecimal digit each (RFC 3596, section 2.5)."""
     digits = labels[: -len(_REVERSE6)][::-1]
-    if len(digits) != 32 or not all(len(one) == 1 and one in b"0123456789abcdef" for one in digits):
+    if len(digits) != 32 or not all(len(digit) == 1 and digit in b"0123456789abcdef" for digit in digits):
         return None
     return address if is_address6(address := int(b"".join(digits), 16)) else None
 
 
 def server_failure(packet: bytes) -> bytes:
-    """The answer to a query that nobody upstream has answered (section 4.4, step 3)."""
+    """The SERVFAIL response to a query that no upstream server answered."""
     flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
     return packet[:2] + _body(flags | RA, _SERVFAIL, parse_query(packet))
 
@@ -258,27 +262,27 @@ def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
     return packet[:2] + _body(flags, rcode, parse_query(packet))
 
 
-def complete_answer(answer: bytes, packet: bytes, *, is_limited: bool) -> bytes:
-    """The answer of another server to a query, with the OPT record that it lacks if it does not know EDNS."""
+def add_missing_opt(response: bytes, packet: bytes, *, is_limited: bool) -> bytes:
+    """Add the OPT record to an upstream response that lacks it because the server has no EDNS support."""
     query = parse_query(packet)
-    if query.edns is None or has_opt(answer):
-        return answer
-    whole = append_opt(answer, query.edns)
-    if not is_limited or len(whole) <= query.udp_limit:
-        return whole
-    flags = _FLAGS.unpack_from(answer, 2)[0]
-    return answer[:2] + _body(flags & ~QR & ~_RCODE | TC, flags & _RCODE, query)
+    if query.edns is None or has_opt(response):
+        return response
+    extended = append_opt(response, query.edns)
+    if not is_limited or len(extended) <= query.udp_limit:
+        return extended
+    flags = _FLAGS.unpack_from(response, 2)[0]
+    return response[:2] + _body(flags & ~QR & ~_RCODE | TC, flags & _RCODE, query)
 
 
 def _body(flags: int, rcode: int, query: Query, records: Sequence[bytes] = ()) -> bytes:
-    """A response without its id, with an OPT record if the query has one."""
+    """A response without its ID, with an OPT record if the query has one."""
     opt = b"" if query.edns is None else encode_opt(query.edns, rcode)
     counts = _COUNTS.pack(1 if query.question else 0, len(records), 0, 1 if opt else 0)
     return b"".join((_FLAGS.pack(QR | flags | rcode & _RCODE), counts, query.question, *records, opt))
 
 
 def _bare(flags: int, rcode: int, edns: Edns | None = None) -> Ready:
-    """A response without question, for what could not be read as one."""
+    """A response without a question section, for a query that has no usable one."""
     opt = b"" if edns is None else encode_opt(edns, rcode)
     counts = _COUNTS.pack(0, 0, 0, 1 if opt else 0)
     return _fixed(_FLAGS.pack(QR | flags & (OPCODE | RD) | rcode) + counts + opt)
@@ -291,7 +295,7 @@ def _fixed(body: bytes) -> Ready:
 def _shuffled(
     make_body: Callable[[Sequence[bytes]], bytes], records: list[bytes], fitting: int, rng: random.Random
 ) -> Iterator[bytes]:
-    """Answers with `fitting` of the records, in random order and choice."""
+    """Yield responses that each have a random sample of `fitting` records."""
     while True:
         bodies = []
         for _ in range(_ORDERS):
@@ -302,11 +306,11 @@ def _shuffled(
 
 
 def _is_below(name: tuple[bytes, ...], parent: tuple[bytes, ...]) -> bool:
-    """Is a name, in lower case, the parent or below it?"""
+    """Whether a lower-case name is the parent or below it."""
     return name[max(len(name) - len(parent), 0) :] == parent
 
 
 def _label_text(label: bytes) -> str:
-    """A label as it stands in a name; a dot inside it must not pass for the end of the label."""
+    """A label in presentation format, with dots escaped so that they do not end the label."""
     text = label.decode("utf-8", "surrogateescape")
     return text.replace("\\", "\\\\").replace(".", "\\.")

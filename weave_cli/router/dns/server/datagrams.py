@@ -1,7 +1,7 @@
-"""weaveDNS by UDP: one blocking thread, in which most answers lie ready. Knows no upstream server.
+"""weaveDNS over UDP: one blocking thread that serves most responses from a cache.
 
-An asyncio protocol reached a quarter of this loop's rate. What cannot be answered from the names is handed
-over and never waited for.
+An asyncio protocol reached a quarter of this loop's rate. Queries that cannot be answered from our names are
+handed to another thread, so this one never waits.
 """
 
 from __future__ import annotations
@@ -11,64 +11,62 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Final, Protocol
 
-from weave_cli.router.dns.registry.reachability import Subnets
+from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.server.answers import Answerer, NameSource, Ready, Unanswered, refuse_recursion
 from weave_cli.router.dns.server.sockets import DatagramSocket
 
 log = logging.getLogger(__name__)
 
-#: Bytes of a query that are read. Options of EDNS (padding, cookies) make it longer than the plain 512.
-_LONGEST_QUERY: Final = 2048
+#: Maximum query size. EDNS options (padding, cookies) can exceed the classic 512 bytes.
+_MAX_QUERY: Final = 2048
 
-#: Bytes of ready answers that are kept; one more and all are made anew. A question costs some even if its
-#: answer is short.
+#: Size of the response cache in bytes; it is cleared when full. Each entry also has a fixed overhead.
 CACHE_LIMIT: Final = 16 << 20
-_CACHE_COST: Final = 400
+_CACHE_ENTRY_OVERHEAD: Final = 400
 
-#: How long to wait when receiving itself fails, so that a lasting error does not become a busy loop.
-_PAUSE_S: Final = 0.2
+#: Pause after a receive error, so that a persistent one does not cause a busy loop.
+_ERROR_PAUSE_S: Final = 0.2
 
 
-class ChangingNames(NameSource, Protocol):
-    """Names that tell when they change."""
+class VersionedNames(NameSource, Protocol):
+    """A NameSource with a change counter."""
 
     @property
     def generation(self) -> int:
-        """Moves after every change of what `lookup` and `reverse` answer."""
+        """Changes whenever the results of `lookup` or `reverse` may have changed."""
         ...
 
 
 class DatagramLoop:
-    """Receives, answers, and forgets the ready answers when a name changes."""
+    """Receives and answers queries, and clears its cache when a name changes."""
 
     def __init__(
         self,
         udp: DatagramSocket,
-        names: ChangingNames,
+        names: VersionedNames,
         answerer: Answerer,
-        answer_late: Callable[[bytes, Any], bytes | None],
+        defer: Callable[[bytes, Any], bytes | None],
         find_subnets: Callable[[Any], Subnets],
-        may_recurse: Callable[[Any], bool] = lambda client: True,
+        may_recurse: Callable[[Any], bool],
     ) -> None:
-        """`answer_late(query, client)` answers now, or sees to it that the client is answered (None).
+        """`defer(query, client)` returns a response, or None if it will be sent later.
 
-        `find_subnets(client)`: the subnets that a client has interfaces in, empty if that is unknown.
+        `find_subnets(client)` returns the subnets of the client's interfaces, empty if unknown.
         """
         self._udp = udp
         self._names = names
         self._answerer = answerer
-        self._answer_late = answer_late
+        self._defer = defer
         self._may_recurse = may_recurse
         self._stopping = threading.Event()
         self._find_subnets = find_subnets
-        self._ready: dict[bytes, Iterator[bytes]] = {}
-        #: Where the answer depends on who asks: by question, then by the subnets of the client.
-        self._ready_by_subnets: dict[bytes, dict[Subnets, Iterator[bytes]]] = {}
-        self.held = 0
-        """Bytes that the ready answers take."""
+        self._cache: dict[bytes, Iterator[bytes]] = {}
+        #: Responses that depend on the client: by question, then by the client's subnets.
+        self._cache_by_subnets: dict[bytes, dict[Subnets, Iterator[bytes]]] = {}
+        self.cached_bytes = 0
 
     def stop(self) -> None:
-        """Let `run` return at the next packet or error; the caller then closes the socket."""
+        """Make `run` return at the next packet or error; the caller then closes the socket."""
         self._stopping.set()
 
     def run(self) -> None:
@@ -78,35 +76,35 @@ class DatagramLoop:
             except OSError as error:
                 if not self._stopping.is_set():
                     log.warning("weaveDNS cannot receive: %s", error)
-                    self._stopping.wait(_PAUSE_S)
+                    self._stopping.wait(_ERROR_PAUSE_S)
             except Exception:
-                # A defect of ours; the packet that showed it is gone, and the names must stay served.
+                # A bug. The packet that triggered it is dropped, and the server must keep running.
                 log.exception("weaveDNS failed on a query")
 
     def _serve(self) -> None:
         receive, send = self._udp.recvfrom, self._udp.sendto
-        find, names = self._ready.get, self._names
+        find, names = self._cache.get, self._names
         generation: int | None = None
         while True:
-            packet, client = receive(_LONGEST_QUERY)
+            packet, client = receive(_MAX_QUERY)
             if names.generation != generation:
-                # Read before any look-up: what changes after this is noticed with the next packet.
+                # Read before any lookup, so that a later change is noticed with the next packet.
                 generation = names.generation
-                self._forget()
+                self._clear_cache()
             bodies = find(packet[2:])
             try:
                 if bodies is not None:
                     send(packet[:2] + next(bodies), client)
-                elif answer := self._answer(packet, client):
-                    send(answer, client)
+                elif response := self._respond(packet, client):
+                    send(response, client)
                 elif self._stopping.is_set():
                     return
             except OSError as error:
-                log.debug("cannot answer %s: %s", client, error)
+                log.debug("cannot respond to %s: %s", client, error)
 
-    def _answer(self, packet: bytes, client: Any) -> bytes | None:
-        """Answer a question that is not among the ready ones; None when there is nothing to send now."""
-        by_subnets = self._ready_by_subnets.get(packet[2:])
+    def _respond(self, packet: bytes, client: Any) -> bytes | None:
+        """Handle a query that missed the main cache; None if there is nothing to send now."""
+        by_subnets = self._cache_by_subnets.get(packet[2:])
         if by_subnets is not None and (bodies := by_subnets.get(self._find_subnets(client))) is not None:
             return packet[:2] + next(bodies)
         prepared = self._answerer.prepare(
@@ -118,23 +116,23 @@ class DatagramLoop:
             case Unanswered.ASK_UPSTREAM | Unanswered.WAIT:
                 if not self._may_recurse(client):
                     return refuse_recursion(packet, prepared)
-                return self._answer_late(packet, client)
+                return self._defer(packet, client)
             case Ready():
-                self._keep(packet[2:], prepared)
+                self._add_to_cache(packet[2:], prepared)
                 return packet[:2] + next(prepared.bodies)
 
-    def _keep(self, question: bytes, prepared: Ready) -> None:
-        cost = len(question) + prepared.size + _CACHE_COST
-        if self.held + cost > CACHE_LIMIT:
-            self._forget()
+    def _add_to_cache(self, question: bytes, prepared: Ready) -> None:
+        cost = len(question) + prepared.size + _CACHE_ENTRY_OVERHEAD
+        if self.cached_bytes + cost > CACHE_LIMIT:
+            self._clear_cache()
         if cost <= CACHE_LIMIT:
             if prepared.subnets is None:
-                self._ready[question] = prepared.bodies
+                self._cache[question] = prepared.bodies
             else:
-                self._ready_by_subnets.setdefault(question, {})[prepared.subnets] = prepared.bodies
-            self.held += cost
+                self._cache_by_subnets.setdefault(question, {})[prepared.subnets] = prepared.bodies
+            self.cached_bytes += cost
 
-    def _forget(self) -> None:
-        self._ready.clear()
-        self._ready_by_subnets.clear()
-        self.held = 0
+    def _clear_cache(self) -> None:
+        self._cache.clear()
+        self._cache_by_subnets.clear()
+        self.cached_bytes = 0

@@ -1,8 +1,11 @@
-"""DNS queries as values: the little of RFC 1035 and 6891 that an answer depends on. Pure.
+"""Parses the parts of DNS messages (RFC 1035) and of EDNS (RFC 6891) that weaveDNS needs. No I/O.
 
-header: id, flags, number of questions, answers, authorities, additionals; 2 bytes each
-question: name, type (2), class (2); name: labels of a length byte and 1..63 bytes, end 00
-record: name, type (2), class (2), TTL (4), length (2), data
+- header: ID, flags, and the number of questions, answers, authorities and additionals; 2 bytes each
+- name: labels, each a length byte and 1 to 63 bytes; then 00
+- question: name, type (2), class (2)
+- record: name, type (2), class (2), TTL (4), length (2), data
+- OPT record: name 00, type 41, class = the sender's UDP size limit, TTL = upper bits of the rcode (1),
+  version (1) and flags (2), data = options
 """
 
 from __future__ import annotations
@@ -11,11 +14,9 @@ import struct
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.router.dns.server.edns import PLAIN_LIMIT, TYPE_OPT, Edns, remove_opt
-
 HEADER_LENGTH: Final = 12
 
-# Flags of the header, and the field of the kind of query
+# Header flags, and the opcode field
 QR: Final = 0x8000
 OPCODE: Final = 0x7800
 AA: Final = 0x0400
@@ -27,137 +28,162 @@ CD: Final = 0x0010
 TYPE_A: Final = 1
 TYPE_PTR: Final = 12
 TYPE_AAAA: Final = 28
+TYPE_OPT: Final = 41
 TYPE_DS: Final = 43
 CLASS_IN: Final = 1
 
 #: Types that describe a zone, not a host: NS, SOA, DS, RRSIG, NSEC, DNSKEY, NSEC3, NSEC3PARAM, CDS, CDNSKEY.
-#: Validating resolvers ask for them at top-level domains, which have one label like the names of containers.
+#: Validating resolvers query them for top-level domains, which have one label like container names.
 ZONE_TYPES: Final = frozenset((2, 6, TYPE_DS, 46, 47, 48, 50, 51, 59, 60))
 
-#: Answers of servers that do not know EDNS: FORMERR and NOTIMP.
-_NOT_UNDERSTOOD: Final = (1, 4)
+#: Response codes of servers without EDNS support: FORMERR and NOTIMP.
+_NO_EDNS_RCODES: Final = (1, 4)
 
 #: Response codes that make a statement about the name: NOERROR and NXDOMAIN.
-_ABOUT_THE_NAME: Final = (0, 3)
+_DEFINITIVE_RCODES: Final = (0, 3)
 
-#: SIG and TSIG: nothing may be added behind them, nor before them.
+#: SIG and TSIG: a signed message must not be changed.
 _SIGNATURES: Final = (24, 250)
 
-_LONGEST_NAME: Final = 255
-_LONGEST_LABEL: Final = 63
+_MAX_NAME: Final = 255
+_MAX_LABEL: Final = 63
 _POINTER: Final = 0xC0
 
 _COUNTS: Final = struct.Struct("!4H")
 _TYPE_CLASS: Final = struct.Struct("!HH")
 _RECORD: Final = struct.Struct("!HHIH")
 
+#: The UDP size that every client accepts, even one that announces less (RFC 6891, section 6.2.3).
+MIN_UDP_LIMIT: Final = 512
+#: The UDP size that we announce; small enough to avoid fragmentation.
+_OUR_LIMIT: Final = 1232
 
-class MalformedQuery(ValueError):
-    """Bytes that are no query."""
+#: "DNSSEC OK", which is copied into the response (RFC 3225, section 3).
+_DO: Final = 0x8000
+
+_OPT: Final = struct.Struct("!BHHBBHH")
+_ADDITIONALS: Final = struct.Struct("!H")
+_ADDITIONALS_AT: Final = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Edns:
+    """The OPT record of a query."""
+
+    udp_limit: int
+    """The largest UDP response that the client accepts."""
+    version: int
+    flags: int
+    span: slice
+    """The record's position in the packet."""
+
+
+class MalformedQueryError(ValueError):
+    """The packet is not a valid query."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
-    """The first question, and what the rest of the packet says about the answer."""
+    """The first question, and the properties of the packet that affect the response."""
 
     question: bytes
     """The bytes of the first question; empty when there is none."""
     labels: tuple[bytes, ...]
-    """The labels of its name, in the case they came in."""
+    """The labels of its name, in their original letter case."""
     record_type: int
     question_count: int
     edns: Edns | None
-    """The first OPT record; None for a client that does not know EDNS."""
+    """The first OPT record; None for a client without EDNS support."""
     has_extra_opt: bool
-    """It has more of them, which is an error."""
+    """There is more than one OPT record, which is an error."""
 
     @property
     def udp_limit(self) -> int:
-        """Bytes that the client takes by UDP."""
-        return PLAIN_LIMIT if self.edns is None else self.edns.udp_limit
+        """The largest UDP response that the client accepts."""
+        return MIN_UDP_LIMIT if self.edns is None else self.edns.udp_limit
 
     @property
     def wire_name(self) -> bytes:
-        """The name of the question in the form of the wire."""
+        """The name of the question in wire format."""
         return self.question[: -_TYPE_CLASS.size]
 
 
 def parse_query(packet: bytes) -> Query:
-    """The query in a packet of at least HEADER_LENGTH bytes; raises MalformedQuery."""
+    """Parse a packet of at least HEADER_LENGTH bytes; raises MalformedQueryError."""
     try:
         questions, answers, authorities, additionals = _COUNTS.unpack_from(packet, 4)
-        at, question, record_type = HEADER_LENGTH, b"", 0
+        offset, question, record_type = HEADER_LENGTH, b"", 0
         labels: tuple[bytes, ...] = ()
         if questions:
-            labels, end = _read_labels(packet, at)
+            labels, end = _read_labels(packet, offset)
             record_type, _ = _TYPE_CLASS.unpack_from(packet, end)
-            at = end + _TYPE_CLASS.size
-            question = packet[HEADER_LENGTH:at]
+            offset = end + _TYPE_CLASS.size
+            question = packet[HEADER_LENGTH:offset]
         for _ in range(questions - 1):
-            at = _skip_name(packet, at) + _TYPE_CLASS.size
-            if at > len(packet):
-                raise MalformedQuery("question cut short")
-        found = _find_opts(packet, at, answers + authorities + additionals)
+            offset = _skip_name(packet, offset) + _TYPE_CLASS.size
+            if offset > len(packet):
+                raise MalformedQueryError("truncated question")
+        opts = _find_opts(packet, offset, answers + authorities + additionals)
     except (IndexError, struct.error) as error:
-        raise MalformedQuery("packet cut short") from error
+        raise MalformedQueryError("truncated packet") from error
     return Query(
         question=question,
         labels=labels,
         record_type=record_type,
         question_count=questions,
-        edns=found[0] if found else None,
-        has_extra_opt=len(found) > 1,
+        edns=opts[0] if opts else None,
+        has_extra_opt=len(opts) > 1,
     )
 
 
 def encode_name(name: str) -> bytes | None:
-    """An absolute name in the form of the wire; None when the name does not fit into it."""
+    """Encode an absolute name in wire format; None if it is not a valid DNS name."""
     labels = [label.encode("utf-8", "surrogateescape") for label in name.removesuffix(".").split(".")]
-    if not all(1 <= len(label) <= _LONGEST_LABEL for label in labels):
+    if not all(1 <= len(label) <= _MAX_LABEL for label in labels):
         return None
     wire = b"".join(len(label).to_bytes(1, "big") + label for label in labels) + b"\0"
-    return wire if len(wire) <= _LONGEST_NAME else None
+    return wire if len(wire) <= _MAX_NAME else None
 
 
-def _read_labels(packet: bytes, at: int) -> tuple[tuple[bytes, ...], int]:
-    """The labels of the name at an offset, and the offset behind it; pointers are not for a first name."""
+def _read_labels(packet: bytes, offset: int) -> tuple[tuple[bytes, ...], int]:
+    """Return the labels of the first name, which cannot be compressed, and the offset after it."""
     labels: list[bytes] = []
-    start = at
-    while length := packet[at]:
-        if length > _LONGEST_LABEL:
-            raise MalformedQuery("label too long, or a pointer where nothing can be pointed at")
-        at += 1 + length
-        labels.append(packet[at - length : at])
-    if at + 1 - start > _LONGEST_NAME:
-        raise MalformedQuery("name too long")
-    return tuple(labels), at + 1
+    start = offset
+    while length := packet[offset]:
+        if length > _MAX_LABEL:
+            raise MalformedQueryError("label too long, or a compression pointer in the first name")
+        offset += 1 + length
+        labels.append(packet[offset - length : offset])
+    if offset + 1 - start > _MAX_NAME:
+        raise MalformedQueryError("name too long")
+    return tuple(labels), offset + 1
 
 
-def _skip_name(packet: bytes, at: int) -> int:
-    """The offset behind a name that nobody asks for."""
-    while length := packet[at]:
+def _skip_name(packet: bytes, offset: int) -> int:
+    """Return the offset after a name."""
+    while length := packet[offset]:
         if length & _POINTER == _POINTER:
-            return at + 2
-        if length > _LONGEST_LABEL:
-            raise MalformedQuery("label of an unknown kind")
-        at += 1 + length
-    return at + 1
+            return offset + 2
+        if length > _MAX_LABEL:
+            raise MalformedQueryError("unknown label type")
+        offset += 1 + length
+    return offset + 1
 
 
 def has_opt(message: bytes) -> bool:
-    """Does an answer have an OPT record, or one of those that forbid changes? True if it cannot be read."""
+    """Whether a response must stay unchanged: it has an OPT record or a signature, or is malformed."""
     try:
         questions, *records = _COUNTS.unpack_from(message, 4)
-        at = HEADER_LENGTH
+        offset = HEADER_LENGTH
         for _ in range(questions):
-            at = _skip_name(message, at) + _TYPE_CLASS.size
+            offset = _skip_name(message, offset) + _TYPE_CLASS.size
         for _ in range(sum(records)):
-            at = _skip_name(message, at)
-            record_type, _, _, length = _RECORD.unpack_from(message, at)
+            offset = _skip_name(message, offset)
+            record_type, _, _, length = _RECORD.unpack_from(message, offset)
             if record_type in (TYPE_OPT, *_SIGNATURES):
                 return True
-            at += _RECORD.size + length
-    except (IndexError, struct.error, MalformedQuery):
+            offset += _RECORD.size + length
+    except (IndexError, struct.error, MalformedQueryError):
         return True
     return False
 
@@ -171,43 +197,64 @@ def is_response_to(response: bytes, query: bytes) -> bool:
         return False
     if not questions:
         # Servers may omit the question from an error or a truncated response. Neither has data to cache.
-        return not answers and (bool(flags & TC) or flags & 0x0F not in _ABOUT_THE_NAME)
-    asked = parse_query(query)
-    name_end = HEADER_LENGTH + len(asked.wire_name)
+        return not answers and (bool(flags & TC) or flags & 0x0F not in _DEFINITIVE_RCODES)
+    parsed = parse_query(query)
+    name_end = HEADER_LENGTH + len(parsed.wire_name)
     type_and_class = slice(name_end, name_end + _TYPE_CLASS.size)
     return (
-        response[HEADER_LENGTH:name_end].lower() == asked.wire_name.lower()
+        response[HEADER_LENGTH:name_end].lower() == parsed.wire_name.lower()
         and response[type_and_class] == query[type_and_class]
     )
 
 
-def simplify_query(query: bytes, answer: bytes) -> bytes | None:
-    """The query without EDNS, if the answer says that its server does not know that (RFC 6891, section 7)."""
-    if answer[3] & 0x0F not in _NOT_UNDERSTOOD or has_opt(answer):
+def query_without_edns(query: bytes, response: bytes) -> bytes | None:
+    """The query without EDNS, if the response shows that the server lacks it (RFC 6891, section 7)."""
+    if response[3] & 0x0F not in _NO_EDNS_RCODES or has_opt(response):
         return None
     edns = parse_query(query).edns
     return None if edns is None else remove_opt(query, edns)
 
 
-def _find_opts(packet: bytes, at: int, records: int) -> list[Edns]:
-    """Walk the records behind the questions for OPT records."""
-    found: list[Edns] = []
+def _find_opts(packet: bytes, offset: int, records: int) -> list[Edns]:
+    """Collect the OPT records among the records after the questions."""
+    opts: list[Edns] = []
     for _ in range(records):
-        start = at
-        at = _skip_name(packet, at)
-        record_type, record_class, ttl, length = _RECORD.unpack_from(packet, at)
-        at += _RECORD.size + length
-        if at > len(packet):
-            raise MalformedQuery("record cut short")
+        start = offset
+        offset = _skip_name(packet, offset)
+        record_type, record_class, ttl, length = _RECORD.unpack_from(packet, offset)
+        offset += _RECORD.size + length
+        if offset > len(packet):
+            raise MalformedQueryError("truncated record")
         if record_type == TYPE_OPT:
             if packet[start]:
-                raise MalformedQuery("OPT record with a name")
-            found.append(
+                raise MalformedQueryError("OPT record with a name")
+            opts.append(
                 Edns(
-                    udp_limit=max(record_class, PLAIN_LIMIT),
+                    udp_limit=max(record_class, MIN_UDP_LIMIT),
                     version=ttl >> 16 & 0xFF,
                     flags=ttl & 0xFFFF,
-                    place=slice(start, at),
+                    span=slice(start, offset),
                 )
             )
-    return found
+    return opts
+
+
+def encode_opt(edns: Edns, rcode: int = 0) -> bytes:
+    """The OPT record of a response. It holds the upper bits of `rcode`; the header has the low four."""
+    return _OPT.pack(0, TYPE_OPT, _OUR_LIMIT, rcode >> 4, 0, edns.flags & _DO, 0)
+
+
+def append_opt(response: bytes, edns: Edns) -> bytes:
+    """Add an OPT record to the response of a server without EDNS support."""
+    return _change_additional_count(response, 1) + encode_opt(edns)
+
+
+def remove_opt(query: bytes, edns: Edns) -> bytes:
+    """Remove the OPT record from a query, for a server without EDNS support."""
+    return _change_additional_count(query[: edns.span.start] + query[edns.span.stop :], -1)
+
+
+def _change_additional_count(packet: bytes, change: int) -> bytes:
+    (number,) = _ADDITIONALS.unpack_from(packet, _ADDITIONALS_AT)
+    end = _ADDITIONALS_AT + _ADDITIONALS.size
+    return packet[:_ADDITIONALS_AT] + _ADDITIONALS.pack(number + change & 0xFFFF) + packet[end:]

@@ -1,4 +1,4 @@
-"""The servers that are asked for names outside the mesh, as the host's resolv.conf names them."""
+"""The upstream servers for names outside the mesh, from the host's resolv.conf."""
 
 from __future__ import annotations
 
@@ -13,18 +13,17 @@ from typing import Final
 
 log = logging.getLogger(__name__)
 
-#: The file is read again when this many seconds have passed. Its time of change would prove nothing: tools
-#: put older files in its place.
+#: Seconds between two reads of the file. Its mtime is unreliable, because tools move older files into place.
 CHECK_INTERVAL_S: Final = 1.0
 
-#: Who is asked when a resolv.conf names nobody (its manual page).
+#: The default if resolv.conf lists no server; see resolv.conf(5).
 _LOCAL_SERVER: Final = "127.0.0.1"
 
 _COMMENT: Final = re.compile(r"[#;].*")
 
 
 class ResolvConf:
-    """Addresses of the file's `nameserver` lines that are not our own; may be asked from any thread."""
+    """The addresses in the file's `nameserver` lines, except our own. Thread-safe."""
 
     def __init__(
         self,
@@ -32,7 +31,7 @@ class ResolvConf:
         is_ours: Callable[[str], bool],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """read: the text of the file, None while there is none."""
+        """`read` returns the file's text, or None while it does not exist."""
         self._read = read
         self._is_ours = is_ours
         self._clock = clock
@@ -42,43 +41,43 @@ class ResolvConf:
         self._servers: tuple[str, ...] = ()
 
     def servers(self) -> tuple[str, ...]:
-        """The servers in the order to ask them; empty when there never was a file."""
+        """The servers in query order; empty if the file has never existed."""
         now = self._clock()
         with self._lock:
             if self._checked_at is None or now - self._checked_at >= CHECK_INTERVAL_S:
                 self._checked_at = now
-                self._look()
+                self._reload()
             return self._servers
 
-    def _look(self) -> None:
+    def _reload(self) -> None:
         text = self._read()
         if text is None or text == self._text:
             return
-        named = parse_nameservers(text)
-        if not named and self._servers:
-            return  # It is being written: whoever was named last is asked until somebody else is.
+        listed = parse_nameservers(text)
+        if not listed and self._servers:
+            return  # The file is being rewritten; keep the previous servers for now.
         self._text = text
-        self._servers = tuple(server for server in named or [_LOCAL_SERVER] if not self._is_ours(server))
-        log.info("names outside the mesh are asked from %s", ", ".join(self._servers) or "nobody")
+        self._servers = tuple(server for server in listed or [_LOCAL_SERVER] if not self._is_ours(server))
+        log.info("upstream name servers: %s", ", ".join(self._servers) or "none")
 
 
 def parse_nameservers(text: str) -> list[str]:
-    """The addresses, IPv4 or IPv6, of a resolv.conf, each once; lines that name none are passed over."""
+    """The unique IPv4 and IPv6 name servers of a resolv.conf; lines without a valid address are skipped."""
     servers: dict[str, None] = {}
     for line in text.splitlines():
         match _COMMENT.sub("", line).split():
-            case ["nameserver", word, *_] if address := _parse_address(word):
+            case ["nameserver", text_address, *_] if address := _parse_address(text_address):
                 servers[address] = None
     return list(servers)
 
 
-def _parse_address(word: str) -> str | None:
-    """In its usual form; also what the C library takes for one, such as 127.1."""
+def _parse_address(text_address: str) -> str | None:
+    """Normalize an address. Also accepts what the C library does, such as 127.1."""
     try:
-        return str(ipaddress.ip_address(word))
+        return str(ipaddress.ip_address(text_address))
     except ValueError:
         pass
     try:
-        return socket.inet_ntoa(socket.inet_aton(word))
+        return socket.inet_ntoa(socket.inet_aton(text_address))
     except (OSError, UnicodeError):
         return None

@@ -1,4 +1,8 @@
-"""The sockets that weaveDNS listens on, and who is in the way when it cannot. Knows no DNS."""
+"""The listening sockets of weaveDNS.
+
+On a restart they are opened before the rest of the router is imported, which takes seconds on a busy host.
+Queries then wait in the socket instead of being refused, which many resolvers would not retry.
+"""
 
 from __future__ import annotations
 
@@ -6,16 +10,20 @@ import errno
 import os
 import socket
 import struct
+from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final, Protocol
 
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_port import split_host_port
+from weave_cli.base.names import DOCKER_BRIDGE
+from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.listeners import find_listener
 
-#: The address that means every address of this host.
 ANY_ADDRESS: Final = "0.0.0.0"
 
-#: Waiting queries may take this many bytes, so that a burst is not lost while another thread runs.
+#: Large enough that a burst of queries is not lost while another thread runs.
 _RECEIVE_BUFFER: Final = 1 << 20
 _BACKLOG: Final = 128
 
@@ -24,18 +32,25 @@ _IP_PKTINFO: Final = 8
 _IP_FREEBIND: Final = 15
 _PKTINFO: Final = struct.Struct("=I4s4s")  # interface, our address, address in the header
 
+#: Exists in the working directory once the router has started successfully there.
+SENTINEL: Final = Path("restart.sentinel")
+
+Sockets = tuple[socket.socket, socket.socket]
+
+_held: dict[tuple[str, int], Sockets] = {}
+
 
 class DatagramSocket(Protocol):
-    """Receives queries and sends answers; what stands for a client goes from the one into the other."""
+    """Receives queries and sends responses. The client value from `recvfrom` is passed to `sendto`."""
 
     def recvfrom(self, size: int, /) -> tuple[bytes, Any]: ...
     def sendto(self, data: bytes, client: Any, /) -> int: ...
 
 
 class AnyAddressSocket:
-    """A socket on all addresses that answers from the address that was asked.
+    """A wildcard socket that responds from the address to which the query was sent.
 
-    Clients drop answers from another address, and the kernel would choose one by route.
+    Clients drop responses from another address, and the kernel would choose the source by route.
     """
 
     def __init__(self, udp: socket.socket) -> None:
@@ -55,21 +70,21 @@ class AnyAddressSocket:
         return self._udp.sendmsg([data], messages, 0, address)
 
 
-def open_sockets(address: str, port: int, *, may_come: bool = False) -> tuple[socket.socket, socket.socket]:
-    """A UDP and a TCP socket on the same port, any free one for port 0.
+def open_sockets(address: str, port: int, *, freebind: bool = False) -> Sockets:
+    """Open a UDP and a TCP socket on the same port; any free one for port 0.
 
-    may_come: the host need not have the address yet; queries come once it has.
-    Raises HostError that names the address, and the program that is in the way.
+    With `freebind` the host need not have the address yet. Raises HostError, which names the address and any
+    process that is using it.
     """
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     tcp = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     protocol = "tcp"
     try:
-        # Connections of a former life that linger must not keep us out. TCP first: of a free port that the
-        # kernel chooses, the other half is more likely free too.
+        # Lingering connections of a previous run must not block the bind. TCP goes first, because a free TCP
+        # port that the kernel chooses is more likely to be free for UDP too.
         tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         for opened in (tcp, udp):
-            opened.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, int(may_come))
+            opened.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, int(freebind))
         tcp.bind((address, port))
         tcp.listen(_BACKLOG)
         protocol, port = "udp", tcp.getsockname()[1]
@@ -83,30 +98,57 @@ def open_sockets(address: str, port: int, *, may_come: bool = False) -> tuple[so
 
 
 def wake_reader(udp: socket.socket) -> None:
-    """Let a thread that is blocked in receiving return with an empty packet, now and from now on."""
-    with suppress(OSError):  # the kernel says "not connected", and wakes the reader nevertheless
+    """Make current and future blocking receives return an empty packet."""
+    with suppress(OSError):  # the kernel returns ENOTCONN, but still wakes the reader
         udp.shutdown(socket.SHUT_RDWR)
 
 
-def _explain(problem: OSError, protocol: str, address: str, port: int) -> HostError:
-    what = f"cannot serve weaveDNS on {address}:{port}/{protocol}"
-    match problem.errno:
+def _explain(error: OSError, protocol: str, address: str, port: int) -> HostError:
+    prefix = f"cannot serve weaveDNS on {address}:{port}/{protocol}"
+    match error.errno:
         case errno.EADDRINUSE:
             owner = find_listener("udp" if protocol == "udp" else "tcp", port, address) or "another program"
             return HostError(
-                f"{what}: the port is in use by {owner}",
-                hint="Stop that program or let it listen on other addresses only, "
-                "or give another address with --dns-listen-address, or launch with --no-dns.",
+                f"{prefix}: the port is in use by {owner}",
+                hint="Stop that program or bind it to other addresses, "
+                "choose another address with --dns-listen-address, or launch with --no-dns.",
             )
         case errno.EADDRNOTAVAIL:
             return HostError(
-                f"{what}: this host has no such address",
-                hint="The address of Docker's bridge is there once Docker runs; "
-                "another one can be given with --dns-listen-address.",
+                f"{prefix}: this host has no such address",
+                hint="Docker's bridge gets its address when Docker starts. "
+                "To use another address, pass --dns-listen-address.",
             )
         case errno.EACCES | errno.EPERM:
             return HostError(
-                f"{what}: not permitted",
+                f"{prefix}: not permitted",
                 hint="Ports below 1024 need root or the capability NET_BIND_SERVICE.",
             )
-    return HostError(f"{what}: {os.strerror(problem.errno or 0)}")
+    return HostError(f"{prefix}: {os.strerror(error.errno or 0)}")
+
+
+def hold_sockets(arguments: Sequence[str]) -> None:
+    """On a restart, open the sockets that these arguments ask for. Errors are left to the real start."""
+    address, port = split_host_port(_find_option(arguments, "--dns-listen-address"))
+    if "--no-dns" in arguments or not port.isdigit() or not SENTINEL.exists():
+        return
+    if "--dns-follows-bridge" in arguments:
+        address = find_dns_address(_find_option(arguments, "--docker-bridge") or DOCKER_BRIDGE) or address
+    try:
+        _held[address, int(port)] = open_sockets(address, int(port))
+    except (HostError, OSError, OverflowError):
+        return
+
+
+def take_sockets(address: str, port: int, *, freebind: bool) -> Sockets:
+    """Like `open_sockets`, but reuses the sockets from `hold_sockets` if they match."""
+    held = _held.pop((address, port), None)
+    while _held:
+        for opened in _held.popitem()[1]:
+            opened.close()
+    return held or open_sockets(address, port, freebind=freebind)
+
+
+def _find_option(arguments: Sequence[str], option: str) -> str:
+    prefix = f"{option}="
+    return next((argument.removeprefix(prefix) for argument in arguments if argument.startswith(prefix)), "")

@@ -1,8 +1,8 @@
-"""Asks other servers for names outside the mesh (docs/protocol/names.md). Knows no name of ours.
+"""Forwards queries for names outside the mesh to upstream servers (docs/protocol/names.md).
 
-Docker's own DNS, which asks for many containers, gives up after 4 s, and musl after 5 s in all. So every
-server gets the question in time for an answer within that: the next one as soon as a server fails or is late,
-while the late one is still listened to.
+Docker's embedded DNS times out after 4 s, and musl after 5 s in total. So every server is queried early
+enough to respond within that time: the next one as soon as a server fails or is slow, while the slow one may
+still respond.
 """
 
 from __future__ import annotations
@@ -20,166 +20,168 @@ from itertools import chain
 from typing import Final
 
 from weave_cli.base.errors import describe_error
-from weave_cli.router.dns.server.answers import complete_answer, server_failure
-from weave_cli.router.dns.server.queries import is_response_to, simplify_query
+from weave_cli.router.dns.server.answers import Ready, Unanswered, add_missing_opt, server_failure
+from weave_cli.router.dns.server.queries import is_response_to, query_without_edns
 from weave_cli.router.dns.server.upstream_order import UpstreamOrder, is_final
 
 log = logging.getLogger(__name__)
 
-#: Questions that may wait for an answer at once; more fail at once, so that clients of a dead upstream server
-#: cannot pile up sockets without end.
-LIMIT: Final = 256
-#: Late servers that are listened to after another one has answered, and tests.
+
+#: Maximum pending queries. Further ones fail immediately, so that a dead upstream server cannot cause
+#: unbounded socket use.
+MAX_PENDING: Final = 256
+#: Maximum exchanges with slow servers that continue after another server has responded.
 _MAX_LATE: Final = 256
 
-#: Seconds until the client has an answer, if only that there is none.
-ANSWER_WITHIN_S: Final = 3.6
-#: The longest wait for one server before the next is asked, too.
+#: Seconds within which the client gets a response, even if it is SERVFAIL.
+RESPONSE_TIMEOUT_S: Final = 3.6
+#: Maximum wait for one server before the next is also queried.
 _NEXT_AFTER_S: Final = 1.5
-#: A packet may get lost: the question is sent again, as often as there is time.
+#: Retransmission interval for UDP, until the deadline.
 _REPEAT_AFTER_S: Final = 1.2
 
-#: What every name server answers at once: who serves the root.
-_TEST_QUERY: Final = bytes.fromhex("0000 0100 0001 0000 0000 0000 00 0002 0001")
+#: A query that every name server answers quickly: the NS records of the root.
+_PROBE_QUERY: Final = bytes.fromhex("0000 0100 0001 0000 0000 0000 00 0002 0001")
 
 _ID_LENGTH: Final = 2
-_LONGEST_DATAGRAM: Final = 65535
+_MAX_DATAGRAM: Final = 65535
 
 
 class Upstream:
-    """The servers in order, and how many questions are on their way to them."""
+    """Queries the upstream servers in order, and limits the number of pending queries."""
 
     def __init__(
         self,
         servers: Callable[[], Sequence[str]],
         *,
         port: int = 53,
-        answer_within_s: float = ANSWER_WITHIN_S,
-        limit: int = LIMIT,
+        response_timeout_s: float = RESPONSE_TIMEOUT_S,
     ) -> None:
         self._servers = servers
         self._port = port
-        self._answer_within_s = answer_within_s
-        self._slots = threading.BoundedSemaphore(limit)
+        self._response_timeout_s = response_timeout_s
+        self._slots = threading.BoundedSemaphore(MAX_PENDING)
         self._order = UpstreamOrder()
         self._late: set[asyncio.Task[bytes]] = set()
-        self._tests: set[asyncio.Task[None]] = set()
-        #: Silent servers that the log has named.
-        self._told: set[str] = set()
+        self._probes: set[asyncio.Task[None]] = set()
+        #: Unresponsive servers that have been logged.
+        self._reported: set[str] = set()
 
     def reserve(self) -> bool:
-        """Take one of the slots, from any thread; False when all are taken. `ask` gives it back."""
+        """Take a slot, from any thread; False if none is free. `forward` releases it."""
         return self._slots.acquire(blocking=False)
 
-    def give_back(self) -> None:
-        """Give a slot back that is not used after all."""
+    def release(self) -> None:
+        """Release a slot that was not passed to `forward`."""
         self._slots.release()
 
-    async def ask(self, query: bytes, *, over_tcp: bool) -> bytes:
-        """The first final answer, with the id of the query; a slot must have been reserved.
+    async def forward(self, query: bytes, *, over_tcp: bool) -> bytes:
+        """Return the first final response, with the query's ID. The caller must have reserved a slot.
 
-        If there is none: what the first server said that refused or failed, or SERVFAIL.
+        Without a final response, return the error of the first server that sent one, or SERVFAIL.
         """
         running: dict[asyncio.Task[bytes], str] = {}
         try:
-            answer = await self._ask_all(query, running, over_tcp=over_tcp)
+            response = await self._query_servers(query, running, over_tcp=over_tcp)
         finally:
-            self.give_back()
-            self._await_late(running)
-        if answer is None:
+            self.release()
+            self._keep_listening(running)
+        if response is None:
             return server_failure(query)
-        return complete_answer(query[:_ID_LENGTH] + answer[_ID_LENGTH:], query, is_limited=not over_tcp)
+        return add_missing_opt(query[:_ID_LENGTH] + response[_ID_LENGTH:], query, is_limited=not over_tcp)
 
-    async def _ask_all(
+    async def _query_servers(
         self, query: bytes, running: dict[asyncio.Task[bytes], str], *, over_tcp: bool
     ) -> bytes | None:
         servers = self._servers()
         plan = self._order.plan(servers)
-        self._test(servers)
-        turns = deque([(server,) for server in plan.in_turn] + ([plan.silent] if plan.silent else []))
-        # The last one needs time to answer, too.
-        next_after_s = min(_NEXT_AFTER_S, self._answer_within_s / (len(turns) + 0.5))
-        deadline = time.monotonic() + self._answer_within_s
-        refusals: dict[str, bytes] = {}
-        while turns or running:
-            if refusals and all(self._order.is_silent(one) for one in (*running.values(), *chain(*turns))):
-                break  # Whoever works has spoken.
-            for server in turns.popleft() if turns else ():
+        self._start_probes(servers)
+        rounds = deque([(server,) for server in plan.in_turn] + ([plan.silent] if plan.silent else []))
+        # Leave time for the last server to respond.
+        next_after_s = min(_NEXT_AFTER_S, self._response_timeout_s / (len(rounds) + 0.5))
+        deadline = time.monotonic() + self._response_timeout_s
+        failures: dict[str, bytes] = {}
+        while rounds or running:
+            if failures and all(
+                self._order.is_silent(server) for server in (*running.values(), *chain(*rounds))
+            ):
+                break  # Every working server has responded.
+            for server in rounds.popleft() if rounds else ():
                 running[asyncio.create_task(self._exchange(server, query, over_tcp=over_tcp))] = server
-            left_s = deadline - time.monotonic()
+            remaining_s = deadline - time.monotonic()
             done, _ = await asyncio.wait(
                 running,
-                timeout=min(next_after_s, left_s) if turns else left_s,
+                timeout=min(next_after_s, remaining_s) if rounds else remaining_s,
                 return_when=asyncio.FIRST_COMPLETED,
             )
             if not done:
                 for server in running.values():
                     self._order.was_silent(server, time.monotonic())
-                self._test(servers)
-                if not turns:
+                self._start_probes(servers)
+                if not rounds:
                     break
             for task in done:
                 server = running.pop(task)
-                if (answer := _result(task)) is None:
+                if (response := _result(task)) is None:
                     continue
-                if is_final(answer):
-                    return answer
-                refusals[server] = answer
-        return next((refusals[server] for server in servers if server in refusals), None)
+                if is_final(response):
+                    return response
+                failures[server] = response
+        return next((failures[server] for server in servers if server in failures), None)
 
-    def _await_late(self, running: Iterable[asyncio.Task[bytes]]) -> None:
-        """Nobody waits for these any more; but that a server answers is worth knowing."""
+    def _keep_listening(self, running: Iterable[asyncio.Task[bytes]]) -> None:
+        """Let abandoned exchanges finish, because a response shows that the server is alive."""
         for task in running:
             if len(self._late) >= _MAX_LATE:
                 task.cancel()
             self._late.add(task)
-            task.add_done_callback(self._forget)
+            task.add_done_callback(self._on_late_result)
 
-    def _forget(self, task: asyncio.Task[bytes]) -> None:
+    def _on_late_result(self, task: asyncio.Task[bytes]) -> None:
         self._late.discard(task)
         _result(task)
 
     async def _exchange(self, server: str, query: bytes, *, over_tcp: bool) -> bytes:
-        """One server's answer, whatever it says; raises OSError or EOFError when there is none."""
-        # An id that nobody can guess, whatever the client chose.
-        asked = secrets.token_bytes(_ID_LENGTH) + query[_ID_LENGTH:]
+        """Return one server's response, whatever its rcode; raises OSError or EOFError if there is none."""
+        # Use an unpredictable ID, whatever the client chose.
+        outgoing = secrets.token_bytes(_ID_LENGTH) + query[_ID_LENGTH:]
         try:
-            async with asyncio.timeout(self._answer_within_s):
+            async with asyncio.timeout(self._response_timeout_s):
                 address = _address_of(server, self._port)
                 exchange = _exchange_tcp if over_tcp else _exchange_udp
-                answer = await exchange(address, asked)
-                if (simpler := simplify_query(asked, answer)) is not None:
-                    answer = await exchange(address, simpler)
+                response = await exchange(address, outgoing)
+                if (plain_query := query_without_edns(outgoing, response)) is not None:
+                    response = await exchange(address, plain_query)
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
-            log.debug("no answer from %s: %r", server, error)
+            log.debug("no response from %s: %r", server, error)
             self._order.was_silent(server, time.monotonic())
             raise
         self._order.answered(server)
-        return answer
+        return response
 
-    def _test(self, servers: Sequence[str]) -> None:
-        """See whether silent servers answer, while the others are asked."""
-        for server in self._order.tests_due(servers, time.monotonic()):
-            task = asyncio.create_task(self._test_one(server))
-            self._tests.add(task)
-            task.add_done_callback(self._tests.discard)
+    def _start_probes(self, servers: Sequence[str]) -> None:
+        """Probe the unresponsive servers in the background."""
+        for server in self._order.probes_due(servers, time.monotonic()):
+            task = asyncio.create_task(self._probe(server))
+            self._probes.add(task)
+            task.add_done_callback(self._probes.discard)
 
-    async def _test_one(self, server: str) -> None:
+    async def _probe(self, server: str) -> None:
         try:
-            await self._exchange(server, _TEST_QUERY, over_tcp=False)
+            await self._exchange(server, _PROBE_QUERY, over_tcp=False)
         except (OSError, EOFError) as error:
-            if server not in self._told:
-                self._told.add(server)
+            if server not in self._reported:
+                self._reported.add(server)
                 reason = describe_error(error)
-                log.warning("name server %s does not answer (%s); others are asked first", server, reason)
+                log.warning("name server %s is not responding (%s); trying others first", server, reason)
             return
-        if server in self._told:
-            self._told.remove(server)
-            log.info("name server %s answers again", server)
+        if server in self._reported:
+            self._reported.remove(server)
+            log.info("name server %s is responding again", server)
 
 
 async def _exchange_udp(address: tuple[str | int, ...], query: bytes) -> bytes:
-    """Ask from a port of its own; what is no answer to the query, or a forged one, is waited out."""
+    """Query from a fresh port, ignoring packets that do not match the query."""
     loop = asyncio.get_running_loop()
     with socket.socket(_family_of(address), socket.SOCK_DGRAM) as udp:
         udp.setblocking(False)
@@ -189,9 +191,9 @@ async def _exchange_udp(address: tuple[str | int, ...], query: bytes) -> bytes:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_REPEAT_AFTER_S):
                     while True:
-                        answer = await loop.sock_recv(udp, _LONGEST_DATAGRAM)
-                        if is_response_to(answer, query):
-                            return answer
+                        response = await loop.sock_recv(udp, _MAX_DATAGRAM)
+                        if is_response_to(response, query):
+                            return response
 
 
 async def _exchange_tcp(address: tuple[str | int, ...], query: bytes) -> bytes:
@@ -202,23 +204,23 @@ async def _exchange_tcp(address: tuple[str | int, ...], query: bytes) -> bytes:
         try:
             writer.write(len(query).to_bytes(2, "big") + query)
             length = int.from_bytes(await reader.readexactly(2), "big")
-            answer = await reader.readexactly(length)
+            response = await reader.readexactly(length)
         finally:
             writer.transport.abort()
-    if not is_response_to(answer, query):
-        raise EOFError("answer to another query")
-    return answer
+    if not is_response_to(response, query):
+        raise EOFError("response does not match the query")
+    return response
 
 
 def _result(task: asyncio.Task[bytes]) -> bytes | None:
-    """What an exchange that has ended brought."""
+    """The response of a finished exchange; None if it failed."""
     if task.cancelled() or isinstance(task.exception(), OSError | EOFError):
         return None
     return task.result()
 
 
 def _address_of(server: str, port: int) -> tuple[str | int, ...]:
-    """The socket's address of a server; `fe80::1%eth0` is one behind that interface. Raises OSError."""
+    """The socket address of a server, with the scope ID for `fe80::1%eth0`. Raises OSError."""
     address, _, scope = server.partition("%")
     if ":" not in address:
         return (address, port)
@@ -232,3 +234,40 @@ def _address_of(server: str, port: int) -> tuple[str | int, ...]:
 
 def _family_of(address: tuple[str | int, ...]) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in str(address[0]) else socket.AF_INET
+
+
+#: How long a query waits for names after a restart. Docker's embedded DNS times out after 4 s.
+_NAMES_WAIT_S: Final = 3.0
+_NAMES_POLL_S: Final = 0.05
+
+
+async def respond_deferred(
+    query: bytes, prepare: Callable[[], Ready | Unanswered], upstream: Upstream, *, over_tcp: bool
+) -> bytes | None:
+    """Answer from upstream, or from our names once they are back after a router restart.
+
+    The caller must have reserved a slot of `upstream`. `prepare` answers from our names if it can.
+    """
+    prepared = None
+    try:
+        prepared = await _wait_for_names(prepare)
+    finally:
+        if prepared is not Unanswered.ASK_UPSTREAM:
+            upstream.release()
+    match prepared:
+        case Unanswered.ASK_UPSTREAM:
+            return await upstream.forward(query, over_tcp=over_tcp)
+        case Unanswered.WAIT:
+            return server_failure(query)
+        case Unanswered.IGNORE:
+            return None
+    return query[:2] + next(prepared.bodies)
+
+
+async def _wait_for_names(prepare: Callable[[], Ready | Unanswered]) -> Ready | Unanswered:
+    deadline = time.monotonic() + _NAMES_WAIT_S
+    while (prepared := prepare()) is Unanswered.WAIT:
+        if time.monotonic() >= deadline:
+            break
+        await asyncio.sleep(_NAMES_POLL_S)
+    return prepared

@@ -1,7 +1,7 @@
-"""In which order the name servers outside the mesh are asked, and which of their answers are final. Pure.
+"""The order in which upstream servers are queried, and which responses are final. No I/O.
 
-A server that is late is asked last until it answers anything. It is tested at once, since a name whose own
-servers are dead makes a healthy one late, and again every few seconds.
+A slow server is queried last until it responds to anything. It is probed immediately, because a name with
+dead authoritative servers makes a healthy one look slow, and then every few seconds.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-#: Seconds between two tests of a silent server.
-TEST_INTERVAL_S: Final = 10.0
+#: Seconds between two probes of an unresponsive server.
+PROBE_INTERVAL_S: Final = 10.0
 
 _AA_IN_BYTE_2: Final = 0x04
 _RA_IN_BYTE_3: Final = 0x80
@@ -22,51 +22,53 @@ _NXDOMAIN: Final = 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """Whom to ask for one name: `in_turn` one after the other, then `silent` all at once."""
+    """The servers for one query: `in_turn` one after another, then `silent` all at once."""
 
     in_turn: tuple[str, ...]
     silent: tuple[str, ...]
 
 
 class UpstreamOrder:
-    """Remembers which servers are silent. Times are seconds of any clock that never goes back."""
+    """Tracks which servers are unresponsive ("silent"). Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        #: The next test of each silent server.
-        self._test_at: dict[str, float] = {}
+        #: When each silent server is probed next.
+        self._probe_at: dict[str, float] = {}
 
     def plan(self, servers: Sequence[str]) -> Plan:
-        """The plan for the next question; `servers` as the host's configuration has them."""
+        """Plan the next query; `servers` are in the host's configured order."""
         return Plan(
-            in_turn=tuple(server for server in servers if server not in self._test_at),
-            silent=tuple(server for server in servers if server in self._test_at),
+            in_turn=tuple(server for server in servers if server not in self._probe_at),
+            silent=tuple(server for server in servers if server in self._probe_at),
         )
 
     def is_silent(self, server: str) -> bool:
-        """Did it not answer when last asked?"""
-        return server in self._test_at
+        """Whether the server failed to respond to its last query."""
+        return server in self._probe_at
 
     def answered(self, server: str) -> None:
-        """It has answered something, however late."""
-        self._test_at.pop(server, None)
+        """Record a response, however late."""
+        self._probe_at.pop(server, None)
 
     def was_silent(self, server: str, now: float) -> None:
-        """It has not answered in time; `tests_due` names it at once if that is news."""
-        self._test_at.setdefault(server, now)
+        """Record a timeout. A newly silent server is due for a probe immediately."""
+        self._probe_at.setdefault(server, now)
 
-    def tests_due(self, servers: Sequence[str], now: float) -> list[str]:
-        """Those of the servers to be tested now; each is named once until its next test."""
-        due = [server for server in servers if self._test_at.get(server, now + 1) <= now]
-        self._test_at.update(dict.fromkeys(due, now + TEST_INTERVAL_S))
+    def probes_due(self, servers: Sequence[str], now: float) -> list[str]:
+        """Return the servers to probe now, and schedule their next probe."""
+        due = [server for server in servers if self._probe_at.get(server, now + 1) <= now]
+        self._probe_at.update(dict.fromkeys(due, now + PROBE_INTERVAL_S))
         return due
 
 
-def is_final(answer: bytes) -> bool:
-    """Is it an answer about the name? If not, the server refuses or fails, and another one may know.
+def is_final(response: bytes) -> bool:
+    """Whether the response settles the query; after a refusal or failure another server may do better.
 
-    One without record that is neither authoritative nor recursive has only not looked, as glibc has it.
+    As in glibc, an empty response that is neither authoritative nor recursive is not final.
     """
-    rcode = answer[3] & 0x0F
+    rcode = response[3] & 0x0F
     if rcode == _NOERROR:
-        return bool(answer[2] & _AA_IN_BYTE_2 or answer[3] & _RA_IN_BYTE_3 or any(answer[_ANSWER_COUNT]))
+        return bool(
+            response[2] & _AA_IN_BYTE_2 or response[3] & _RA_IN_BYTE_3 or any(response[_ANSWER_COUNT])
+        )
     return rcode == _NXDOMAIN

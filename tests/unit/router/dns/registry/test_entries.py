@@ -10,13 +10,13 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import (
     Entry,
     Identity,
-    LivingIndex,
-    find_news,
+    LiveIndex,
+    find_newer,
     is_in_domain,
     merge_entries,
 )
 
-#: Few identities and states, so that they meet often.
+#: Few identities and states, so that they often collide.
 _ENTRY = st.builds(
     Entry,
     container_id=st.sampled_from(["c1", "c2"]),
@@ -42,28 +42,28 @@ def test_merge_is_commutative_associative_and_idempotent(
 
 @given(_ENTRIES, _ENTRIES)
 @settings(max_examples=200, deadline=None)
-def test_news_are_just_what_changes_the_union(known: list[Entry], incoming: list[Entry]) -> None:
+def test_find_newer_returns_exactly_what_changes_the_union(known: list[Entry], incoming: list[Entry]) -> None:
     before: Mapping[Identity, Entry] = merge_entries(known)
     after = merge_entries(known, incoming)
-    news = merge_entries(find_news(before, incoming))
+    news = merge_entries(find_newer(before, incoming))
     assert news == {identity: entry for identity, entry in after.items() if before.get(identity) != entry}
 
 
-def test_states_of_an_entry_win_over_each_other_in_order() -> None:
+def test_later_states_supersede_earlier_ones() -> None:
     alive = Entry(container_id="c", origin=PeerName(1), address=1, hostname="a.")
-    buried = alive.buried(100.7)
-    assert (buried.tombstone, buried.version) == (100, 1)
-    revived = buried.revived()
+    tombstone = alive.tombstoned(100.7)
+    assert (tombstone.tombstone, tombstone.version) == (100, 1)
+    revived = tombstone.revived()
     assert (revived.tombstone, revived.version) == (0, 2) and revived.revived() is revived
-    assert alive.is_overruled_by(buried) and buried.is_overruled_by(revived)
-    assert not revived.is_overruled_by(buried)
-    assert not revived.is_overruled_by(revived)
+    assert alive.is_superseded_by(tombstone) and tombstone.is_superseded_by(revived)
+    assert not revived.is_superseded_by(tombstone)
+    assert not revived.is_superseded_by(revived)
 
 
-def test_the_highest_version_is_never_passed() -> None:
+def test_maximum_version_is_never_exceeded() -> None:
     highest = (1 << 63) - 1
     entry = Entry(container_id="c", origin=PeerName(1), address=1, hostname="a.", version=highest)
-    assert entry.buried(5).version == highest
+    assert entry.tombstoned(5).version == highest
 
 
 @pytest.mark.parametrize(
@@ -78,22 +78,22 @@ def test_the_highest_version_is_never_passed() -> None:
         ("example.com.", False),
     ],
 )
-def test_names_are_in_the_domain_or_not(name: str, is_inside: bool) -> None:
+def test_is_in_domain(name: str, is_inside: bool) -> None:
     assert is_in_domain(name, "weave.LOCAL.") == is_inside
 
 
 @given(st.lists(_ENTRIES, max_size=5))
 @settings(max_examples=100, deadline=None)
-def test_the_index_finds_exactly_the_living(batches: list[list[Entry]]) -> None:
-    index: LivingIndex[str] = LivingIndex(lambda entry: entry.hostname)
+def test_index_holds_exactly_the_live_entries(batches: list[list[Entry]]) -> None:
+    index: LiveIndex[str] = LiveIndex(lambda entry: entry.hostname)
     states: dict[Identity, Entry] = {}
     for batch in batches:
         changed = merge_entries(batch)
         states |= changed
         index.update(changed.values())
     for hostname in ("a.", "A."):
-        living = {entry for entry in states.values() if entry.hostname == hostname and entry.is_alive}
-        found = index.find(hostname)
-        assert set(found) == living and len(found) == len(living)
-        index.discard(found)
+        live = {entry for entry in states.values() if entry.hostname == hostname and entry.is_alive}
+        indexed = index.find(hostname)
+        assert set(indexed) == live and len(indexed) == len(live)
+        index.discard(indexed)
         assert index.find(hostname) == ()

@@ -1,4 +1,4 @@
-"""weaveDNS right after a restart of the router: former names are answered, and others are not denied yet."""
+"""Right after a router restart, former names are served and unknown ones do not get NXDOMAIN."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ import dns.query
 import dns.rcode
 import pytest
 
-from tests.unit.router.dns.registry.test_registry import NOW, OTHER, US, bench, entry
+from tests.unit.router.dns.registry_harness import NOW, OTHER, US, entry, make_harness
 from weave_cli.net.addresses import parse_address
-from weave_cli.router.dns.registry.former_names import save_former_names, take_former_names
 from weave_cli.router.dns.registry.recovery import RECOVERY_S, RecoveringNames
+from weave_cli.router.dns.registry.stored_names import save_former_names, take_former_names
+from weave_cli.router.dns.server import upstream
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.store.database import Store
 
@@ -22,45 +23,45 @@ ADDRESS = parse_address("10.32.0.5")
 
 
 def test_former_names_are_answered_until_all_are_back() -> None:
-    registry, now = bench().registry, [0.0]
+    registry, now = make_harness().registry, [0.0]
     former = [entry("host").identity, entry("alias").identity, entry("far", address=2).identity]
     names = RecoveringNames(registry, former, lambda: now[0])
     assert not names.is_complete() and names.generation != names.generation
     assert (names.lookup("HOST.weave.local."), names.reverse(1)) == ([1], "host.weave.local.")
     registry.add("host.weave.local.", "c1", 3, NOW)
-    assert names.lookup("host.weave.local.") == [3], "what is known now counts"
+    assert names.lookup("host.weave.local.") == [3], "the registry takes precedence"
     registry.add("host.weave.local.", "c1", 1, NOW)
     registry.add("alias.weave.local.", "c1", 1, NOW)
     assert not names.is_complete() and names.lookup("far.weave.local.") == [2]
     registry.remove(hostname="host.weave.local.", address=1, now=NOW)
     registry.remove(hostname="host.weave.local.", address=3, now=NOW)
-    assert names.lookup("host.weave.local.") == [], "it was back, and is gone for good"
+    assert names.lookup("host.weave.local.") == [], "removed after it returned"
     registry.add("far.weave.local.", "c1", 2, NOW)
     assert names.is_complete() and names.generation == names.generation == registry.generation
 
 
-def test_a_name_that_does_not_come_back_is_gone_in_the_end() -> None:
+def test_name_that_does_not_return_expires() -> None:
     now = [0.0]
-    names = RecoveringNames(bench().registry, [entry("dead").identity], lambda: now[0])
-    lost = RecoveringNames(bench().registry, None, lambda: now[0])
+    names = RecoveringNames(make_harness().registry, [entry("dead").identity], lambda: now[0])
+    lost = RecoveringNames(make_harness().registry, None, lambda: now[0])
     assert names.lookup("dead.weave.local.") == [1] and not lost.is_complete()
     now[0] = RECOVERY_S
     assert names.lookup("dead.weave.local.") == [] and lost.is_complete()
-    assert RecoveringNames(bench().registry, [], lambda: 0).is_complete(), "there never were any"
+    assert RecoveringNames(make_harness().registry, [], lambda: 0).is_complete(), "there never were any"
 
 
-def test_a_container_that_ends_before_it_is_named_again_is_forgotten() -> None:
-    names = RecoveringNames(bench().registry, [entry("a").identity, entry("b").identity], lambda: 0.0)
+def test_container_that_exits_before_it_is_registered_again_is_forgotten() -> None:
+    names = RecoveringNames(make_harness().registry, [entry("a").identity, entry("b").identity], lambda: 0.0)
     names.remove("A.weave.local.", None, None)
     assert (names.lookup("a.weave.local."), names.reverse(1)) == ([], "b.weave.local.")
     names.remove(None, "c1", None)
     assert names.is_complete() and names.lookup("b.weave.local.") == []
 
 
-def test_names_are_kept_over_a_restart_and_not_for_long(tmp_path: Path) -> None:
+def test_snapshot_survives_a_restart_and_expires(tmp_path: Path) -> None:
     alias, far = entry("a"), entry("far", origin=OTHER, address=2)
     own = entry("own").revived(is_hostname=True)
-    dead = entry("dead", origin=US).buried(NOW)
+    dead = entry("dead", origin=US).tombstoned(NOW)
     missing = entry("missing").identity
     expected = [own.identity, alias.identity, far.identity, missing]
     store = Store(tmp_path / "weave.db")
@@ -77,19 +78,27 @@ def test_names_are_kept_over_a_restart_and_not_for_long(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("tcp", [False, True])
-def test_a_question_waits_for_its_name(tcp: bool) -> None:
-    registry = bench().registry
+def test_query_waits_for_its_name(tcp: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(upstream, "_NAMES_WAIT_S", 0.6)
+    registry = make_harness().registry
     names = RecoveringNames(registry, None, time.monotonic)
-    server = DnsServer("127.0.0.1", 0, names, domain="weave.local.", is_complete=names.is_complete)
+    server = DnsServer(
+        "127.0.0.1",
+        0,
+        names,
+        domain="weave.local.",
+        is_complete=names.is_complete,
+        may_recurse=lambda client: True,
+    )
     server.start()
-    timer = threading.Timer(0.3, registry.add, ("late.weave.local.", "c1", ADDRESS, NOW))
+    timer = threading.Timer(0.1, registry.add, ("late.weave.local.", "c1", ADDRESS, NOW))
     timer.start()
     try:
         exchange = dns.query.tcp if tcp else dns.query.udp
         query = dns.message.make_query("late.weave.local.", "A")
-        answer = exchange(query, "127.0.0.1", port=server.port, timeout=10)
-        assert [str(data) for rrset in answer.answer for data in rrset] == ["10.32.0.5"]
-        # One that does not come is not denied as long as names may be missing.
+        response = exchange(query, "127.0.0.1", port=server.port, timeout=10)
+        assert [str(data) for rrset in response.answer for data in rrset] == ["10.32.0.5"]
+        # While names may be missing, an unknown one gets SERVFAIL instead of NXDOMAIN.
         query = dns.message.make_query("nope.weave.local.", "A")
         assert exchange(query, "127.0.0.1", port=server.port, timeout=10).rcode() == dns.rcode.SERVFAIL
     finally:

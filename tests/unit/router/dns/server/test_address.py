@@ -26,7 +26,7 @@ class FakeServer:
         return ("10.0.0.53",)
 
 
-class Memory:
+class FakeStore:
     def __init__(self, text: str | None = None) -> None:
         self.text = text
 
@@ -38,8 +38,8 @@ class Memory:
 
 
 async def test_weavedns_follows_the_bridge_and_redirects_from_former_addresses() -> None:
-    server, memory = FakeServer(), Memory("10.0.0.53 172.17.0.1")
-    present: list[str | None] = [None]
+    server, store = FakeServer(), FakeStore("10.0.0.53 172.17.0.1")
+    bridge_address: list[str | None] = [None]
     redirects: list[tuple[str, tuple[str, ...]]] = []
 
     async def redirect(address: str, former: tuple[str, ...]) -> None:
@@ -48,23 +48,23 @@ async def test_weavedns_follows_the_bridge_and_redirects_from_former_addresses()
     follower = DnsAddressFollower(
         cast(Any, server),
         "docker0",
-        cast(Any, memory),
+        cast(Any, store),
         redirect=redirect,
-        find_address=lambda _: present[0],
-        between_looks_s=0.01,
+        find_address=lambda _: bridge_address[0],
+        poll_interval_s=0.01,
     )
-    await follower.start()  # Docker has not made its bridge yet
+    await follower.start()  # Docker has not created its bridge yet
     assert (server.log, redirects) == (["172.17.0.1"], [("172.17.0.1", ())])
     server.refused = "172.30.0.1"
-    present[0] = "172.30.0.1"
+    bridge_address[0] = "172.30.0.1"
     await asyncio.sleep(0.1)
     assert len(redirects) == 1
     server.refused = ""
     await until(lambda: len(redirects) == 2)
-    # The host's own name server has one of the former addresses: nothing is redirected from there.
+    # The host's own name server is at one of the former addresses, so that one is not redirected.
     assert redirects[-1] == ("172.30.0.1", ("172.17.0.1",))
-    assert memory.text == "10.0.0.53 172.17.0.1 172.30.0.1"
-    present[0] = None
+    assert store.text == "10.0.0.53 172.17.0.1 172.30.0.1"
+    bridge_address[0] = None
     await asyncio.sleep(0.05)
     assert server.listen_address == "172.30.0.1"
     await follower.stop()

@@ -1,4 +1,4 @@
-"""The loop for UDP on a scripted socket: what is kept ready, and what goes wrong without ending it."""
+"""The UDP loop on a scripted socket: caching, and errors that must not stop it."""
 
 from __future__ import annotations
 
@@ -10,29 +10,31 @@ import dns.message
 
 from tests.fakes.names import FakeNames
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router.dns.registry.reachability import Subnets
+from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.server.answers import Answerer
 from weave_cli.router.dns.server.datagrams import CACHE_LIMIT, DatagramLoop
 
 
 class CountingNames(FakeNames):
-    """Names that count how often they are looked up."""
+    """Names that count their lookups."""
 
     lookups = 0
 
     def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
         self.lookups += 1
-        found = super().lookup(name)
-        return [address for address in found if any(address in one.network for one in subnets or ())] or found
+        addresses = super().lookup(name)
+        return [
+            address for address in addresses if any(address in subnet.network for subnet in subnets or ())
+        ] or addresses
 
 
 class ScriptedSocket:
-    """Gives the packets, then calls `at_end` and gives nothing; keeps the answers."""
+    """Returns the packets, then calls `at_end` and returns empty ones; records the responses."""
 
     def __init__(self, packets: Iterable[bytes | Exception]) -> None:
         self._packets = iter(packets)
         self.at_end: Callable[[], None] = lambda: None
-        self.answers: list[bytes] = []
+        self.responses: list[bytes] = []
         self.broken_clients: set[int] = set()
         self._count = 0
 
@@ -49,16 +51,18 @@ class ScriptedSocket:
     def sendto(self, data: bytes, client: Any, /) -> int:
         if client in self.broken_clients:
             raise OSError("unreachable")
-        self.answers.append(data)
+        self.responses.append(data)
         return len(data)
 
 
 def run(
     names: FakeNames, udp: ScriptedSocket, find_subnets: Callable[[int], Subnets] = lambda client: ()
 ) -> DatagramLoop:
-    """Let a loop have all the packets; what would go upstream is answered with `upstream`."""
-    answerer = Answerer(names, domain="weave.local.", ttl=1, rng=random.Random(1))
-    loop = DatagramLoop(udp, names, answerer, lambda query, client: b"upstream", find_subnets)
+    """Run a loop over all the packets; a query that would go upstream gets the response `upstream`."""
+    answerer = Answerer(names, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True)
+    loop = DatagramLoop(
+        udp, names, answerer, lambda query, client: b"upstream", find_subnets, lambda client: True
+    )
     udp.at_end = loop.stop
     loop.run()
     return loop
@@ -68,50 +72,50 @@ def query(name: str, payload: int = 0) -> bytes:
     return dns.message.make_query(name, "A", use_edns=0 if payload else None, payload=payload).to_wire()
 
 
-def test_the_same_question_is_looked_up_once_and_answered_with_each_id() -> None:
+def test_repeated_query_is_looked_up_once_and_answered_with_each_id() -> None:
     names = CountingNames(addresses={"web.weave.local.": [1]})
     packets = [query("web.weave.local.") for _ in range(5)]
     udp = ScriptedSocket(packets)
     run(names, udp)
-    assert [answer[:2] for answer in udp.answers] == [packet[:2] for packet in packets]
-    assert len({answer[2:] for answer in udp.answers}) == 1
+    assert [response[:2] for response in udp.responses] == [packet[:2] for packet in packets]
+    assert len({response[2:] for response in udp.responses}) == 1
     assert names.lookups == 1
 
 
-def test_questions_for_others_are_handed_over_every_time() -> None:
+def test_external_queries_are_deferred_every_time() -> None:
     udp = ScriptedSocket([query("example.com.")] * 3)
     run(FakeNames(), udp)
-    assert udp.answers == [b"upstream"] * 3
+    assert udp.responses == [b"upstream"] * 3
 
 
-def test_a_flood_of_different_questions_is_not_kept_without_end() -> None:
+def test_cache_size_is_bounded() -> None:
     names = FakeNames(addresses={f"n{number}.weave.local.": list(range(60)) for number in range(20)})
     udp = ScriptedSocket(query(f"n{n}.weave.local.", size) for n in range(20) for size in range(4000, 4040))
     loop = run(names, udp)
-    assert len(udp.answers) == 800
-    assert 0 < loop.held <= CACHE_LIMIT < sum(16 * len(answer) for answer in udp.answers)
+    assert len(udp.responses) == 800
+    assert 0 < loop.cached_bytes <= CACHE_LIMIT < sum(16 * len(response) for response in udp.responses)
 
 
-def test_a_client_that_cannot_be_reached_and_a_receive_error_do_not_end_it() -> None:
+def test_send_and_receive_errors_do_not_stop_the_loop() -> None:
     names = FakeNames(addresses={"web.weave.local.": [1]})
     web, other = query("web.weave.local."), query("example.com.")
     udp = ScriptedSocket([web, web, other, OSError("network is down"), web])
     udp.broken_clients = {1, 2, 3}
     run(names, udp)
-    assert [answer[:2] for answer in udp.answers] == [web[:2]]
+    assert [response[:2] for response in udp.responses] == [web[:2]]
 
 
-def test_each_client_gets_the_answer_that_is_ready_for_its_networks() -> None:
-    """The first and third client are on one network, the second on another, the others nobody knows."""
+def test_cached_responses_depend_on_the_client_subnets() -> None:
+    """Clients 1 and 3 are on one network and client 2 on another; the others are unknown."""
     one, two = parse_address("10.32.0.1"), parse_address("10.40.0.1")
     names = CountingNames(addresses={"web.weave.local.": [one, two]})
     subnets = {1: "10.32.0.0/16", 2: "10.40.0.0/16", 3: "10.32.0.0/16"}
     udp = ScriptedSocket([query("web.weave.local.")] * 5)
     run(names, udp, lambda client: (parse_cidr(subnets[client]),) if client in subnets else ())
-    found = [
-        sorted(str(data) for rrset in dns.message.from_wire(answer).answer for data in rrset)
-        for answer in udp.answers
+    addresses = [
+        sorted(str(data) for rrset in dns.message.from_wire(response).answer for data in rrset)
+        for response in udp.responses
     ]
     both = ["10.32.0.1", "10.40.0.1"]
-    assert found == [["10.32.0.1"], ["10.40.0.1"], ["10.32.0.1"], both, both]
+    assert addresses == [["10.32.0.1"], ["10.40.0.1"], ["10.32.0.1"], both, both]
     assert names.lookups == 6, "two for each kind of client"

@@ -1,4 +1,4 @@
-"""Names of IPv6 addresses: answers, and the gossip channel that earlier releases do not read."""
+"""Names with IPv6 addresses: responses, and their separate gossip channel."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import dns.rcode
 import pytest
 
 from tests.fakes.directory import Everybody, NoNeighbours
-from tests.unit.router.dns.server.test_answers import ask, records_of
+from tests.unit.router.dns.server.in_memory import ask, records_of
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_any_address
@@ -37,7 +37,7 @@ def registry() -> NameRegistry:
 
 
 def make_answerer(registry: NameRegistry) -> Answerer:
-    return Answerer(registry, domain="weave.local.", ttl=1, rng=random.Random(1))
+    return Answerer(registry, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True)
 
 
 @pytest.mark.parametrize(
@@ -53,19 +53,23 @@ def make_answerer(registry: NameRegistry) -> Answerer:
 def test_each_type_has_its_addresses(
     registry: NameRegistry, name: str, kind: str, records: list[str]
 ) -> None:
-    answer = ask(name, kind, to=make_answerer(registry))
-    assert (answer.rcode(), records_of(answer)) == (dns.rcode.NOERROR, records)
+    response = ask(name, kind, to=make_answerer(registry))
+    assert (response.rcode(), records_of(response)) == (dns.rcode.NOERROR, records)
 
 
 @pytest.mark.parametrize("name", [ip_address("fd00::9").reverse_pointer, "d.f.ip6.arpa", "x.ip6.arpa"])
 def test_other_reverse_names_go_upstream(registry: NameRegistry, name: str) -> None:
     query = dns.message.make_query(name, "PTR").to_wire()
-    assert make_answerer(registry).prepare(query, is_limited=True) is Unanswered.ASK_UPSTREAM
+    assert (
+        make_answerer(registry).prepare(query, is_limited=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
+    )
 
 
-def test_families_travel_on_channels_of_their_own(registry: NameRegistry) -> None:
+def test_each_address_family_has_its_own_channel(registry: NameRegistry) -> None:
     state, state6 = (
-        told.encode(NOW) for one in (registry, registry.ipv6) if (told := one.complete_state(NOW))
+        gossip.encode(NOW)
+        for gossiper in (registry, registry.ipv6)
+        if (gossip := gossiper.complete_state(NOW))
     )
     assert {entry.address for entry in decode_message(state)[1]} == {0x0A200001, 0x0A200002}
     other = make_registry(2)
@@ -76,6 +80,6 @@ def test_families_travel_on_channels_of_their_own(registry: NameRegistry) -> Non
         make_registry(3).ipv6.on_gossip(state, NOW)
 
 
-def test_derived_address_goes_with_its_ipv4_address(registry: NameRegistry) -> None:
+def test_derived_address_is_removed_with_its_ipv4_address(registry: NameRegistry) -> None:
     registry.remove(address=parse_any_address("10.32.0.1"), now=NOW)
     assert registry.lookup("web.weave.local.") == []

@@ -41,7 +41,7 @@ class Host:
         self.path("/etc/resolv.conf").symlink_to(target)
 
     def servers(self) -> tuple[str, ...]:
-        """As of the next look."""
+        """The servers after the next reload."""
         self._clock.now += CHECK_INTERVAL_S
         return self._conf.servers()
 
@@ -82,7 +82,7 @@ def test_only_nameserver_lines_with_an_address_count() -> None:
         b"# caf\xe9\nnameserver 10.0.0.1\n\n\n\tnameserver  10.0.0.2 \n",
     ],
 )
-def test_a_file_may_have_been_saved_in_any_way(host: Host, content: bytes) -> None:
+def test_line_endings_and_encodings_are_tolerated(host: Host, content: bytes) -> None:
     host.path("/etc/resolv.conf").write_bytes(content)
     assert host.servers() == ("10.0.0.1", "10.0.0.2")
 
@@ -100,7 +100,7 @@ def test_a_file_without_servers_means_the_local_one(host: Host) -> None:
     assert host.servers() == ("127.0.0.1",)
 
 
-def test_a_change_is_seen_at_the_next_look_and_not_before() -> None:
+def test_change_is_seen_at_the_next_check_and_not_before() -> None:
     texts, clock = ["nameserver 10.0.0.1"], Clock()
     conf = ResolvConf(lambda: texts[-1], lambda server: False, clock)
     assert conf.servers() == ("10.0.0.1",)
@@ -113,7 +113,7 @@ def test_a_change_is_seen_at_the_next_look_and_not_before() -> None:
 
 def _replace_file(host: Host) -> None:
     host.write("/etc/new", "nameserver 10.0.0.2\n")
-    shutil.copystat(host.path("/etc/resolv.conf"), host.path("/etc/new"))  # its time of change tells nothing
+    shutil.copystat(host.path("/etc/resolv.conf"), host.path("/etc/new"))  # same mtime
     host.path("/etc/new").rename(host.path("/etc/resolv.conf"))
 
 
@@ -131,7 +131,7 @@ def _become_a_chain_of_links(host: Host) -> None:
 
 def _empty_and_fill(host: Host) -> None:
     host.write("/etc/resolv.conf", "")
-    assert host.servers() == ("10.0.0.1",), "whoever was named last, while the file is being written"
+    assert host.servers() == ("10.0.0.1",), "the previous servers stay during a rewrite"
     host.write("/etc/resolv.conf", "nameserver 10.0.0.2\n")
 
 
@@ -144,14 +144,14 @@ def _remove_and_return(host: Host) -> None:
 @pytest.mark.parametrize(
     "change", [_replace_file, _become_a_link, _become_a_chain_of_links, _empty_and_fill, _remove_and_return]
 )
-def test_whatever_becomes_of_the_file_is_followed(host: Host, change: Callable[[Host], None]) -> None:
+def test_changes_to_the_file_are_followed(host: Host, change: Callable[[Host], None]) -> None:
     host.write("/etc/resolv.conf", "nameserver 10.0.0.1\n")
     assert host.servers() == ("10.0.0.1",)
     change(host)
     assert host.servers() == ("10.0.0.2",)
 
 
-def test_a_directory_that_is_made_anew_is_followed(host: Host) -> None:
+def test_recreated_directory_is_followed(host: Host) -> None:
     host.write("/run/resolvconf/resolv.conf", "nameserver 10.0.0.1\n")
     host.link("../run/resolvconf/resolv.conf")
     assert host.servers() == ("10.0.0.1",)
@@ -161,12 +161,12 @@ def test_a_directory_that_is_made_anew_is_followed(host: Host) -> None:
     assert host.servers() == ("10.0.0.2",)
 
 
-def test_the_stub_of_systemd_resolved_is_known_even_out_of_sight(host: Host) -> None:
+def test_systemd_resolved_stub_is_used_even_if_its_file_is_not_visible(host: Host) -> None:
     host.link("../run/systemd/resolve/stub-resolv.conf")
     assert host.servers() == ("127.0.0.53",)
 
 
-def test_a_containers_own_files_become_those_of_the_host(host: Host, tmp_path: Path) -> None:
+def test_container_files_are_updated_from_the_host(host: Host, tmp_path: Path) -> None:
     left, own = tmp_path / "left", tmp_path / "container"
     (own / "etc").mkdir(parents=True)
     for name in ("resolv.conf", "hosts"):
@@ -176,14 +176,14 @@ def test_a_containers_own_files_become_those_of_the_host(host: Host, tmp_path: P
     leave_copies(host.root, left)
     renew_copies(left, own)
     assert (own / "etc/hosts").read_text() == "10.0.0.7 host2\n"
-    assert (own / "etc/resolv.conf").read_text() == "as of the start", "the host has none to tell of"
+    assert (own / "etc/resolv.conf").read_text() == "as of the start", "the host has no such file"
     host.write("/etc/resolv.conf", "nameserver 10.0.0.1\n")
     leave_copies(host.root, left)
     renew_copies(left, own)
     assert (own / "etc/resolv.conf").read_text() == "nameserver 10.0.0.1\n"
 
 
-def test_the_copy_that_was_written_last_counts(host: Host, tmp_path: Path) -> None:
+def test_newest_copy_wins(host: Host, tmp_path: Path) -> None:
     directory, own = tmp_path / "left", tmp_path / "own"
     left = directory / "resolv.conf"
     assert read_newest((left, own)) is None
@@ -195,15 +195,15 @@ def test_the_copy_that_was_written_last_counts(host: Host, tmp_path: Path) -> No
     os.utime(left, (0, 0))
     assert read_newest((left, own)) == "of the container's start"
     leave_copies(host.root, directory)
-    assert left.stat().st_mtime == 0, "nothing is written without news"
+    assert left.stat().st_mtime == 0, "an unchanged file is not rewritten"
     leave_copies(host.root, directory, is_first=True)
-    assert left.stat().st_mtime > 0, "a plugin that was away brings back what has changed twice"
+    assert left.stat().st_mtime > 0, "a restarted plugin rewrites the copy"
     host.path("/etc/resolv.conf").unlink()
     leave_copies(host.root, directory)
     assert left.read_text() == "nameserver 10.0.0.1\n"
 
 
-def test_links_of_the_router_do_not_lead_the_plugin_to_other_files(tmp_path: Path) -> None:
+def test_symlinks_from_the_router_cannot_redirect_plugin_writes(tmp_path: Path) -> None:
     etc, left, elsewhere = (tmp_path / name for name in ("etc", "left", "elsewhere"))
     for directory in (etc, left, elsewhere):
         directory.mkdir()

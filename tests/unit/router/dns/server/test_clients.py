@@ -1,4 +1,4 @@
-"""Who asks weaveDNS, by the address that a query comes from."""
+"""Identifying the querying container by the source address."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from weave_cli.host.devices.container_links import ContainerLink
 from weave_cli.net.addresses import Cidr, parse_cidr
-from weave_cli.router.dns.server.client_subnets import ClientSubnets
+from weave_cli.router.dns.server.clients import ClientSubnets
 
 WEAVE = "10.32.0.0/12"
 
@@ -36,7 +36,7 @@ class FakeKernel:
     def is_index_present(self, index: int) -> bool:
         return any(index - 1 in interfaces for interfaces in self.containers.values())
 
-    def asked_by(self, client_subnets: ClientSubnets, address: str) -> set[str]:
+    def subnets_of(self, client_subnets: ClientSubnets, address: str) -> set[str]:
         self.now += 3
         return {str(subnet) for subnet in client_subnets.find((address, 4321))}
 
@@ -44,31 +44,31 @@ class FakeKernel:
 def test_a_container_is_known_by_any_address_while_it_has_it() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16", 12: "10.32.0.1/12"}, 2: {14: "172.19.0.3/16"}})
     client_subnets = ClientSubnets(kernel, lambda: kernel.now)
-    assert kernel.asked_by(client_subnets, "172.19.0.2") == {"172.19.0.0/16", WEAVE}
-    assert kernel.asked_by(client_subnets, "172.19.0.3") == {"172.19.0.0/16"}
+    assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16", WEAVE}
+    assert kernel.subnets_of(client_subnets, "172.19.0.3") == {"172.19.0.0/16"}
     kernel.containers[2][16] = "10.40.0.2/24"  # docker network connect
-    assert kernel.asked_by(client_subnets, "172.19.0.3") == {"172.19.0.0/16", "10.40.0.0/24"}
-    # The next container gets the address of the first one, and the number of its namespace.
+    assert kernel.subnets_of(client_subnets, "172.19.0.3") == {"172.19.0.0/16", "10.40.0.0/24"}
+    # The next container reuses the first one's address and namespace number.
     kernel.containers[1] = {20: "172.19.0.2/16"}
-    assert kernel.asked_by(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
+    assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
     del kernel.containers[1]
-    assert kernel.asked_by(client_subnets, "172.19.0.2") == set()
+    assert kernel.subnets_of(client_subnets, "172.19.0.2") == set()
 
 
-def test_who_is_not_known_for_certain_is_unknown() -> None:
+def test_ambiguous_and_unidentified_clients_are_unknown() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16"}, 2: {14: "172.19.0.2/16"}})
     client_subnets = ClientSubnets(kernel, lambda: kernel.now)
-    assert kernel.asked_by(client_subnets, "172.19.0.2") == set(), "two have the address"
-    assert kernel.asked_by(client_subnets, "172.17.0.1") == set(), "the host itself"
+    assert kernel.subnets_of(client_subnets, "172.19.0.2") == set(), "two have the address"
+    assert kernel.subnets_of(client_subnets, "172.17.0.1") == set(), "the host itself"
     assert client_subnets.find((("172.17.0.1", 4321), [])) == ()
     kernel.is_old = True
-    assert kernel.asked_by(client_subnets, "172.19.0.9") == set()
+    assert kernel.subnets_of(client_subnets, "172.19.0.9") == set()
     kernel.is_old = False
     del kernel.containers[2]
-    assert kernel.asked_by(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
+    assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16"}
 
 
-def test_the_kernel_is_not_asked_for_each_query() -> None:
+def test_kernel_lookups_are_cached() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16"}})
     client_subnets = ClientSubnets(kernel, lambda: kernel.now)
     for _ in range(100):

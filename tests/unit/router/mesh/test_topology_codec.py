@@ -35,14 +35,14 @@ PEERS = st.builds(
 )
 
 
-def peer_of(described: dict[str, Any]) -> Peer:
-    assert format_peer_name(int(described["NameByte"], 16)) == described["Name"]
+def peer_of(fields: dict[str, Any]) -> Peer:
+    assert format_peer_name(int(fields["NameByte"], 16)) == fields["Name"]
     return Peer(
-        name=unpack_peer_name(bytes.fromhex(described["NameByte"])),
-        nickname=described["NickName"],
-        uid=described["UID"],
-        version=described["Version"],
-        short_id=described["ShortID"] if described["HasShortID"] else None,
+        name=unpack_peer_name(bytes.fromhex(fields["NameByte"])),
+        nickname=fields["NickName"],
+        uid=fields["UID"],
+        version=fields["Version"],
+        short_id=fields["ShortID"] if fields["HasShortID"] else None,
         links=tuple(
             Link(
                 remote=unpack_peer_name(bytes.fromhex(link["NameByte"])),
@@ -50,14 +50,14 @@ def peer_of(described: dict[str, Any]) -> Peer:
                 outbound=link["Outbound"],
                 established=link["Established"],
             )
-            for link in described["connections"]
+            for link in fields["connections"]
         ),
     )
 
 
 @pytest.mark.parametrize("vector", VECTORS, ids=[vector["name"] for vector in VECTORS])
 def test_updates_of_go_routers_are_decoded(vector: dict[str, Any]) -> None:
-    expected = [peer_of(described) for described in vector["decoded"]]
+    expected = [peer_of(fields) for fields in vector["decoded"]]
     assert decode_peers(bytes.fromhex(vector["hex"])) == expected
     assert decode_peers(encode_peers(expected)) == expected
 
@@ -66,7 +66,7 @@ def test_updates_of_go_routers_are_decoded(vector: dict[str, Any]) -> None:
 @given(st.lists(PEERS, min_size=1, max_size=3), st.data())
 def test_truncated_updates_are_refused(peers: list[Peer], data: st.DataObject) -> None:
     raw = encode_peers(peers)
-    # Where the cut falls between two peers the rest is a whole update of fewer peers.
+    # A cut between two peers leaves a valid update with fewer peers.
     boundaries = {len(encode_peers(peers[:count])) for count in range(len(peers))}
     cut = data.draw(st.integers(1, len(raw) - 1).filter(lambda at: at not in boundaries))
     with pytest.raises(RemoteProtocolError):
@@ -82,7 +82,9 @@ def test_garbage_raises_only_protocol_errors(data: bytes) -> None:
         pass
 
 
-def odd_update(*, name: bytes = b"\0\0\0\0\0\1", remote: bytes = b"\0\0\0\0\0\2", short_id: int = 1) -> bytes:
+def custom_update(
+    *, name: bytes = b"\0\0\0\0\0\1", remote: bytes = b"\0\0\0\0\0\2", short_id: int = 1
+) -> bytes:
     summary = StructOf("S", (("NameByte", BYTES), ("ShortID", UINT), ("HasShortID", BOOL)))
     links = SliceOf(StructOf("C", (("NameByte", BYTES), ("RemoteTCPAddr", STRING))))
     return encode_stream(
@@ -93,7 +95,7 @@ def odd_update(*, name: bytes = b"\0\0\0\0\0\1", remote: bytes = b"\0\0\0\0\0\2"
 
 def test_types_with_fewer_fields_and_other_names_are_decoded() -> None:
     link = Link(remote=PeerName(2), address="x", outbound=False, established=False)
-    assert decode_peers(odd_update()) == [Peer(name=PeerName(1), short_id=1, links=(link,))]
+    assert decode_peers(custom_update()) == [Peer(name=PeerName(1), short_id=1, links=(link,))]
 
 
 def test_value_before_its_definition_is_refused() -> None:
@@ -116,7 +118,7 @@ def test_very_long_lists_of_connections_are_decoded() -> None:
 
 
 def test_values_invalid_for_go_routers_are_refused() -> None:
-    for data in (odd_update(name=b"\1"), odd_update(remote=b"1234567"), odd_update(short_id=65536)):
+    for data in (custom_update(name=b"\1"), custom_update(remote=b"1234567"), custom_update(short_id=65536)):
         with pytest.raises(RemoteProtocolError):
             decode_peers(data)
 
@@ -133,8 +135,8 @@ def test_updates_describe_peers_as_of_sending() -> None:
     assert decode_peers(data.encode(0.0)) == [Peer(name=PeerName(2), version=5)]
 
 
-def slowly(peers: list[Peer]) -> bytes:
-    """The same update by the encoder of all types."""
+def encode_generically(peers: list[Peer]) -> bytes:
+    """Encode the update with the generic gob encoder."""
     summary = StructOf(
         "peerSummary",
         (
@@ -152,7 +154,7 @@ def slowly(peers: list[Peer]) -> bytes:
     )
     pairs: list[tuple[Any, Any]] = []
     for peer in peers:
-        described = {
+        fields = {
             "NameByte": pack_peer_name(peer.name),
             "NickName": peer.nickname,
             "UID": peer.uid,
@@ -162,28 +164,28 @@ def slowly(peers: list[Peer]) -> bytes:
         }
         links = [
             {
-                "NameByte": pack_peer_name(one.remote),
-                "RemoteTCPAddr": one.address,
-                "Outbound": one.outbound,
-                "Established": one.established,
+                "NameByte": pack_peer_name(entry.remote),
+                "RemoteTCPAddr": entry.address,
+                "Outbound": entry.outbound,
+                "Established": entry.established,
             }
-            for one in peer.links
+            for entry in peer.links
         ]
-        pairs += [(summary, described), (SliceOf(link), links)]
+        pairs += [(summary, fields), (SliceOf(link), links)]
     return encode_stream(*pairs)
 
 
 @settings(max_examples=100)
 @given(st.lists(PEERS, max_size=3))
 def test_fast_link_encoding_matches_the_gob_encoder(peers: list[Peer]) -> None:
-    assert encode_peers(peers) == slowly(peers)
-    assert decode_peers(slowly(peers)) == peers
+    assert encode_peers(peers) == encode_generically(peers)
+    assert decode_peers(encode_generically(peers)) == peers
 
 
 @settings(max_examples=300)
 @given(st.lists(LINKS, min_size=1, max_size=4), st.data())
 def test_fast_link_decoding_matches_the_gob_decoder(links: list[Link], data: st.DataObject) -> None:
-    """Whatever is changed in them: what the pattern takes is what the decoder takes."""
+    """However the entries are corrupted, the fast path accepts exactly what the generic decoder does."""
     peer = Peer(name=PeerName(1), links=tuple(links))
     raw = bytearray(encode_peers([peer]))
     body = write_entries(links)
@@ -193,7 +195,7 @@ def test_fast_link_decoding_matches_the_gob_decoder(links: list[Link], data: st.
             st.sampled_from([0, 1, 2, 3, 6, 0x30, 0x7F, 0x80, 0xFF]) | st.integers(0, 255)
         )
     try:
-        expected: Any = decode_stream_of(bytes(raw))
+        expected: Any = decode_links_generically(bytes(raw))
     except RemoteProtocolError:
         expected = None
     try:
@@ -202,8 +204,8 @@ def test_fast_link_decoding_matches_the_gob_decoder(links: list[Link], data: st.
         assert expected is None
 
 
-def decode_stream_of(data: bytes) -> tuple[Link, ...]:
-    """The links of an update's only peer, by the decoder of all types."""
+def decode_links_generically(data: bytes) -> tuple[Link, ...]:
+    """Decode the links of an update's only peer with the generic gob decoder."""
     summary = StructOf("S", (("NameByte", BYTES),))
     links = SliceOf(
         StructOf(
@@ -213,17 +215,17 @@ def decode_stream_of(data: bytes) -> tuple[Link, ...]:
     _, raw = decode_stream(data, summary, links)
     return tuple(
         Link(
-            remote=unpack_peer_name(one["NameByte"]),
-            address=one["RemoteTCPAddr"],
-            outbound=one["Outbound"],
-            established=one["Established"],
+            remote=unpack_peer_name(entry["NameByte"]),
+            address=entry["RemoteTCPAddr"],
+            outbound=entry["Outbound"],
+            established=entry["Established"],
         )
-        for one in raw
-        if len(one["NameByte"]) == 6 or refuse()
+        for entry in raw
+        if len(entry["NameByte"]) == 6 or reject_name()
     )
 
 
-def refuse() -> bool:
+def reject_name() -> bool:
     raise RemoteProtocolError("peer name that is not six bytes")
 
 

@@ -16,7 +16,7 @@ from weave_cli.router.mesh.topology_codec import encode_peers
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 
 US, UID, HOST2 = PeerName(10), 1000, PeerName(2)
-#: What is typed on each of three hosts; we are the first.
+#: The peer list that is given on each of three hosts; we are the first.
 TEXTS = ("host1", "host2", "host3")
 
 
@@ -34,33 +34,32 @@ def connect_all(node: MeshNode) -> None:
 
 
 def dials(node: MeshNode, now: float = 0.0) -> list[str]:
-    """What the node wants to be dialled by then."""
+    """The addresses that the node dials by this time."""
     node.on_wake(now)
-    found = []
+    addresses = []
     while (event := node.next_event()) is not None:
         if isinstance(event, Dial):
-            found.append(event.address)
-    return found
+            addresses.append(event.address)
+    return addresses
 
 
-def meet(node: MeshNode, conn_id: int, address: str, *, outbound: bool = True) -> None:
-    """A connection with host 2."""
+def connect_to_host2(node: MeshNode, conn_id: int, address: str, *, outbound: bool = True) -> None:
     features = features_of(HOST2, 2, nickname="host2")
     node.add_connection(conn_id, features, address=address, outbound=outbound, connection_uid=conn_id, now=0)
 
 
-def lead_to_our_name(node: MeshNode, address: str, uid: int) -> None:
-    """An attempt at the address ends with a router of our own name."""
+def reach_our_name(node: MeshNode, address: str, uid: int) -> None:
+    """Let an attempt at the address reach a router with our own name."""
     with suppress(RemoteProtocolError):
         node.check_introduction(features_of(US, uid), address, True)
-    node.dial_failed(address, Failure("as the introduction said"), 0)
+    node.dial_failed(address, Failure("rejected"), 0)
 
 
 def test_count_hosts_excludes_ourselves(node: MeshNode) -> None:
     connect_all(node)
     dials(node)
-    assert node.count_hosts(TEXTS) == 3, "nobody knows yet which of them we are"
-    lead_to_our_name(node, "10.0.0.1:6783", UID)
+    assert node.count_hosts(TEXTS) == 3, "our own address is not identified yet"
+    reach_our_name(node, "10.0.0.1:6783", UID)
     assert node.count_hosts(TEXTS) == 2
     assert node.unconnected_targets() == ("host2", "host3")
 
@@ -68,7 +67,7 @@ def test_count_hosts_excludes_ourselves(node: MeshNode) -> None:
 def test_peer_with_our_name_counts_as_another_host(node: MeshNode) -> None:
     connect_all(node)
     dials(node)
-    lead_to_our_name(node, "10.0.0.2:6783", UID + 1)
+    reach_our_name(node, "10.0.0.2:6783", UID + 1)
     assert node.count_hosts(TEXTS) == 3
 
 
@@ -88,8 +87,8 @@ def test_host_with_two_names_is_counted_once(node: MeshNode) -> None:
     assert "192.168.0.2:6783" in dials(node, 1)
     texts = (*TEXTS, "10.0.0.2:6783", "other")
     assert node.count_hosts(texts) == 4, "by its address"
-    meet(node, 1, "10.0.0.2:6783")
-    meet(node, 2, "192.168.0.2:6783")
+    connect_to_host2(node, 1, "10.0.0.2:6783")
+    connect_to_host2(node, 2, "192.168.0.2:6783")
     assert node.count_hosts(texts) == 3, "by the peer that its addresses led to"
 
 
@@ -104,29 +103,29 @@ def test_own_public_address_behind_nat_is_learned_from_peers(node: MeshNode) -> 
     dials(node)
     node.dial_failed("192.0.2.1:6783", Failure("i/o timeout", FailureCode.DIAL_TIMEOUT), 0)
     assert node.count_hosts(["us", "host2"]) == 2
-    meet(node, 1, "192.0.2.2:40000", outbound=False)
+    connect_to_host2(node, 1, "192.0.2.2:40000", outbound=False)
     to_us = Link(remote=US, address="192.0.2.1:6783", outbound=True, established=True)
-    told = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=(to_us,))])
-    node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=told)), 1)
+    update = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=(to_us,))])
+    node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=update)), 1)
     dials(node, 5)
     assert node.count_hosts(["us", "host2"]) == 1
-    (view,) = [view for view in node.targets() if view.address == "192.0.2.1:6783"]
-    assert (view.last_error, view.next_try) == ("cannot connect to ourself", None)
+    (status,) = [status for status in node.targets() if status.address == "192.0.2.1:6783"]
+    assert (status.last_error, status.next_try) == ("cannot connect to ourself", None)
 
 
 def test_all_addresses_of_a_name_are_tried(node: MeshNode) -> None:
     connect(node, DirectTarget("h", "10.0.0.2", ("10.0.1.2",)))
-    assert dials(node) == ["10.0.0.2:6783"], "the first one should do"
+    assert dials(node) == ["10.0.0.2:6783"], "only the first address is dialled at first"
     node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 0)
     assert set(dials(node, 4.5)) == {"10.0.0.2:6783", "10.0.1.2:6783"}
-    meet(node, 1, "10.0.1.2:6783")
+    connect_to_host2(node, 1, "10.0.1.2:6783")
     node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 5)
     assert dials(node, 200) == []
     assert node.unconnected_targets() == () and node.targets() == ()
 
 
 def test_host_connected_from_any_of_its_addresses_is_not_dialled(node: MeshNode) -> None:
-    meet(node, 1, "10.0.1.2:40000", outbound=False)
+    connect_to_host2(node, 1, "10.0.1.2:40000", outbound=False)
     connect(node, DirectTarget("h", "10.0.0.2", ("10.0.1.2",)))
     assert dials(node) == [] and node.unconnected_targets() == ()
 
@@ -135,7 +134,7 @@ def test_newly_resolved_address_is_dialled(node: MeshNode) -> None:
     connect(node, DirectTarget("h", "10.0.0.2"))
     dials(node)
     node.dial_failed("10.0.0.2:6783", Failure("no route to host", FailureCode.UNREACHABLE), 0)
-    node.update_addresses([DirectTarget("h", "10.0.0.7"), DirectTarget("nobody", "10.0.0.8")], 1)
+    node.update_addresses([DirectTarget("h", "10.0.0.7"), DirectTarget("unknown", "10.0.0.8")], 1)
     assert dials(node, 1) == ["10.0.0.7:6783"]
     assert dials(node, 200) == [], "neither the old address, nor the new one twice"
     assert node.direct_targets() == ("h",)
@@ -143,7 +142,7 @@ def test_newly_resolved_address_is_dialled(node: MeshNode) -> None:
     assert node.direct_targets() == ()
 
 
-def test_reordered_addresses_are_no_change(node: MeshNode) -> None:
+def test_reordered_addresses_are_not_a_change(node: MeshNode) -> None:
     connect(node, DirectTarget("h", "10.0.0.2", ("10.0.1.2",)))
     dials(node)
     node.dial_failed("10.0.0.2:6783", Failure("refused", FailureCode.CONNECTION_REFUSED), 0)
@@ -170,7 +169,7 @@ def test_ipv6_address_of_a_name_is_dialled_sooner_when_ipv4_fails(node: MeshNode
 def test_ipv6_address_of_a_name_is_not_dialled_when_ipv4_answers(node: MeshNode) -> None:
     node.connect([DirectTarget("host2", "10.0.0.2", others=("[2001:db8::2]",))], replace=False, now=1)
     dials(node, 1)
-    meet(node, 1, "10.0.0.2:6783")
+    connect_to_host2(node, 1, "10.0.0.2:6783")
     assert [dials(node, now) for now in (1.3, 5, 100)] == [[], [], []]
 
 
@@ -180,11 +179,11 @@ def test_ipv6_address_of_a_name_is_not_dialled_when_ipv4_answers(node: MeshNode)
 def test_discovered_ipv6_addresses_are_dialled_unless_link_local(
     node: MeshNode, address: str, is_dialled: bool
 ) -> None:
-    meet(node, 1, "10.0.0.2:40000", outbound=False)
+    connect_to_host2(node, 1, "10.0.0.2:40000", outbound=False)
     links = (
         Link(remote=US, address="10.0.0.1:6783", outbound=True, established=True),
         Link(remote=PeerName(3), address=address, outbound=True, established=True),
     )
-    told = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=links)])
-    node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=told)), 1)
+    update = encode_peers([Peer(name=HOST2, nickname="host2", uid=2, version=5, links=links)])
+    node.receive(1, Tag.GOSSIP, encode_gossip(Gossip(channel="topology", source=HOST2, data=update)), 1)
     assert dials(node, 5) + dials(node, 30) == [address] * is_dialled

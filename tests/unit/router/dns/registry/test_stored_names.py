@@ -1,4 +1,4 @@
-"""Names from commands survive a restart of the router, but only those that are still right."""
+"""Names from commands survive a router restart as long as they are still valid."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import pytest
 
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router.dns.registry.kept_names import KeptName, KeptNames
+from weave_cli.router.dns.registry.stored_names import KeptName, KeptNames
 from weave_cli.router.store.database import Store
 
-PRINTER, GATE, BOX = map(parse_address, ("192.0.2.7", "10.32.0.1", "10.32.0.2"))
+PRINTER, GATEWAY, CONTAINER = map(parse_address, ("192.0.2.7", "10.32.0.1", "10.32.0.2"))
 ID = "a" * 64
 NAMES = [
     KeptName(hostname="printer.weave.local.", owner=EXTERN_OWNER, address=PRINTER),
-    KeptName(hostname="gate.weave.local.", owner=EXPOSE_OWNER, address=GATE),
-    KeptName(hostname="db.weave.local.", owner=ID, address=BOX, link=17),
+    KeptName(hostname="gate.weave.local.", owner=EXPOSE_OWNER, address=GATEWAY),
+    KeptName(hostname="db.weave.local.", owner=ID, address=CONTAINER, link=17),
 ]
 
 
@@ -32,21 +32,21 @@ def path(tmp_path: Path) -> Path:
     return path
 
 
-def _recall(path: Path, *, boot: str = "boot 1", exposed: int = GATE, link: int = 17) -> set[str]:
-    """The names that the next run of the router has, if it finds the host so."""
+def _recall(path: Path, *, boot: str = "boot 1", exposed: int = GATEWAY, link: int = 17) -> set[str]:
+    """The names that the router's next run restores, given this state of the host."""
     with closing(Store(path)) as store:
-        names = KeptNames(store, boot).recall({exposed}, {BOX: [link], PRINTER: [3]})
+        names = KeptNames(store, boot).recall({exposed}, {CONTAINER: [link], PRINTER: [3]})
     return {name.hostname.partition(".")[0] for name in names}
 
 
 def test_names_are_kept_while_their_owner_has_the_address(path: Path) -> None:
     assert _recall(path) == {"printer", "gate", "db"}
-    assert _recall(path, exposed=BOX) == {"printer", "db"}, "hidden while no router ran"
-    assert _recall(path) == {"printer", "db"}, "and it does not come back"
+    assert _recall(path, exposed=CONTAINER) == {"printer", "db"}, "hidden while no router ran"
+    assert _recall(path) == {"printer", "db"}, "the deletion is permanent"
     assert _recall(path, link=18) == {"printer"}, "the container was started again"
 
 
-def test_after_a_boot_the_same_number_is_another_link(path: Path) -> None:
+def test_link_indexes_are_not_trusted_after_a_reboot(path: Path) -> None:
     assert _recall(path, boot="boot 2") == {"printer", "gate"}
 
 
@@ -54,12 +54,12 @@ def test_after_a_boot_the_same_number_is_another_link(path: Path) -> None:
     ("hostname", "owner", "address", "left"),
     [
         ("Printer.weave.local.", EXTERN_OWNER, PRINTER, {"gate", "db"}),
-        ("printer.weave.local.", EXTERN_OWNER, BOX, {"printer", "gate", "db"}),
+        ("printer.weave.local.", EXTERN_OWNER, CONTAINER, {"printer", "gate", "db"}),
         (None, ID, None, {"printer", "gate"}),
-        (None, EXPOSE_OWNER, GATE, {"printer", "db"}),
+        (None, EXPOSE_OWNER, GATEWAY, {"printer", "db"}),
     ],
 )
-def test_removed_names_stay_away(
+def test_removed_names_are_not_restored(
     path: Path, hostname: str | None, owner: str, address: int, left: set[str]
 ) -> None:
     with closing(Store(path)) as store:
@@ -67,17 +67,17 @@ def test_removed_names_stay_away(
     assert _recall(path) == left
 
 
-def test_a_name_on_a_network_of_one_host_stays_one(path: Path) -> None:
+def test_local_subnet_is_restored(path: Path) -> None:
     subnet = parse_cidr("10.32.0.0/24")
     with closing(Store(path)) as store:
-        KeptNames(store, "boot 1").make_local(ID, BOX, subnet)
+        KeptNames(store, "boot 1").make_local(ID, CONTAINER, subnet)
     with closing(Store(path)) as store:
-        names = KeptNames(store, "boot 1").recall({GATE}, {BOX: [17]})
+        names = KeptNames(store, "boot 1").recall({GATEWAY}, {CONTAINER: [17]})
     assert [name.subnet for name in names] == [None, None, subnet]
 
 
 @pytest.mark.parametrize("text", ["", "{", "[1]", '[{"hostname": "x"}]', '{"a": 1}'])
-def test_damaged_names_do_not_keep_the_router_from_starting(tmp_path: Path, text: str) -> None:
+def test_corrupt_data_does_not_prevent_startup(tmp_path: Path, text: str) -> None:
     with closing(Store(tmp_path / "router.db")) as store:
         store.save_text("names", text)
         store.commit()

@@ -1,4 +1,4 @@
-"""A node in the place of each of two Go routers whose conversation was recorded."""
+"""Replays a recorded session between two Go routers, with a node in the place of each."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ SESSION = load("live-session")["vectors"]["tcp"]
 NAMES = {"initiator": parse_peer_name("7a::2"), "acceptor": parse_peer_name("7a::1")}
 
 
-def described(session: dict[str, Any], name: PeerName) -> dict[str, Any]:
-    """The last description of a peer that was sent by itself."""
-    found: dict[str, Any] = {}
+def last_description(session: dict[str, Any], name: PeerName) -> dict[str, Any]:
+    """The last description of a peer in the recording."""
+    description: dict[str, Any] = {}
     for message in session["messages"]:
         decoded = message.get("decoded") or {}
         if decoded.get("channel") == "topology":
             for payload in decoded["payload_values"]:
                 if isinstance(payload, dict) and payload.get("NameByte") == f"{name:012x}":
-                    found = payload
-    return found
+                    description = payload
+    return description
 
 
 @pytest.mark.parametrize("session", SESSION, ids=[session["side"] for session in SESSION])
@@ -44,9 +44,9 @@ def test_recorded_session_of_a_go_router_is_understood(session: dict[str, Any]) 
     while (event := node.next_event()) is not None:
         closed += [event] if isinstance(event, CloseConnection) else []
     assert closed == []
-    last = described(session, remote)
+    last = last_description(session, remote)
     peer = next(peer for peer in node.peers() if peer.name == remote)
     assert (peer.nickname, peer.uid, peer.version) == (last["NickName"], last["UID"], last["Version"])
     assert [(link.remote, link.established) for link in peer.links] == [(ours, True)]
-    # The other router's uid is not ours: what was said of it must have been outrun.
-    assert node.local_peer.version > described(session, ours)["Version"]
+    # The recording describes our name with another UID, so our version must exceed that one.
+    assert node.local_peer.version > last_description(session, ours)["Version"]

@@ -7,15 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.peers import HIGHEST_VERSION, Link, Peer, PeerTable
+from weave_cli.router.mesh.peers import MAX_VERSION, Link, Peer, PeerTable
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers
 
 US = PeerName(9)
 OURSELVES = Peer(name=US, nickname="us", uid=50, version=3)
 
 
-def described(name: int, version: int, uid: int, *, has_short_id: bool = True) -> Peer:
-    """What a peer says of itself in one version of one of its lives: always the same."""
+def make_peer(name: int, version: int, uid: int, *, has_short_id: bool = True) -> Peer:
+    """A peer's description, which is fully determined by its version and UID."""
     links = tuple(
         Link(
             remote=PeerName(remote), address=f"10.0.0.{remote}:6783", outbound=True, established=bool(uid & 1)
@@ -28,14 +28,14 @@ def described(name: int, version: int, uid: int, *, has_short_id: bool = True) -
         nickname=f"host{name}-{version}",
         uid=uid,
         version=version,
-        # A peer without fast datapath is told of without, by routers that knew it before it had one.
+        # Routers that knew a peer before it had a short ID describe it without one.
         short_id=name * 8 + version if has_short_id else None,
         links=links,
     )
 
 
 PEERS = st.builds(
-    described,
+    make_peer,
     st.integers(1, 4),
     st.integers(0, 3),
     st.integers(1, 3),
@@ -59,9 +59,9 @@ def content(table: PeerTable) -> set[Peer]:
 def test_order_of_updates_does_not_matter(updates: list[list[Peer]], rng: random.Random) -> None:
     shuffled = list(updates)
     rng.shuffle(shuffled)
-    one, other = table_of(*updates), table_of(*shuffled)
-    assert one.names == other.names
-    assert all(one[name] == other[name] for name in one.names)
+    first, second = table_of(*updates), table_of(*shuffled)
+    assert first.names == second.names
+    assert all(first[name] == second[name] for name in first.names)
 
 
 @given(UPDATES)
@@ -97,17 +97,17 @@ def test_versions_never_decrease(
 
 @given(UPDATES)
 def test_exchanging_everything_makes_tables_equal(updates: list[list[Peer]]) -> None:
-    one, other = table_of(*updates[::2]), table_of(*updates[1::2])
+    first, second = table_of(*updates[::2]), table_of(*updates[1::2])
     for _ in range(2):
-        other.apply(decode_peers(encode_peers(one)))
-        one.apply(decode_peers(encode_peers(other)))
-    assert content(one) == content(other)
+        second.apply(decode_peers(encode_peers(first)))
+        first.apply(decode_peers(encode_peers(second)))
+    assert content(first) == content(second)
 
 
-@given(st.integers(0, HIGHEST_VERSION), st.integers(0, 100))
+@given(st.integers(0, MAX_VERSION), st.integers(0, 100))
 def test_updates_never_change_our_own_entry(version: int, uid: int) -> None:
     table = PeerTable(OURSELVES)
-    applied = table.apply([replace(described(1, 1, 1), name=US, version=version, uid=uid)])
+    applied = table.apply([replace(make_peer(1, 1, 1), name=US, version=version, uid=uid)])
     assert table[US] == OURSELVES
-    is_old_self = uid != OURSELVES.uid and OURSELVES.version <= version < HIGHEST_VERSION
+    is_old_self = uid != OURSELVES.uid and OURSELVES.version <= version < MAX_VERSION
     assert applied.stale_self == (version if is_old_self else None)

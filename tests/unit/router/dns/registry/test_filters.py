@@ -1,4 +1,4 @@
-"""Of a name with several addresses, a container gets those that it reaches."""
+"""For a name with several addresses, a container gets those that it can reach."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router.dns.registry.entries import Entry
-from weave_cli.router.dns.registry.reachability import without_unreachable
+from weave_cli.router.dns.registry.filters import without_unreachable
 
 AUTOMATIC, SHOP, LOCAL, DOCKER = map(
     parse_cidr, ("10.32.0.0/12", "10.40.1.0/24", "10.40.2.0/24", "172.17.0.0/16")
@@ -24,7 +24,7 @@ def _entry(address: str, *, owner: str = "c1", local: Cidr | None = None) -> Ent
     )
 
 
-EVERYWHERE = [
+ENTRIES = [
     _entry("10.32.0.5"),
     _entry("10.40.1.5"),  # on the isolated network, whose subnet is part of the automatic one's
     _entry("10.40.2.5", local=LOCAL),
@@ -46,11 +46,11 @@ EVERYWHERE = [
 def test_addresses_on_networks_of_the_client_are_preferred(
     subnets: tuple[Cidr, ...], reached: list[str]
 ) -> None:
-    found = without_unreachable(EVERYWHERE, subnets, local={LOCAL}, isolated=[SHOP])
-    assert [format_address(entry.address) for entry in found] == reached
+    reachable = without_unreachable(ENTRIES, subnets, local={LOCAL}, isolated=[SHOP])
+    assert [format_address(entry.address) for entry in reachable] == reached
 
 
-def test_a_network_of_this_host_does_not_hide_what_others_have_in_its_subnet() -> None:
+def test_local_network_does_not_hide_remote_addresses_in_its_subnet() -> None:
     """A container of another host may have such an address on the automatic network."""
     remote, here = _entry("10.40.2.9"), _entry("10.40.2.5", local=LOCAL)
     assert without_unreachable([remote, here], (LOCAL,), local={LOCAL}, isolated=[]) == [here]

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.network import features_of, make_node
-from weave_cli.base.connection_failures import Failure
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import Entry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
@@ -19,7 +19,7 @@ THEIRS = Entry(container_id="c2", origin=THEM, address=2, hostname="db.weave.loc
 
 
 class Host:
-    """A node with names of its own and a connection to another peer, which it dialled."""
+    """A node with its own names and an outbound connection to another peer."""
 
     def __init__(self) -> None:
         self.node = make_node(US, now=NOW)
@@ -28,9 +28,9 @@ class Host:
         self.registry.add("web.weave.local.", "c1", 1, NOW)
         self.node.connect([DirectTarget("them", ADDRESS)], replace=False, now=NOW)
         self.connections = 0
-        self.meet(NOW)
+        self.connect(NOW)
 
-    def meet(self, now: float) -> None:
+    def connect(self, now: float) -> None:
         self.connections += 1
         self.node.add_connection(
             self.connections,
@@ -41,7 +41,7 @@ class Host:
             now=now,
         )
 
-    def hear(self, timestamp: float, now: float) -> None:
+    def receive(self, timestamp: float, now: float) -> None:
         data = encode_message(int(timestamp), [THEIRS])
         gossip = encode_gossip(Gossip(CHANNEL, THEM, data))
         self.node.receive(self.connections, Tag.GOSSIP, gossip, now)
@@ -55,25 +55,25 @@ def host() -> Host:
     return Host()
 
 
-def test_clocks_that_are_apart_end_the_connection_and_the_status_says_why(host: Host) -> None:
-    host.hear(NOW - 901, NOW)
+def test_clock_skew_closes_the_connection_and_appears_in_the_status(host: Host) -> None:
+    host.receive(NOW - 901, NOW)
     reason = "host clock skew of -901s exceeds 900s limit"
-    assert CloseConnection(1, Failure(reason)) in host.events()
+    assert CloseConnection(1, Failure(reason, FailureCode.CLOCK_SKEW, -901)) in host.events()
     assert host.registry.lookup("db.weave.local.") == []
     (target,) = host.node.targets()
     assert (target.address, target.state, target.last_error) == (ADDRESS, "failed", reason)
-    # When the clocks are set right the same peer is welcome.
-    host.meet(NOW + 60)
-    host.hear(NOW + 60 + 900, NOW + 60)
+    # Once the clocks are corrected, the same peer is accepted.
+    host.connect(NOW + 60)
+    host.receive(NOW + 60 + 900, NOW + 60)
     assert host.registry.lookup("db.weave.local.") == [2]
     assert not any(isinstance(event, CloseConnection) for event in host.events())
 
 
-def test_a_new_neighbour_is_told_all_names_at_the_time_of_sending(host: Host) -> None:
-    told = [
+def test_new_neighbour_gets_all_names_with_the_time_of_sending(host: Host) -> None:
+    sent = [
         decode_message(gossip.data)
         for _, payload in host.node.send_pending(1, NOW + 7)
         if (gossip := decode_gossip(payload)).channel == CHANNEL
     ]
-    assert [timestamp for timestamp, _ in told] == [NOW + 7]
-    assert [entry.hostname for _, entries in told for entry in entries] == ["web.weave.local."]
+    assert [timestamp for timestamp, _ in sent] == [NOW + 7]
+    assert [entry.hostname for _, entries in sent for entry in entries] == ["web.weave.local."]

@@ -1,4 +1,4 @@
-"""Routes of all peers of a mesh together, whatever its shape: all arrives, and broadcasts arrive once."""
+"""Routes of all peers together, for any topology: unicasts arrive, and broadcasts arrive exactly once."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Edges = frozenset[tuple[int, int]]
 
 @st.composite
 def meshes(draw: st.DrawFn) -> tuple[int, Edges, Edges]:
-    """Number of peers, connections that hold them together, and which of these are established."""
+    """The number of peers, edges that connect them all, and the established ones among those edges."""
     count = draw(st.integers(1, 9))
     edges = {(draw(st.integers(1, name - 1)), name) for name in range(2, count + 1)}
     pairs = [(low, high) for high in range(2, count + 1) for low in range(1, high)]
@@ -27,7 +27,7 @@ def meshes(draw: st.DrawFn) -> tuple[int, Edges, Edges]:
 
 
 def routes_of_all(count: int, edges: Edges, established: Edges) -> dict[int, Routes]:
-    """Every peer's routes; all know the same."""
+    """Every peer's routes, computed from the same topology."""
     peers = [
         Peer(
             name=PeerName(name),
@@ -46,37 +46,37 @@ def routes_of_all(count: int, edges: Edges, established: Edges) -> dict[int, Rou
         )
         for name in range(1, count + 1)
     ]
-    made = {}
+    by_name = {}
     for local_peer in peers:
         table = PeerTable(local_peer)
         table.apply([peer for peer in peers if peer is not local_peer])
-        made[local_peer.name] = Routes(local_peer.name, table)
-    return {int(name): routes for name, routes in made.items()}
+        by_name[local_peer.name] = Routes(local_peer.name, table)
+    return {int(name): routes for name, routes in by_name.items()}
 
 
 def reached(count: int, edges: Edges, start: int) -> set[int]:
-    found, waiting = {start}, [start]
-    while waiting:
-        name = waiting.pop()
+    seen, pending = {start}, [start]
+    while pending:
+        name = pending.pop()
         for edge in edges:
-            if name in edge and (other := sum(edge) - name) not in found:
-                found.add(other)
-                waiting.append(other)
-    return found
+            if name in edge and (other := sum(edge) - name) not in seen:
+                seen.add(other)
+                pending.append(other)
+    return seen
 
 
 def deliveries(all_routes: dict[int, Routes], source: int, *, frames: bool) -> Counter[int]:
-    """How often each peer gets a broadcast of one of them, when each passes on what its routes say."""
-    got: Counter[int] = Counter()
-    waiting = deque([source])
-    while waiting:
-        routes = all_routes[waiting.popleft()]
+    """Count how often each peer receives a broadcast when all relay it according to their routes."""
+    counts: Counter[int] = Counter()
+    pending = deque([source])
+    while pending:
+        routes = all_routes[pending.popleft()]
         table = routes.broadcast if frames else routes.broadcast_all
         for name in table(PeerName(source)):
-            got[name] += 1
-            if got[name] == 1:
-                waiting.append(name)
-    return got
+            counts[name] += 1
+            if counts[name] == 1:
+                pending.append(name)
+    return counts
 
 
 @given(meshes())

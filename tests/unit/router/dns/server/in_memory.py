@@ -1,0 +1,56 @@
+"""Queries an Answerer without sockets."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import dns.exception
+import dns.flags
+import dns.message
+import dns.rcode
+import dns.rdatatype
+
+from tests.fakes.names import FakeNames
+from weave_cli.net.addresses import parse_address
+from weave_cli.router.dns.server.answers import Answerer, Ready
+
+MANY_ADDRESSES: list[int] = [parse_address(f"10.40.0.{number}") for number in range(1, 61)]
+
+
+def recorded_names() -> FakeNames:
+    """The names that the recorded router had."""
+    return FakeNames(
+        addresses={
+            "web.weave.local.": [parse_address("10.32.0.1")],
+            "mixedcase.weave.local.": [parse_address("10.32.0.2")],
+            "a.sub.weave.local.": [parse_address("10.32.0.3")],
+            "many.weave.local.": MANY_ADDRESSES,
+        },
+        hostnames={parse_address("10.32.0.1"): "web.weave.local."},
+    )
+
+
+def make_answerer(names: FakeNames | None = None, *, seed: int = 1, domain: str = "weave.local.") -> Answerer:
+    return Answerer(
+        names or recorded_names(), domain=domain, ttl=1, rng=random.Random(seed), is_complete=lambda: True
+    )
+
+
+def response_to(packet: bytes, *, is_limited: bool = True, to: Answerer | None = None) -> bytes:
+    """The bytes of a response that must come from our own names."""
+    ready = (to or make_answerer()).prepare(packet, is_limited=is_limited, find_subnets=tuple)
+    assert isinstance(ready, Ready)
+    return packet[:2] + next(ready.bodies)
+
+
+def ask(name: str, kind: str = "A", *, to: Answerer | None = None, is_limited: bool = True) -> Any:
+    """Send a query built by dnspython, and return our response as dnspython parses it."""
+    query = dns.message.make_query(name, kind)
+    response = dns.message.from_wire(response_to(query.to_wire(), to=to, is_limited=is_limited))
+    assert query.is_response(response)
+    return response
+
+
+def records_of(response: Any) -> list[str]:
+    return [str(data) for rrset in response.answer for data in rrset]

@@ -1,0 +1,264 @@
+"""Forwarding to upstream servers, whose responses must repeat the question (RFC 5452)."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+import dns.edns
+import dns.flags
+import dns.message
+import dns.query
+import dns.rcode
+import dns.rrset
+import pytest
+
+from tests.fakes.dns_upstream import Behaviour, fake_upstream
+from tests.unit.router.dns.server.loopback import TIMEOUT_S, addresses, ask, client, serving
+from weave_cli.router.dns.server import upstream as dns_upstream
+from weave_cli.router.dns.server.server import DnsServer
+
+_NAME = "www.example.com."
+_OTHER_QUESTIONS = [("www.example.net.", "A", "IN"), (_NAME, "AAAA", "IN"), (_NAME, "A", "CH")]
+
+
+def respond(query: bytes, question: tuple[str, str, str] | None, address: str = "", rcode: int = 0) -> bytes:
+    """A response with the query's ID, and with this question or none."""
+    response = dns.message.make_response(dns.message.from_wire(query))
+    response.question = dns.message.make_query(*question).question if question else []
+    response.set_rcode(dns.rcode.Rcode(rcode))
+    if address:
+        response.answer.append(dns.rrset.from_text(_NAME, 60, "IN", "A", address))
+    return response.to_wire()
+
+
+def test_udp_waits_for_the_response_with_the_same_question(tmp_path: Path) -> None:
+    def behave(query: bytes) -> list[bytes]:
+        return [
+            *(respond(query, question, "192.0.2.66") for question in (*_OTHER_QUESTIONS, None)),
+            respond(query, None, rcode=dns.rcode.NXDOMAIN),
+            respond(query, (_NAME.upper(), "A", "IN"), "192.0.2.9"),
+        ]
+
+    with (
+        fake_upstream(behave, address="127.0.0.2") as upstream,
+        serving(upstream=("127.0.0.2",), upstream_port=upstream.port, directory=tmp_path) as server,
+    ):
+        assert addresses(ask(server, _NAME)) == ["192.0.2.9"]
+
+
+@pytest.mark.parametrize("question", [*_OTHER_QUESTIONS, None])
+def test_tcp_fails_on_another_question(tmp_path: Path, question: tuple[str, str, str] | None) -> None:
+    with (
+        fake_upstream(
+            lambda query: [respond(query, question, "192.0.2.66")], address="127.0.0.2"
+        ) as upstream,
+        serving(upstream=("127.0.0.2",), upstream_port=upstream.port, directory=tmp_path) as server,
+    ):
+        assert ask(server, _NAME, tcp=True).rcode() == dns.rcode.SERVFAIL
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_an_error_needs_no_question(tmp_path: Path, tcp: bool) -> None:
+    def behave(query: bytes) -> list[bytes]:
+        return [respond(query, None, rcode=dns.rcode.REFUSED)]
+
+    with (
+        fake_upstream(behave, address="127.0.0.2") as upstream,
+        serving(upstream=("127.0.0.2",), upstream_port=upstream.port, directory=tmp_path) as server,
+    ):
+        assert ask(server, _NAME, tcp=tcp).rcode() == dns.rcode.REFUSED
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_other_names_are_forwarded_over_the_same_transport(tcp: bool, tmp_path: Path) -> None:
+    with fake_upstream() as fake, fake_upstream(address="127.0.0.9", port=fake.port) as second:
+        with serving(
+            upstream=("127.0.0.1", "127.0.0.9"), upstream_port=fake.port, directory=tmp_path
+        ) as server:
+            # 127.0.0.1 is our own listen address, so it is excluded whatever the port.
+            assert server.upstream_servers() == ("127.0.0.9",)
+            response = ask(server, "www.example.com.", tcp=tcp)
+        assert response.rcode() == dns.rcode.REFUSED
+        assert (len(second.by_udp), len(second.by_tcp)) == ((0, 1) if tcp else (1, 0))
+        assert not fake.by_udp and not fake.by_tcp
+
+
+def test_query_is_forwarded_unchanged_except_for_its_id(tmp_path: Path) -> None:
+    query = dns.message.make_query("www.example.com.", "TXT", use_edns=0, payload=1400, want_dnssec=True)
+    with fake_upstream(address="127.0.0.9") as fake:
+        with serving(upstream=("127.0.0.9",), upstream_port=fake.port, directory=tmp_path) as server:
+            for _ in range(3):
+                dns.query.udp(query, "127.0.0.1", port=server.port, timeout=TIMEOUT_S)
+    assert {sent[2:] for sent in fake.by_udp} == {query.to_wire()[2:]}
+    assert len({sent[:2] for sent in fake.by_udp} | {query.to_wire()[:2]}) > 1
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_opt_record_is_restored_for_an_upstream_server_without_edns(tcp: bool, tmp_path: Path) -> None:
+    def simple(query: bytes) -> Sequence[bytes]:
+        """Returns FORMERR for a query with additional records, and NXDOMAIN otherwise."""
+        rcode = dns.rcode.FORMERR if query[11] else dns.rcode.NXDOMAIN
+        end = query.index(b"\0", 12) + 5
+        return [query[:2] + bytes((0x81, 0x80 | rcode)) + query[4:10] + b"\0\0" + query[12:end]]
+
+    query = dns.message.make_query("www.example.com.", "A", use_edns=0)
+    exchange = dns.query.tcp if tcp else dns.query.udp
+    with (
+        fake_upstream(simple, address="127.0.0.9") as fake,
+        serving(upstream=("127.0.0.9",), upstream_port=fake.port, directory=tmp_path) as server,
+    ):
+        response = exchange(query, "127.0.0.1", port=server.port, timeout=TIMEOUT_S)
+    assert (response.rcode(), response.edns) == (dns.rcode.NXDOMAIN, 0)
+
+
+def test_an_answer_that_has_no_room_for_the_opt_record_is_truncated(tmp_path: Path) -> None:
+    def full(query: bytes) -> Sequence[bytes]:
+        end = query.index(b"\0", 12) + 5
+        data = bytes(512 - end - 12)
+        record = bytes.fromhex("c00c 0010 0001 00000001") + len(data).to_bytes(2, "big") + data
+        return [query[:2] + b"\x81\x80\0\1\0\1\0\0\0\0" + query[12:end] + record]
+
+    query = dns.message.make_query("www.example.com.", "TXT", use_edns=0, payload=512)
+    with (
+        fake_upstream(full, address="127.0.0.9") as fake,
+        serving(upstream=("127.0.0.9",), upstream_port=fake.port, directory=tmp_path) as server,
+    ):
+        response = dns.query.udp(query, "127.0.0.1", port=server.port, timeout=TIMEOUT_S)
+    assert response.flags & dns.flags.TC and not response.answer and response.edns == 0
+
+
+def test_next_server_is_tried_when_one_is_down_or_silent(tmp_path: Path) -> None:
+    with fake_upstream(address="127.0.0.9") as good, ExitStack() as stack:
+        stack.enter_context(fake_upstream(lambda query: [], address="127.0.0.8", port=good.port))
+        with serving(
+            upstream=("127.0.0.7", "127.0.0.8", "127.0.0.9"),
+            upstream_port=good.port,
+            timeout_s=0.2,
+            directory=tmp_path,
+        ) as server:
+            assert ask(server, "example.com.").rcode() == dns.rcode.REFUSED
+            assert ask(server, "example.com.", tcp=True).rcode() == dns.rcode.REFUSED
+
+
+def responding_with(rcode: int) -> Behaviour:
+    return lambda query: [query[:2] + bytes((0x81, 0x80 | rcode)) + query[4:]]
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+@pytest.mark.parametrize("rcode", [dns.rcode.REFUSED, dns.rcode.SERVFAIL, dns.rcode.NOTIMP])
+def test_next_server_is_tried_after_a_refusal_or_failure(rcode: int, tcp: bool, tmp_path: Path) -> None:
+    with (
+        fake_upstream(responding_with(rcode), address="127.0.0.8") as bad,
+        fake_upstream(responding_with(dns.rcode.NXDOMAIN), address="127.0.0.9", port=bad.port) as good,
+        serving(upstream=("127.0.0.8", "127.0.0.9"), upstream_port=bad.port, directory=tmp_path) as server,
+    ):
+        started = time.monotonic()
+        assert ask(server, "example.com.", tcp=tcp).rcode() == dns.rcode.NXDOMAIN
+        assert time.monotonic() - started < 1
+        assert len(good.by_tcp if tcp else good.by_udp) == 1
+
+
+def test_first_error_is_returned_if_all_servers_fail(tmp_path: Path) -> None:
+    with (
+        fake_upstream(responding_with(dns.rcode.REFUSED), address="127.0.0.8") as first,
+        fake_upstream(responding_with(dns.rcode.SERVFAIL), address="127.0.0.9", port=first.port),
+        serving(upstream=("127.0.0.8", "127.0.0.9"), upstream_port=first.port, directory=tmp_path) as server,
+    ):
+        assert ask(server, "example.com.").rcode() == dns.rcode.REFUSED
+
+
+def test_dead_first_server_delays_only_the_first_query(tmp_path: Path) -> None:
+    is_dead = True
+
+    def first(query: bytes) -> Sequence[bytes]:
+        return [] if is_dead else responding_with(dns.rcode.NXDOMAIN)(query)
+
+    def timed(server: DnsServer) -> float:
+        started = time.monotonic()
+        assert ask(server, "example.com.").rcode() == dns.rcode.NXDOMAIN
+        return time.monotonic() - started
+
+    with (
+        fake_upstream(first, address="127.0.0.8") as dead,
+        fake_upstream(responding_with(dns.rcode.NXDOMAIN), address="127.0.0.9", port=dead.port) as good,
+        serving(upstream=("127.0.0.8", "127.0.0.9"), upstream_port=dead.port, directory=tmp_path) as server,
+    ):
+        assert 1 < timed(server) < 2.5
+        assert max(timed(server) for _ in range(5)) < 0.5
+        is_dead = False  # the pending probe is retransmitted and answered
+        deadline = time.monotonic() + TIMEOUT_S
+        while (asked := len(good.by_udp)) and timed(server) and len(good.by_udp) > asked:
+            assert time.monotonic() < deadline, "the first server is never asked again"
+            time.sleep(0.05)
+
+
+def test_slow_name_does_not_demote_its_server(tmp_path: Path) -> None:
+    def first(query: bytes) -> Sequence[bytes]:
+        return [] if b"slow" in query else responding_with(dns.rcode.NXDOMAIN)(query)
+
+    with (
+        fake_upstream(first, address="127.0.0.8") as slow,
+        fake_upstream(responding_with(dns.rcode.NOERROR), address="127.0.0.9", port=slow.port),
+        serving(upstream=("127.0.0.8", "127.0.0.9"), upstream_port=slow.port, directory=tmp_path) as server,
+    ):
+        assert ask(server, "slow.example.com.").rcode() == dns.rcode.NOERROR
+        time.sleep(0.1)  # wait for the probe of the first server
+        assert ask(server, "internal.example.com.").rcode() == dns.rcode.NXDOMAIN
+
+
+def test_all_servers_are_asked_in_time_however_many_are_dead(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        good = stack.enter_context(fake_upstream(address="127.0.0.9"))
+        dead = [f"127.0.0.{number}" for number in range(20, 25)]
+        for address in dead:
+            stack.enter_context(fake_upstream(lambda query: [], address=address, port=good.port))
+        server = stack.enter_context(
+            serving(upstream=(*dead, "127.0.0.9"), upstream_port=good.port, directory=tmp_path)
+        )
+        for limit_s in (dns_upstream.RESPONSE_TIMEOUT_S, 0.5):
+            started = time.monotonic()
+            assert ask(server, "example.com.").rcode() == dns.rcode.REFUSED
+            assert time.monotonic() - started < limit_s
+
+
+def test_link_local_server_address_has_its_scope_id() -> None:
+    assert dns_upstream._address_of("fe80::1%lo", 53) == ("fe80::1", 53, 0, socket.if_nametoindex("lo"))
+    assert dns_upstream._address_of("fe80::1%7", 53) == ("fe80::1", 53, 0, 7)
+    assert dns_upstream._address_of("10.0.0.1", 53) == ("10.0.0.1", 53)
+
+
+def test_forged_and_malformed_responses_are_ignored(tmp_path: Path) -> None:
+    def behaviour(query: bytes) -> list[bytes]:
+        wrong_id = bytes([query[0] ^ 1]) + query[1:2] + b"\x81\x03" + query[4:]
+        return [b"", query[:5], wrong_id, query, query[:2] + b"\x81\x05" + query[4:]]
+
+    with fake_upstream(behaviour, address="127.0.0.9") as fake:
+        with serving(upstream=("127.0.0.9",), upstream_port=fake.port, directory=tmp_path) as server:
+            assert ask(server, "example.com.").rcode() == dns.rcode.REFUSED
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_servfail_without_upstream_servers(tcp: bool) -> None:
+    with serving() as server:
+        assert server.upstream_servers() == ()
+        response = ask(server, "example.com.", tcp=tcp)
+    assert response.rcode() == dns.rcode.SERVFAIL and response.flags & dns.flags.RA
+
+
+def test_silent_upstream_does_not_block_local_names_and_excess_queries_fail_fast(tmp_path: Path) -> None:
+    with fake_upstream(lambda query: [], address="127.0.0.9") as silent:
+        with (
+            serving(upstream=("127.0.0.9",), upstream_port=silent.port, directory=tmp_path) as server,
+            client(server) as udp,
+        ):
+            for number in range(dns_upstream.MAX_PENDING + 1):
+                udp.send(dns.message.make_query(f"x{number}.example.com.", "A").to_wire())
+            response = dns.message.from_wire(udp.recv(512))
+            assert response.rcode() == dns.rcode.SERVFAIL
+            assert str(response.question[0].name) == f"x{dns_upstream.MAX_PENDING}.example.com."
+            assert addresses(ask(server, "web.weave.local.")) == ["0.0.0.1"]
+            assert addresses(ask(server, "web.weave.local.", tcp=True)) == ["0.0.0.1"]

@@ -1,0 +1,60 @@
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.unit.router.mesh.node_driver import add, new_node
+from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.rejections import CHANNEL, Rejections
+from weave_cli.router.wire.messages import Tag, decode_gossip
+
+
+def receive(data: bytes) -> list[Failure]:
+    rejections = Rejections(lambda name: False)
+    rejections.on_broadcast(PeerName(1), data, 0.0)
+    return [rejection.failure for rejection in rejections.current(0.0).values()]
+
+
+def encode(row: object) -> bytes:
+    return json.dumps({"peers": {"7a:00:00:00:00:02": row}}).encode()
+
+
+@pytest.mark.parametrize(
+    ("failure", "is_broadcast"),
+    [
+        (Failure.clock_skew(-7200), True),
+        (Failure("any text", FailureCode.SEED_MISMATCH), True),
+        (Failure("seeded by different peers", FailureCode.OTHER), False),
+    ],
+)
+def test_only_the_code_decides_what_is_broadcast(failure: Failure, is_broadcast: bool) -> None:
+    node = new_node()
+    add(node, 1, 2)
+    add(node, 2, 3)
+    node.connection_ended(1, failure, 1.0)
+    broadcasts = [
+        decode_gossip(payload) for tag, payload in node.send_pending(2, 1.0) if tag == Tag.BROADCAST
+    ]
+    received = [receive(message.data) for message in broadcasts if message.channel == CHANNEL]
+    assert received == ([[failure]] if is_broadcast else [])
+
+
+def test_unknown_codes_and_keys_are_accepted() -> None:
+    assert receive(encode({"code": "new", "message": "text", "skew": None, "extra": 1})) == [Failure("text")]
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        "text",
+        {"code": 1, "message": "", "skew": None},
+        {"code": "clock-skew", "message": "", "skew": "1"},
+        {"code": "clock-skew", "message": "", "skew": 10**400},
+    ],
+)
+def test_malformed_failure_is_a_protocol_error(row: object) -> None:
+    with pytest.raises(RemoteProtocolError):
+        receive(encode(row))

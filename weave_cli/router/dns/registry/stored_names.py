@@ -1,0 +1,166 @@
+"""Names in the router's database, which survive a router restart.
+
+Names from `weave dns-add` and `weave expose` are persistent. A container's name is stored with the veth pair
+that leads to its address: while that pair exists and has the address, the container is still running with it.
+
+All other names are saved in a snapshot at shutdown, which the next run serves briefly (recovery.py).
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import asdict, dataclass, replace
+from typing import Final
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, PeerName
+from weave_cli.host.system.identity import read_boot_id
+from weave_cli.net.addresses import Cidr, parse_any_cidr
+from weave_cli.net.ipv6 import find_ipv4
+from weave_cli.router.dns.registry.entries import Entry, Identity, fold_name
+from weave_cli.router.store.database import Store
+
+log = logging.getLogger(__name__)
+
+
+#: Store key of the persistent names.
+_KEY: Final = "names"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptName:
+    hostname: str
+    owner: str
+    """A container ID, `weave:extern` or `weave:expose`."""
+    address: int
+    link: int = 0
+    """For a container: the index of the host-side interface that leads to the address."""
+    boot: str = ""
+    """For a container: the boot ID for which `link` is valid."""
+    local_subnet: str = ""
+    """The address's subnet, if its network exists only on this host."""
+
+    @property
+    def subnet(self) -> Cidr | None:
+        return parse_any_cidr(self.local_subnet) if self.local_subnet else None
+
+
+class KeptNames:
+    """The persistent names. Every change is written to the store; the caller commits it."""
+
+    def __init__(self, store: Store, boot: str | None = None) -> None:
+        self._store = store
+        self._boot = read_boot_id() if boot is None else boot
+        self._names = _decode(store.find_text(_KEY) or "[]")
+
+    def has_containers(self) -> bool:
+        """Whether `recall` needs the addresses of containers."""
+        return any(name.link for name in self._names)
+
+    def add(self, name: KeptName) -> None:
+        """Store a name. A container's name must have its `link` set."""
+        name = replace(name, boot=self._boot if name.link else "")
+        self._replace([*self._others(name.hostname, name.owner, name.address), name])
+
+    def remove(self, hostname: str | None, owner: str | None, address: int | None) -> None:
+        """Delete the names that match all filters; None matches everything."""
+        self._replace(self._others(hostname, owner, address))
+
+    def make_local(self, owner: str, address: int, subnet: Cidr) -> None:
+        """Record that the network of this address exists only on this host."""
+        self._replace(
+            [
+                replace(name, local_subnet=str(subnet))
+                if (name.owner, name.address) == (owner, address)
+                else name
+                for name in self._names
+            ]
+        )
+
+    def recall(self, exposed: Collection[int], links: Mapping[int, Collection[int]]) -> list[KeptName]:
+        """Return the names that are still valid, and delete the others.
+
+        `exposed` are the host's own addresses; `links` maps each container address to the links that lead to
+        it.
+        """
+
+        def is_valid(name: KeptName) -> bool:
+            if name.owner == EXTERN_OWNER:
+                return True
+            if name.owner == EXPOSE_OWNER:
+                return name.address in exposed
+            return name.boot == self._boot and name.link in links.get(name.address, ())
+
+        self._replace([name for name in self._names if is_valid(name)])
+        return list(self._names)
+
+    def _others(self, hostname: str | None, owner: str | None, address: int | None) -> list[KeptName]:
+        wanted = None if hostname is None else fold_name(hostname)
+        return [
+            name
+            for name in self._names
+            if (wanted is not None and fold_name(name.hostname) != wanted)
+            or (owner is not None and name.owner != owner)
+            or (address is not None and address not in (name.address, find_ipv4(name.address)))
+        ]
+
+    def _replace(self, names: list[KeptName]) -> None:
+        if names != self._names:
+            self._names = names
+            self._store.save_text(_KEY, json.dumps([asdict(name) for name in names]))
+
+
+def _decode(text: str) -> list[KeptName]:
+    """Unreadable data is discarded, because the router must start anyway."""
+    try:
+        names = [KeptName(**row) for row in json.loads(text)]
+        for name in names:
+            _ = name.subnet
+    except (TypeError, ValueError, UsageError) as error:
+        log.error("discarding unreadable stored names from 'weave dns-add': %s", error)
+        return []
+    return names
+
+
+#: Store key of the snapshot. Its value is `running` while the router runs, and after it was killed.
+_SNAPSHOT_KEY: Final = "former name entries"
+_RUNNING: Final = "running"
+#: In an older snapshot, addresses may belong to other containers by now.
+_MAX_SNAPSHOT_AGE_S: Final = 60.0
+#: Writing more names would delay the router's shutdown.
+_MAX_SNAPSHOT_NAMES: Final = 20_000
+
+
+def take_former_names(store: Store, now: float) -> list[Identity] | None:
+    """Consume the previous run's snapshot: empty if it is too old, None if the names were lost."""
+    text = store.find_text(_SNAPSHOT_KEY)
+    store.save_text(_SNAPSHOT_KEY, _RUNNING)
+    if text is None:
+        return []
+    if text == _RUNNING:
+        return None
+    saved = json.loads(text)
+    if not 0 <= now - saved["time"] <= _MAX_SNAPSHOT_AGE_S:
+        return []
+    # After a reboot the containers have other addresses.
+    if saved["boot"] != read_boot_id():
+        return None
+    return [
+        (container, PeerName(origin), address, hostname)
+        for container, origin, address, hostname in saved["names"]
+    ]
+
+
+def save_former_names(
+    store: Store, entries: Iterable[Entry], now: float, missing: Iterable[Identity] = ()
+) -> None:
+    """Save a snapshot. `missing` are names from the previous snapshot that have not returned yet.
+
+    Hostnames come first, so that reverse lookups prefer them.
+    """
+    live = sorted((entry for entry in entries if entry.is_alive), key=lambda entry: not entry.is_hostname)
+    names = [*dict.fromkeys([*(entry.identity for entry in live), *missing])]
+    if len(names) <= _MAX_SNAPSHOT_NAMES:
+        store.save_text(_SNAPSHOT_KEY, json.dumps({"time": now, "boot": read_boot_id(), "names": names}))

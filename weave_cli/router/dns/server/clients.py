@@ -1,0 +1,181 @@
+"""What weaveDNS knows about a client: the subnets that it is on, and whether it may use recursion."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+from weave_cli.base.errors import UsageError
+from weave_cli.base.names import BRIDGE
+from weave_cli.host.devices import container_links
+from weave_cli.host.devices.container_links import ContainerLink
+from weave_cli.host.netlink.messages import dump_addresses, dump_links
+from weave_cli.net.addresses import Cidr, parse_address
+from weave_cli.router.dns.registry.filters import Subnets
+
+log = logging.getLogger(__name__)
+
+
+#: A container's subnets are cached for this long, which is too short for another container to start with the
+#: same address.
+_FRESH_S: Final = 0.05
+#: An unknown client is looked up again after this time.
+_UNKNOWN_S: Final = 2.0
+_MAX_CLIENTS: Final = 4096
+
+
+class ContainerLinks(Protocol):
+    """The kernel queries that ClientSubnets needs; implemented by the module container_links."""
+
+    def list_container_links(self) -> list[ContainerLink]: ...
+    def read_container_addresses(self, namespace: int) -> dict[int, list[Cidr]]: ...
+    def is_index_present(self, index: int) -> bool: ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Client:
+    link: ContainerLink | None
+    subnets: Subnets
+    until: float
+
+
+class ClientSubnets:
+    """Finds the subnets in which a querying container has interfaces. `find` is thread-safe.
+
+    Containers query from their own network namespace, even when Docker's embedded DNS forwards for them
+    (Docker 20.10 to 28.5). So weaveDNS sees the container's address on one of Docker's bridges. Other
+    clients, such as the host itself, are unknown.
+    """
+
+    def __init__(
+        self, links: ContainerLinks = container_links, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._links = links
+        self._clock = clock
+        self._lock = threading.Lock()
+        self._clients: dict[str, _Client] = {}
+        #: The addresses at the container end of each link, once it has any.
+        self._inner: dict[ContainerLink, frozenset[int]] = {}
+
+    def find(self, client: Any) -> Subnets:
+        """The subnets of the container that has this client's address; empty if it is unknown."""
+        client = _ip_of(client)
+        known = self._clients.get(client)
+        if known is not None and self._clock() < known.until:
+            return known.subnets
+        with self._lock:
+            try:
+                known = self._identify(parse_address(client), known)
+            except (OSError, UsageError) as error:  # an old kernel, or IPv6
+                log.debug("cannot find the container with address %s: %s", client, error)
+                known = self._unknown()
+            if len(self._clients) >= _MAX_CLIENTS:
+                self._clients.clear()
+            self._clients[client] = known
+        return known.subnets
+
+    def _identify(self, address: int, previous: _Client | None) -> _Client:
+        link = previous.link if previous is not None else None
+        if link is None or not self._links.is_index_present(link.index):
+            link = self._find_link(address)
+        if link is None:
+            return self._unknown()
+        inner = self._links.read_container_addresses(link.namespace)
+        if all(cidr.address != address for cidr in inner.get(link.inner_index, ())):
+            return self._unknown()
+        subnets = {cidr.subnet for cidrs in inner.values() for cidr in cidrs}
+        return _Client(
+            link=link,
+            subnets=tuple(sorted(subnets, key=lambda subnet: subnet.network)),
+            until=self._clock() + _FRESH_S,
+        )
+
+    def _unknown(self) -> _Client:
+        return _Client(link=None, subnets=(), until=self._clock() + _UNKNOWN_S)
+
+    def _find_link(self, address: int) -> ContainerLink | None:
+        """The link with this address at its container end, if it is unique. Known links are not reread."""
+        links = self._links.list_container_links()
+        inner = {link: self._inner[link] for link in links if link in self._inner}
+        namespaces: dict[int, dict[int, list[Cidr]]] = {}
+        for link in links:
+            if link not in inner:
+                if link.namespace not in namespaces:
+                    namespaces[link.namespace] = self._links.read_container_addresses(link.namespace)
+                if cidrs := namespaces[link.namespace].get(link.inner_index):
+                    inner[link] = frozenset(cidr.address for cidr in cidrs)
+        self._inner = inner
+        matches = [link for link, addresses in inner.items() if address in addresses]
+        return matches[0] if len(matches) == 1 else None
+
+
+#: Maximum age of the list of local subnets when it allows a client.
+_MAX_AGE_TO_ALLOW_S: Final = 10.0
+#: Maximum age when it refuses one: less than it takes to start the first container of a new network.
+_MAX_AGE_TO_REFUSE_S: Final = 0.1
+
+
+def list_local_clients(docker_bridge: str) -> list[Cidr]:
+    """This host's own addresses, and the subnets of its bridges for containers. Raises OSError."""
+    links, addresses = dump_links(), dump_addresses()
+    # Users choose the names of Docker's bridges. A bridge with any other port may lead to other machines.
+    with_uplink = {link.master for link in links if not link.name.startswith("veth")}
+    with_containers = {link.master for link in links} - with_uplink
+    inner = with_containers | {link.index for link in links if link.name in ("lo", BRIDGE, docker_bridge)}
+    return [
+        cidr if index in inner else Cidr(cidr.address, cidr.BITS)
+        for index, cidrs in addresses.items()
+        for cidr in cidrs
+    ]
+
+
+class RecursionPolicy:
+    """Decides for which clients weaveDNS resolves names outside its domain. `allows` is thread-safe.
+
+    It allows this host, its containers and the given subnets. An open resolver could be used to flood third
+    parties (RFC 5358). The source address is enough to decide, because the response to a forged one goes to
+    the address's real owner.
+    """
+
+    def __init__(
+        self, allowed: Sequence[Cidr], docker_bridge: str, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._allowed = [cidr.network for cidr in allowed]
+        self._docker_bridge = docker_bridge
+        self._clock = clock
+        self._local: Sequence[Cidr] = ()
+        self._read_at = float("-inf")
+        self._has_logged = False
+
+    def allows(self, client: Any) -> bool:
+        client = _ip_of(client)
+        address = parse_address(client)
+        if any(address in subnet for subnet in self._allowed):
+            return True
+        max_age_s = _MAX_AGE_TO_ALLOW_S if self._is_local(address) else _MAX_AGE_TO_REFUSE_S
+        if self._clock() - self._read_at > max_age_s:
+            try:
+                self._local = list_local_clients(self._docker_bridge)
+            except OSError as error:
+                log.debug("cannot list this host's subnets: %s", error)
+            self._read_at = self._clock()
+        if self._is_local(address):
+            return True
+        if not self._has_logged:
+            self._has_logged = True
+            log.info("refused to resolve a name for %s: see --dns-allow-recursion (logged once)", client)
+        return False
+
+    def _is_local(self, address: int) -> bool:
+        return any(address in cidr.network for cidr in self._local)
+
+
+def _ip_of(client: Any) -> str:
+    """Unwrap a client as its socket returns it: (ip, port), possibly inside another tuple."""
+    while not isinstance(client, str):
+        client = client[0]
+    return client
