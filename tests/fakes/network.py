@@ -10,9 +10,12 @@ import itertools
 import random
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from tests.fakes.gossip import FakeWordChannel
+from tests.fakes.mesh_nodes import PORT as PORT
+from tests.fakes.mesh_nodes import features_of as features_of
+from tests.fakes.mesh_nodes import make_node as make_node
+from tests.fakes.mesh_nodes import peer_name as peer_name
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -20,51 +23,8 @@ from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten
 from weave_cli.router.mesh.gossip import Channel
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.mesh.topology import topology_features
-from weave_cli.router.wire.intro import Features
 
-PORT = 6783
 START = 1_000_000.0
-
-
-def peer_name(number: int) -> PeerName:
-    return PeerName(0x7A0000000000 + number)
-
-
-def features_of(
-    name: PeerName,
-    uid: int,
-    *,
-    nickname: str = "",
-    short_id: int | None = None,
-    extra: Mapping[str, str] | None = None,
-) -> Features:
-    """Features as a remote peer would send them."""
-    return Features(
-        name=name,
-        nickname=nickname,
-        uid=uid,
-        conn_id=1,
-        short_id=short_id,
-        trusted=False,
-        overlays=("vxlan",),
-        extra=topology_features() if extra is None else extra,
-    )
-
-
-def make_node(name: PeerName, **options: Any) -> MeshNode:
-    """A node with default options and no connection limit."""
-    defaults: dict[str, Any] = {
-        "nickname": "us",
-        "uid": 1,
-        "short_id": 1,
-        "port": PORT,
-        "discovery": True,
-        "connection_limit": 0,
-        "rng": random.Random(1),
-        "now": 0.0,
-    }
-    return MeshNode(name=name, **{**defaults, **options})
 
 
 @dataclass(eq=False)
@@ -175,14 +135,14 @@ class FakeNetwork:
         """End the connection between two stations; the first sees it at once, the second a little later."""
         for end in self._open_ends():
             if (end.station.number, end.other.station.number) == (first, second):
-                self._close(end, "cut", tell_node=True)
+                self._close(end, "cut", notify_node=True)
 
     def stop(self, number: int) -> None:
         """Kill a station's router, which ends its connections."""
         station = self.stations[number]
         station.is_up = False
         for end in list(station.ends.values()):
-            self._close(end, "stopped", tell_node=False)
+            self._close(end, "stopped", notify_node=False)
 
     def restart(self, number: int) -> None:
         """Start a router with the same name, a new UID and no state."""
@@ -232,7 +192,7 @@ class FakeNetwork:
                 self._later(0, self._pull(station, event.conn_id))
             elif isinstance(event, CloseConnection):
                 if event.conn_id in station.ends:
-                    self._close(station.ends[event.conn_id], event.reason, tell_node=False)
+                    self._close(station.ends[event.conn_id], event.reason, notify_node=False)
             elif isinstance(event, PeersForgotten):
                 station.forgotten += sorted(event.names)
         wake = max(self.next_wake(station), self.now)
@@ -315,7 +275,15 @@ class FakeNetwork:
         ephemeral = f"{source}:{self.rng.randrange(20000, 60000)}"
         delay_s = self.delay_s * self.rng.uniform(1, self.spread)
         ends = [
-            End(next(self._ids), station, station.node, remote, station is caller, self.rng.getrandbits(64), delay_s)
+            End(
+                next(self._ids),
+                station,
+                station.node,
+                remote,
+                station is caller,
+                self.rng.getrandbits(64),
+                delay_s,
+            )
             for station, remote in ((caller, address), (listener, ephemeral))
         ]
         ends[0].other, ends[1].other = ends[1], ends[0]
@@ -341,7 +309,7 @@ class FakeNetwork:
             try:
                 end.node.check_introduction(features, end.address, end.outbound)
             except RemoteProtocolError as error:
-                self._close(end, str(error), tell_node=False)
+                self._close(end, str(error), notify_node=False)
                 if end.outbound:
                     end.node.dial_failed(end.address, Failure.from_error(error), self.now)
                 self.drain(end.station)
@@ -394,19 +362,19 @@ class FakeNetwork:
 
         return action
 
-    def _close(self, end: End, reason: str, *, tell_node: bool) -> None:
+    def _close(self, end: End, reason: str, *, notify_node: bool) -> None:
         if not end.is_open:
             return
         end.is_open = False
         del end.station.ends[end.conn_id]
         self._later(self.delay_s, self._lose(end.other, f"closed by the other end: {reason}"))
-        if tell_node:
-            self._tell_ended(end, Failure(reason))
+        if notify_node:
+            self._report_end(end, reason)
 
     def _lose(self, end: End, reason: str) -> Callable[[], None]:
-        return lambda: self._close(end, reason, tell_node=True)
+        return lambda: self._close(end, reason, notify_node=True)
 
-    def _tell_ended(self, end: End, reason: str) -> None:
+    def _report_end(self, end: End, reason: str) -> None:
         if end.is_added:
             end.node.connection_ended(end.conn_id, Failure(reason), self.now)
         elif end.outbound:

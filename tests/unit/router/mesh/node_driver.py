@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.fakes.network import features_of, make_node
+from tests.fakes.mesh_nodes import features_of, make_node
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.events import MeshEvent
 from weave_cli.router.mesh.node import MeshNode

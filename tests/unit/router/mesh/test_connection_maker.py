@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.fakes.network import features_of, make_node
+from tests.fakes.mesh_nodes import features_of, make_node
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.network import features_of, make_node
+from tests.fakes.mesh_nodes import features_of, make_node
 from tests.vectors.load import load
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.router.mesh.events import CloseConnection

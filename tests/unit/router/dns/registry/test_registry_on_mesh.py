@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.network import features_of, make_node
+from tests.fakes.mesh_nodes import features_of, make_node
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import Entry
