@@ -135,14 +135,14 @@ class FakeNetwork:
         """End the connection between two stations; the first sees it at once, the second a little later."""
         for end in self._open_ends():
             if (end.station.number, end.other.station.number) == (first, second):
-                self._close(end, "cut", notify_node=True)
+                self._close(end, "cut", tell_node=True)
 
     def stop(self, number: int) -> None:
         """Kill a station's router, which ends its connections."""
         station = self.stations[number]
         station.is_up = False
         for end in list(station.ends.values()):
-            self._close(end, "stopped", notify_node=False)
+            self._close(end, "stopped", tell_node=False)
 
     def restart(self, number: int) -> None:
         """Start a router with the same name, a new UID and no state."""
@@ -192,7 +192,7 @@ class FakeNetwork:
                 self._later(0, self._pull(station, event.conn_id))
             elif isinstance(event, CloseConnection):
                 if event.conn_id in station.ends:
-                    self._close(station.ends[event.conn_id], event.reason, notify_node=False)
+                    self._close(station.ends[event.conn_id], event.reason, tell_node=False)
             elif isinstance(event, PeersForgotten):
                 station.forgotten += sorted(event.names)
         wake = max(self.next_wake(station), self.now)
@@ -309,7 +309,7 @@ class FakeNetwork:
             try:
                 end.node.check_introduction(features, end.address, end.outbound)
             except RemoteProtocolError as error:
-                self._close(end, str(error), notify_node=False)
+                self._close(end, str(error), tell_node=False)
                 if end.outbound:
                     end.node.dial_failed(end.address, Failure.from_error(error), self.now)
                 self.drain(end.station)
@@ -362,17 +362,17 @@ class FakeNetwork:
 
         return action
 
-    def _close(self, end: End, reason: str, *, notify_node: bool) -> None:
+    def _close(self, end: End, reason: str, *, tell_node: bool) -> None:
         if not end.is_open:
             return
         end.is_open = False
         del end.station.ends[end.conn_id]
         self._later(self.delay_s, self._lose(end.other, f"closed by the other end: {reason}"))
-        if notify_node:
+        if tell_node:
             self._report_end(end, reason)
 
     def _lose(self, end: End, reason: str) -> Callable[[], None]:
-        return lambda: self._close(end, reason, notify_node=True)
+        return lambda: self._close(end, reason, tell_node=True)
 
     def _report_end(self, end: End, reason: str) -> None:
         if end.is_added:

@@ -103,7 +103,9 @@ class Line(FakeNetwork):
         self.results[number] = {}
 
 
-@pytest.fixture(params=[(1, True), (2, False), (3, False)], ids=["discovery", "no-discovery-1", "no-discovery-2"])
+@pytest.fixture(
+    params=[(1, True), (2, False), (3, False)], ids=["discovery", "no-discovery-1", "no-discovery-2"]
+)
 def line(request: pytest.FixtureRequest) -> Line:
     seed, discovery = request.param
     network = Line(seed, discovery=discovery)
@@ -132,14 +134,14 @@ def test_gossip_of_all_three_kinds_arrives_once(line: Line) -> None:
     first, last = line.stations[1], line.stations[4]
     assert first.channel.unicast(last.name, b"hello")
     first.channel.broadcast(words("cast"))
-    last.channel.gossip(words("news"))
+    last.channel.gossip(words("update"))
     for station in line.stations.values():
         line.drain(station)
     line.advance(1)
     assert last.words.unicasts == [(first.name, b"hello")]
     for number in (2, 3, 4):
         assert line.stations[number].words.broadcasts == [(first.name, frozenset({"cast"}))]
-    assert "news" in first.words.known
+    assert "update" in first.words.known
 
 
 def test_names_are_added_and_removed_and_leave_with_their_host(line: Line) -> None:

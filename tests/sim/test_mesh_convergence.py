@@ -146,12 +146,12 @@ def test_gossip_gets_through_routers_that_do_not_know_the_channel(seed: int) -> 
     assert network.run_until(lambda: len(first.node.frame_routes) == 5, 35)
     first.words.known.add("state")
     network.run_for(2)
-    first.channel.gossip(words("news"))
+    first.channel.gossip(words("update"))
     first.channel.broadcast(words("cast"))
     network.drain(first)
     network.run_for(1)
     assert last.words.broadcasts == [(first.name, frozenset({"cast"}))]
-    assert "news" in last.words.known
+    assert "update" in last.words.known
     assert network.run_until(lambda: "state" in last.words.known, 35)
 
 

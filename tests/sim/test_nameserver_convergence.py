@@ -119,7 +119,9 @@ def test_partitions_diverge_and_converge_after_healing(seed: int) -> None:
     network.heal()
     network.advance(700)
     assert network.agrees()
-    assert all(network.owners_of("web", observer) == set(network.stations) - {2} for observer in network.stations)
+    assert all(
+        network.owners_of("web", observer) == set(network.stations) - {2} for observer in network.stations
+    )
     assert all(network.owners_of("db", observer) == {7} for observer in network.stations)
 
 
@@ -145,7 +147,9 @@ def test_names_do_not_wait_for_periodic_gossip_after_links_flap(seed: int) -> No
             network.advance(1)
         network.advance(4)
         for observer in network.stations:
-            assert all(network.owners_of(f"name{number}", observer) == {number} for number in network.stations)
+            assert all(
+                network.owners_of(f"name{number}", observer) == {number} for number in network.stations
+            )
 
 
 def test_removed_names_stay_removed_after_a_partition_that_outlasts_tombstones() -> None:
@@ -167,7 +171,7 @@ def test_removed_names_stay_removed_after_a_partition_that_outlasts_tombstones()
 
 
 @pytest.mark.parametrize("seed", range(9, 13))
-def test_a_restarted_router_loses_its_old_names_and_can_have_new_ones_at_once(seed: int) -> None:
+def test_restarted_router_loses_its_old_names_and_can_have_new_ones_at_once(seed: int) -> None:
     network = mesh(seed)
     network.announce(3, "kept")
     network.announce(3, "lost")

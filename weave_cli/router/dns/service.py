@@ -27,10 +27,10 @@ class NameRecordService:
         server: DnsServer,
         clock: Callable[[], float],
         pump: Callable[[], None],
-        kept: KeptNames | None = None,
-        follower: DnsAddressFollower | None = None,
-        save_names: Callable[[Iterable[Entry]], None] = lambda entries: None,
-        remove_former: Callable[[str | None, str | None, int | None], None] = lambda *_: None,
+        kept: KeptNames,
+        follower: DnsAddressFollower | None,
+        save_names: Callable[[Iterable[Entry]], None],
+        remove_former: Callable[[str | None, str | None, int | None], None],
     ) -> None:
         """`kept` stores the names that survive a router restart.
 
@@ -41,7 +41,7 @@ class NameRecordService:
         self._follower = follower
         self._save_names = save_names
         self._remove_former = remove_former
-        self._kept = kept
+        self._persistent = kept
         self._registry = registry
         self._clock = clock
         self._pump = pump
@@ -81,8 +81,8 @@ class NameRecordService:
         self._registry.add(
             hostname, container, address, self._clock(), local_subnet=local_subnet, is_hostname=is_hostname
         )
-        if self._kept is not None and local_subnet is not None:
-            self._kept.make_local(container, address, local_subnet)
+        if local_subnet is not None:
+            self._persistent.make_local(container, address, local_subnet)
         self._pump()
 
     async def add_kept(self, hostname: str, owner: str, address: Address) -> None:
@@ -92,12 +92,12 @@ class NameRecordService:
             links = (await _map_addresses()).get(address, ())
             link = links[0] if len(links) == 1 else 0
         self.add(hostname, owner, address)
-        if self._kept is None or not is_in_domain(hostname, self.domain):
+        if not is_in_domain(hostname, self.domain):
             return
         if link or owner in (EXTERN_OWNER, EXPOSE_OWNER):
             subnet = self._registry.find_local_subnet(owner, address)
             local_subnet = "" if subnet is None else str(subnet)
-            self._kept.add(
+            self._persistent.add(
                 KeptName(
                     hostname=hostname, owner=owner, address=address, link=link, local_subnet=local_subnet
                 )
@@ -106,18 +106,15 @@ class NameRecordService:
 
     async def recall(self, exposed: Collection[int]) -> None:
         """Register the names that a previous run stored. `exposed` are the host's own addresses."""
-        if self._kept is None:
-            return
-        links = await _map_addresses() if self._kept.has_containers() else {}
-        for name in self._kept.recall(exposed, links):
+        links = await _map_addresses() if self._persistent.has_containers() else {}
+        for name in self._persistent.recall(exposed, links):
             self.add(name.hostname, name.owner, Address(name.address), local_subnet=name.subnet)
         self._pump()
 
     def remove(self, *, hostname: str | None, container: str | None, address: Address | None) -> None:
         self._registry.remove(hostname=hostname, container=container, address=address, now=self._clock())
         self._remove_former(hostname, container, address)
-        if self._kept is not None:
-            self._kept.remove(hostname, container, address)
+        self._persistent.remove(hostname, container, address)
         self._pump()
 
     def records(self) -> Sequence[Entry]:

@@ -101,7 +101,7 @@ class ConnectionMaker:
         self._targets.give_up(address, remote, failure)
 
     def dial_answered(self, address: str, round_trip_s: float) -> None:
-        self._targets.answered(address, round_trip_s)
+        self._targets.accepted(address, round_trip_s)
 
     def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """Record that an attempt failed before the peer introduced itself."""

@@ -59,14 +59,14 @@ class DialPace:
         if self.pause_s:
             self._paused_at, self._jitter = now, self._rng.uniform(0.5, 1.5)
 
-    def answered(self, took_s: float, round_trip_s: float, now: float) -> None:
+    def responded(self, took_s: float, round_trip_s: float, now: float) -> None:
         """Record the end, successful or not, of an attempt whose TCP connection was accepted."""
         delay_s = min(max(took_s - _ROUND_TRIPS * round_trip_s, 0), _INTRODUCTION_TIMEOUT_S)
         self._delays_s.append(delay_s)
         self._measured_at = now
         self._adjust(math.sqrt(delay_s / _TARGET_DELAY_S))
 
-    def unanswered(self) -> None:
+    def unreached(self) -> None:
         """Record an attempt that reached no router and so caused no load, as is common behind a firewall."""
         self._adjust(0)
 
@@ -105,10 +105,10 @@ class DialPace:
     def paused_until(self) -> float:
         return self._paused_at + self._jitter * self.pause_s if self.pause_s else 0.0
 
-    def attempt_timeout_s(self, *, is_answered: bool) -> float:
+    def attempt_timeout_s(self, *, is_accepted: bool) -> float:
         """How long an attempt counts against `max_concurrent`."""
         return (
             _INTRODUCTION_TIMEOUT_S
-            if is_answered
+            if is_accepted
             else min(max(_CONNECT_TIMEOUT_S, 3 * self._delay_s), _INTRODUCTION_TIMEOUT_S)
         )

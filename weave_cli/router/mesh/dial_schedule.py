@@ -232,13 +232,13 @@ class Targets:
         ends = (
             # A router that has failed before may hang, and must not delay the others on every attempt.
             target.tried_at
-            + self.pace.attempt_timeout_s(is_answered=target.round_trip_s is not None and not target.error)
+            + self.pace.attempt_timeout_s(is_accepted=target.round_trip_s is not None and not target.error)
             for target in self._targets.values()
             if target.state is _State.ATTEMPTING
         )
         return [at for at in ends if at > now]
 
-    def answered(self, address: str, round_trip_s: float) -> None:
+    def accepted(self, address: str, round_trip_s: float) -> None:
         """Record that the host accepted our TCP connection."""
         if target := self._targets.get(address):
             target.round_trip_s = round_trip_s
@@ -346,9 +346,9 @@ class Targets:
 
     def _measure(self, target: _Target, now: float) -> None:
         if target.round_trip_s is None:
-            self.pace.unanswered()
+            self.pace.unreached()
         else:
-            self.pace.answered(now - target.tried_at, target.round_trip_s, now)
+            self.pace.responded(now - target.tried_at, target.round_trip_s, now)
 
     def _back_off(self, target: _Target, failure: Failure, now: float) -> None:
         target.state = _State.WAITING

@@ -146,7 +146,10 @@ def test_unwanted_target_is_forgotten_unless_direct(targets: Targets) -> None:
     due(targets, 0, (), direct=(A,))
     assert targets.statuses() == ()
     assert due(targets, 0.5, (A, B), direct=(A,)) == [B]
-    assert [(status.address, status.state) for status in targets.statuses()] == [(A, "failed"), (B, "connecting")]
+    assert [(status.address, status.state) for status in targets.statuses()] == [
+        (A, "failed"),
+        (B, "connecting"),
+    ]
 
 
 def test_running_attempt_of_an_unwanted_target_is_kept(targets: Targets) -> None:
@@ -268,7 +271,7 @@ def test_busy_routers_are_dialled_one_by_one_but_distant_ones_are_not(
 ) -> None:
     first = due(targets, 0, MANY)
     for address in first:
-        targets.answered(address, round_trip_s)
+        targets.accepted(address, round_trip_s)
     assert due(targets, 0.5, MANY) == []
     for number, address in enumerate(first):
         targets.connected(address, PeerName(number + 2), 0.5)
@@ -284,7 +287,7 @@ def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bo
         for address in dialled:
             left.remove(address)
             if delay_s is not None:
-                targets.answered(address, 0.0)
+                targets.accepted(address, 0.0)
             if delay_s is None or fails:
                 targets.failed(address, Failure("timeout"), now)
             else:
@@ -292,7 +295,7 @@ def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bo
     return now
 
 
-def test_a_host_joins_a_large_mesh_without_pauses(targets: Targets) -> None:
+def test_host_joins_a_large_mesh_without_pauses(targets: Targets) -> None:
     assert dial_all(targets, 200, 0.01) < 1
 
 
@@ -309,7 +312,7 @@ def test_hosts_that_start_together_slow_down_if_routers_are_slow(targets: Target
 def test_pauses_end_although_a_host_always_accepts_and_hangs(targets: Targets) -> None:
     for now in range(0, 1500, 100):
         if targets.due([A], (), NO_PEERS.__contains__, now, missing=19_900):
-            targets.answered(A, 0.0)
+            targets.accepted(A, 0.0)
             targets.failed(A, Failure("timeout"), now + 10)
     assert not targets.pace.pause_s
 

@@ -45,7 +45,7 @@ def test_neighbour_is_responsive_if_one_of_two_connections_is(detector: FailureD
         assert not detector.silent
 
 
-def test_a_silent_neighbour_is_remembered_when_its_connection_ends(detector: FailureDetector) -> None:
+def test_silent_neighbour_is_remembered_when_its_connection_ends(detector: FailureDetector) -> None:
     detector.check([(ONE, 59.0, 59)], 0.0)
     assert detector.check([], 1.0) == 59.0
     assert detector.silent == {ONE}

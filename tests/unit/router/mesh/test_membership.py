@@ -235,13 +235,13 @@ def test_connection_not_yet_announced_by_the_remote_does_not_count_as_closed() -
         assert node.has_closed(5) is has_closed
 
 
-def test_the_first_connections_of_a_peer_are_announced_at_once() -> None:
+def test_first_connections_of_a_peer_are_announced_at_once() -> None:
     node = well_connected_node()
     add_with_connections(node, 5, 3, 6)
     assert 5 in sent_topology(node, 2, 6)[US].linked
 
 
-def test_a_peer_that_was_only_mentioned_is_not_sent_the_whole_topology() -> None:
+def test_peer_that_was_only_mentioned_is_not_sent_the_whole_topology() -> None:
     node = well_connected_node()
     add_with_connections(node, 5, 3, 6)
     assert set(sent_topology(node, 5, 6)) == {US}

@@ -156,7 +156,7 @@ class Upstream:
             log.debug("no response from %s: %r", server, error)
             self._order.was_silent(server, time.monotonic())
             raise
-        self._order.answered(server)
+        self._order.responded(server)
         return response
 
     def _start_probes(self, servers: Sequence[str]) -> None:

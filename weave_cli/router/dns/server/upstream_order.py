@@ -46,7 +46,7 @@ class UpstreamOrder:
         """Whether the server failed to respond to its last query."""
         return server in self._probe_at
 
-    def answered(self, server: str) -> None:
+    def responded(self, server: str) -> None:
         """Record a response, however late."""
         self._probe_at.pop(server, None)
 

@@ -45,8 +45,8 @@ def test_merge_is_commutative_associative_and_idempotent(
 def test_find_newer_returns_exactly_what_changes_the_union(known: list[Entry], incoming: list[Entry]) -> None:
     before: Mapping[Identity, Entry] = merge_entries(known)
     after = merge_entries(known, incoming)
-    news = merge_entries(find_newer(before, incoming))
-    assert news == {identity: entry for identity, entry in after.items() if before.get(identity) != entry}
+    newer = merge_entries(find_newer(before, incoming))
+    assert newer == {identity: entry for identity, entry in after.items() if before.get(identity) != entry}
 
 
 def test_later_states_supersede_earlier_ones() -> None:

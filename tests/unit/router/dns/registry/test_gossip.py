@@ -47,7 +47,7 @@ def test_messages_of_go_routers_round_trip(vector: dict[str, Any]) -> None:
     assert decode_message(encode_message(timestamp, reversed(entries))) == (timestamp, expected)
 
 
-def test_an_address_of_more_than_32_bits_is_refused() -> None:
+def test_address_of_more_than_32_bits_is_refused() -> None:
     entry = StructOf("Entry", (("Addr", UINT), ("Hostname", STRING)))
     message = StructOf("GossipData", (("Timestamp", INT), ("Entries", SliceOf(entry))))
     data = encode_stream((message, {"Timestamp": 1, "Entries": [{"Addr": 1 << 32, "Hostname": "x."}]}))

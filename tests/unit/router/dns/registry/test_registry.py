@@ -120,7 +120,7 @@ def test_only_hostnames_get_the_reserved_versions() -> None:
         assert record.is_hostname
 
 
-def test_a_new_name_is_announced_at_once_and_once_more(harness: RegistryHarness) -> None:
+def test_new_name_is_announced_at_once_and_once_more(harness: RegistryHarness) -> None:
     harness.registry.add("web.weave.local", "c1", 1, NOW)
     harness.registry.add("db.weave.local.", "c2", 2, NOW + 1)
     assert harness.take() == [[entry()], [entry("db", container="c2", address=2)]]
@@ -308,7 +308,7 @@ def test_generation_changes_with_entries_of_other_peers(harness: RegistryHarness
     assert harness.registry.generation == seen[-1]
 
 
-def test_the_complete_state_has_tombstones_and_does_not_change_later(harness: RegistryHarness) -> None:
+def test_complete_state_has_tombstones_and_does_not_change_later(harness: RegistryHarness) -> None:
     assert harness.registry.complete_state(NOW) is None
     harness.registry.add("web.weave.local.", "c1", 1, NOW)
     harness.registry.remove(now=NOW)

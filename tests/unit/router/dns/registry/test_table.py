@@ -20,7 +20,7 @@ def _sent(harness: RegistryHarness) -> list[Entry]:
     return [*gossip, *(entry for entries in harness.take() for entry in entries)]
 
 
-def test_a_local_name_is_answered_but_never_sent(harness: RegistryHarness) -> None:
+def test_local_name_is_answered_but_never_sent(harness: RegistryHarness) -> None:
     generation = harness.registry.generation
     harness.registry.add("web.weave.local.", "c1", LOCAL_ADDRESS, NOW, local_subnet=SUBNET)
     assert harness.registry.generation > generation

@@ -229,7 +229,7 @@ def test_queries_from_dnspython_are_understood(labels: list[str], kind: str, siz
         ("1.0.32.10.in-addr.arpa.", "PTR", "NOERROR"),
     ],
 )
-def test_an_edns_query_is_answered_with_an_opt_record(name: str, kind: str, rcode: str) -> None:
+def test_edns_query_is_answered_with_an_opt_record(name: str, kind: str, rcode: str) -> None:
     for has_edns in (True, False):
         query = dns.message.make_query(name, kind, use_edns=0 if has_edns else None, want_dnssec=has_edns)
         data = response_to(query.to_wire())

@@ -41,7 +41,7 @@ class FakeKernel:
         return {str(subnet) for subnet in client_subnets.find((address, 4321))}
 
 
-def test_a_container_is_known_by_any_address_while_it_has_it() -> None:
+def test_container_is_known_by_any_address_while_it_has_it() -> None:
     kernel = FakeKernel({1: {10: "172.19.0.2/16", 12: "10.32.0.1/12"}, 2: {14: "172.19.0.3/16"}})
     client_subnets = ClientSubnets(kernel, lambda: kernel.now)
     assert kernel.subnets_of(client_subnets, "172.19.0.2") == {"172.19.0.0/16", WEAVE}

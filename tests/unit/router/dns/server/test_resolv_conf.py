@@ -94,7 +94,7 @@ def test_our_own_address_is_left_out(host: Host) -> None:
     assert host.servers() == ()
 
 
-def test_a_file_without_servers_means_the_local_one(host: Host) -> None:
+def test_file_without_servers_means_the_local_one(host: Host) -> None:
     assert host.servers() == ()
     host.write("/etc/resolv.conf", "search example.com\n")
     assert host.servers() == ("127.0.0.1",)

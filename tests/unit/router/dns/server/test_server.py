@@ -82,7 +82,7 @@ def test_malformed_queries_get_a_format_error() -> None:
         assert udp.recv(512).hex() == "123481010000000000000000"
 
 
-def test_a_query_with_much_padding_is_read_whole() -> None:
+def test_padded_query_is_read_completely() -> None:
     padding = dns.edns.GenericOption(dns.edns.OptionType.PADDING, bytes(1100))
     query = dns.message.make_query("web.weave.local.", "A", use_edns=0, options=[padding])
     with serving() as server:
@@ -162,7 +162,7 @@ def test_port_in_use_error_names_the_owner_and_leaves_nothing_open(protocol: str
     server.stop()
 
 
-def test_a_missing_address_is_explained() -> None:
+def test_missing_address_is_explained() -> None:
     with pytest.raises(HostError, match=r"192\.0\.2\.77:5353/tcp: this host has no such address"):
         make_server("192.0.2.77", 5353, names()).start()
 

@@ -62,7 +62,7 @@ def test_tcp_fails_on_another_question(tmp_path: Path, question: tuple[str, str,
 
 
 @pytest.mark.parametrize("tcp", [False, True])
-def test_an_error_needs_no_question(tmp_path: Path, tcp: bool) -> None:
+def test_error_needs_no_question(tmp_path: Path, tcp: bool) -> None:
     def behave(query: bytes) -> list[bytes]:
         return [respond(query, None, rcode=dns.rcode.REFUSED)]
 
@@ -115,7 +115,7 @@ def test_opt_record_is_restored_for_an_upstream_server_without_edns(tcp: bool, t
     assert (response.rcode(), response.edns) == (dns.rcode.NXDOMAIN, 0)
 
 
-def test_an_answer_that_has_no_room_for_the_opt_record_is_truncated(tmp_path: Path) -> None:
+def test_response_without_room_for_the_opt_record_is_truncated(tmp_path: Path) -> None:
     def full(query: bytes) -> Sequence[bytes]:
         end = query.index(b"\0", 12) + 5
         data = bytes(512 - end - 12)

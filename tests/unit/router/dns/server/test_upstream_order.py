@@ -15,7 +15,7 @@ def test_silent_server_comes_last_until_it_responds() -> None:
     order = UpstreamOrder()
     order.was_silent("a", 10)
     assert order.plan(_SERVERS) == Plan(in_turn=("b", "c"), silent=("a",))
-    order.answered("a")
+    order.responded("a")
     assert order.plan(_SERVERS) == Plan(in_turn=_SERVERS, silent=())
 
 
