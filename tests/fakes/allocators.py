@@ -1,8 +1,8 @@
-"""Allocators that talk through a pretended mesh, with journals that survive their crashes.
+"""Allocators on a simulated mesh, with journals that survive crashes.
 
-Messages take time, overtake each other, and get lost, as the seed says. A peer commits, answers and sends
-after every stimulus, as the router's pump does; told to crash at one of its journal's calls, it starts again
-from what was committed. `check` holds whatever happened to what must hold always.
+Messages are delayed, reordered and lost according to the seed. After each event a peer commits, responds and
+sends, like the router's pump. It can be made to crash at a given journal call, and then restarts from the
+committed state. `check` verifies the invariants.
 """
 
 from __future__ import annotations
@@ -26,21 +26,22 @@ START = 1_700_000_000.0
 
 
 class Crash(Exception):
-    """The process is gone."""
+    """A simulated crash of the router."""
 
 
 def copy_of(saved: SavedState) -> SavedState:
-    """The same values, shared with nobody."""
+    """A deep copy."""
     ring = saved.ring and Ring(saved.ring.whole, saved.ring.entries, saved.ring.seeds)
     holdings = {
-        ident: OwnedAddresses(one.is_container, list(one.cidrs)) for ident, one in saved.holdings.items()
+        ident: OwnedAddresses(holding.is_container, list(holding.cidrs))
+        for ident, holding in saved.holdings.items()
     }
     return SavedState(ring, holdings)
 
 
 @dataclass
 class FakeJournal:
-    """Notes changes; `committed` is what a crash leaves. Calls are counted, and one may be the last."""
+    """Queues changes; only `committed` survives a crash. Call number `crash_at` raises Crash."""
 
     committed: SavedState = field(default_factory=SavedState)
     ring: Ring | None = None
@@ -72,12 +73,12 @@ class FakeJournal:
         self._count()
 
     def reopen(self) -> SavedState:
-        """After a crash: what was noted since the last commit is lost."""
+        """Restart after a crash: changes since the last commit are lost."""
         self.ring = None
         self.owned = {
-            cidr.address: (ident, cidr, one.is_container)
-            for ident, one in self.committed.holdings.items()
-            for cidr in one.cidrs
+            cidr.address: (ident, cidr, holding.is_container)
+            for ident, holding in self.committed.holdings.items()
+            for cidr in holding.cidrs
         }
         return copy_of(self.committed)
 
@@ -88,7 +89,7 @@ class FakeJournal:
 
 
 class FakePeer:
-    """A host: its journal stays when its allocator dies. Plays Channel and PeerDirectory."""
+    """A host whose journal outlives its allocator. Implements Channel and PeerDirectory."""
 
     def __init__(
         self, mesh: FakeAllocatorMesh, number: int, setup: InitialRing, journal: FakeJournal | None
@@ -100,14 +101,14 @@ class FakePeer:
         self.journal = journal or FakeJournal()
         self.crashes = -1
         self.answers: dict[int, Cidr | str | None] = {}
-        #: Addresses that callers were told they have, by whom, and have not asked to delete since.
+        #: Addresses that were granted and not released since, with their owners.
         self.promised: dict[int, str] = {}
-        #: Owners whose addresses callers were told are given up.
+        #: Owners whose release was confirmed.
         self.gone: set[str] = set()
         self.start()
 
     def start(self) -> None:
-        """A new life, from what the journal has."""
+        """Start a new allocator from the journal."""
         self.crashes += 1
         self._outbox: list[tuple[PeerName | None, bytes | GossipData]] = []
         self._owners: dict[int, str] = {}
@@ -126,9 +127,12 @@ class FakePeer:
             saved=saved,
             directory=self,
             rng=self.mesh.rng,
+            refusal=lambda: None,
+            list_targets=tuple,
+            count_hosts=len,
         )
 
-    # The roles PeerDirectory and Channel
+    # PeerDirectory and Channel
 
     def is_known(self, name: PeerName) -> bool:
         return self.mesh.reaches(self.name, name)
@@ -148,12 +152,12 @@ class FakePeer:
     def gossip(self, data: GossipData) -> None:
         self._outbox.append((None, data))
 
-    # Stimuli
+    # Events
 
-    def do(self, act: Callable[[Allocator], None]) -> bool:
-        """Let something happen, then settle; False when a crash meanwhile started a new life."""
+    def do(self, action: Callable[[Allocator], None]) -> bool:
+        """Run an action, then commit and send. Returns False if the peer crashed and restarted."""
         try:
-            act(self.allocator)
+            action(self.allocator)
             self._settle()
         except Crash:
             self.start()
@@ -161,52 +165,58 @@ class FakePeer:
         return True
 
     def allocate(self, ident: str, subnet: Cidr | None = None) -> int:
-        """Ask for an address; the number of the request."""
+        """Request an address; returns the request number."""
         number = self.mesh.next_number()
         self._owners[number] = ident
         self.gone.discard(ident)
         wanted = subnet or self.mesh.range
-        self.do(lambda one: one.allocate(number, ident, wanted, is_container=False, now=self.mesh.now))
+        self.do(
+            lambda allocator: allocator.allocate(number, ident, wanted, is_container=False, now=self.mesh.now)
+        )
         return number
 
     def claim(self, ident: str, text: str, *, early: bool = False) -> int:
-        """Ask for this address; the number of the request."""
+        """Claim this address; returns the request number."""
         number = self.mesh.next_number()
         cidr = parse_cidr(text)
         self.gone.discard(ident)
         if not early:
             self._owners[number] = ident
         self.do(
-            lambda one: one.claim(
+            lambda allocator: allocator.claim(
                 number, ident, cidr, no_error_on_unknown=early, is_container=False, now=self.mesh.now
             )
         )
         return number
 
     def wait_for_ring(self) -> int:
-        """Ask to be told when there is a ring; the number of the request."""
+        """Wait for a ring; returns the request number."""
         number = self.mesh.next_number()
-        self.do(lambda one: one.wait_for_ring(number, self.mesh.now))
+        self.do(lambda allocator: allocator.wait_for_ring(number, self.mesh.now))
         return number
 
     def delete(self, ident: str) -> None:
-        """Give up all addresses of an owner; from now on nobody relies on them."""
-        self.promised = {address: one for address, one in self.promised.items() if one != ident}
-        if self.do(lambda one: one.delete(ident, self.mesh.now)):
+        """Release all addresses of an owner."""
+        self.promised = {address: owner for address, owner in self.promised.items() if owner != ident}
+        if self.do(lambda allocator: allocator.delete(ident, self.mesh.now)):
             self.gone.add(ident)
 
     def take_over(self, name: str) -> int:
-        """Make a dead peer's ranges ours; the number of addresses gained."""
+        """Take over a dead peer's ranges; returns the number of addresses gained."""
         gained: list[int] = []
-        self.do(lambda one: gained.append(one.take_over(name, self.mesh.now)))
+        self.do(
+            lambda allocator: gained.append(
+                allocator.take_over(name, self.mesh.now, find_refusal=lambda _: "")
+            )
+        )
         return sum(gained)
 
     def leave(self) -> None:
-        """Hand everything to another peer."""
-        self.do(lambda one: one.leave(self.mesh.now))
+        """Hand over all ranges to another peer."""
+        self.do(lambda allocator: allocator.leave(self.mesh.now))
 
     def _settle(self) -> None:
-        """Commit, then take answers and messages, as the router's pump does."""
+        """Commit, then collect outcomes and messages, like the router's pump."""
         self.journal.commit()
         while event := self.allocator.next_event():
             match event:
@@ -224,7 +234,7 @@ class FakePeer:
 
 
 class FakeAllocatorMesh:
-    """Peers that hear and know each other unless cut apart."""
+    """Fully connected peers, unless `cut` partitions them."""
 
     def __init__(
         self, seed: int, *, whole: str = "10.32.0.0/26", loss: float = 0.0, delay_s: float = 0.0
@@ -252,35 +262,35 @@ class FakeAllocatorMesh:
         return next(self._numbers)
 
     def cut(self, *groups: Sequence[FakePeer]) -> None:
-        """Peers of different groups do not hear each other; no groups: all do again."""
+        """Partition the mesh into these groups; without groups, heal the partition."""
         self.groups = [{peer.name for peer in group} for group in groups]
 
-    def reaches(self, one: PeerName, other: PeerName) -> bool:
-        together = not self.groups or any({one, other} <= group for group in self.groups)
-        return other in self.peers and together
+    def reaches(self, source: PeerName, destination: PeerName) -> bool:
+        together = not self.groups or any({source, destination} <= group for group in self.groups)
+        return destination in self.peers and together
 
     # Messages and time
 
     def post(self, source: PeerName, to: PeerName | None, data: bytes) -> None:
-        """Send to one peer or to all; what gets lost is lost now."""
+        """Send to one peer or to all. Loss is decided here."""
         for name in self.peers if to is None else [to]:
             if name != source and self.reaches(source, name) and self.rng.random() >= self.loss:
                 arrival = self.now + self.rng.random() * self.delay_s
                 heapq.heappush(self._flight, (arrival, next(self._order), source, name, to is None, data))
 
     def deliver(self) -> None:
-        """Carry messages until nobody has any."""
+        """Deliver messages until none are in flight."""
         while self._flight:
-            self._carry()
+            self._deliver_next()
 
     def gossip(self) -> None:
-        """Everybody's periodic gossip, once."""
+        """Run one round of periodic gossip."""
         for peer in list(self.peers.values()):
-            peer.do(lambda one, peer=peer: peer.gossip(one.complete_state(self.now)))  # type: ignore[misc]
+            peer.do(lambda allocator, peer=peer: peer.gossip(allocator.complete_state(self.now)))  # type: ignore[misc]
         self.deliver()
 
     def wait(self, seconds: float) -> None:
-        """Let time pass; messages arrive, allocators wake."""
+        """Advance the time, delivering messages and running timers."""
         until = self.now + seconds
         while True:
             wakes = [wake for peer in self.peers.values() if (wake := peer.allocator.next_wake()) is not None]
@@ -290,16 +300,16 @@ class FakeAllocatorMesh:
                 break
             self.now = max(self.now, moment)
             if arrival <= self.now:
-                self._carry()
+                self._deliver_next()
             else:
                 self._wake()
         self.now = until
 
     def _wake(self) -> None:
         for peer in list(self.peers.values()):
-            peer.do(lambda one: one.on_wake(self.now))
+            peer.do(lambda allocator: allocator.on_wake(self.now))
 
-    def _carry(self) -> None:
+    def _deliver_next(self) -> None:
         arrival, _, source, name, is_broadcast, data = heapq.heappop(self._flight)
         self.now = max(self.now, arrival)
         peer = self.peers.get(name)
@@ -312,44 +322,44 @@ class FakeAllocatorMesh:
                     allocator.on_broadcast(source, data, self.now)
                 else:
                     allocator.on_unicast(source, data, self.now)
-            except RemoteProtocolError as error:  # ends a connection in the mesh
+            except RemoteProtocolError as error:  # would close the connection in a real mesh
                 self.problems.append(f"{name & 0xFF} from {source & 0xFF}: {error}")
 
         peer.do(receive)
 
-    # What must hold always
+    # Invariants
 
     def check(self) -> None:
-        """No address is in use twice, or where the ring has it elsewhere; none that was promised is gone."""
+        """No address is in use twice or outside its peer's ranges, and no granted address was lost."""
         used: dict[int, str] = {}
         for peer in self.peers.values():
             owned = {cidr.address: ident for ident, cidrs in peer.allocator.owned().items() for cidr in cidrs}
             for address, ident in owned.items():
                 assert address not in used, f"{address:#x} is used by {used[address]} and {ident}"
             used |= owned
-            assert not peer.gone & set(owned.values()), "addresses that were given up are there again"
+            assert not peer.gone & set(owned.values()), "released addresses have reappeared"
             for address, ident in peer.promised.items():
                 assert address in owned, f"host{peer.number} promised {address:#x} to {ident} and lost it"
                 assert ident in (owned[address], ANONYMOUS_OWNER)
             ours = [
-                Range(one.token, one.token + one.size)
-                for one in peer.allocator.view().entries
-                if one.peer == peer.name
+                Range(entry.token, entry.token + entry.size)
+                for entry in peer.allocator.view().entries
+                if entry.peer == peer.name
             ]
             inside = [address for address in owned if address in self.range.network]
-            assert all(any(address in stretch for stretch in ours) for address in inside)
+            assert all(any(address in part for part in ours) for address in inside)
         self._check_versions()
 
     def _check_versions(self) -> None:
-        """Nobody has seen a higher version of what is a peer's own: the peer would use that version twice."""
+        """No peer has seen a higher version of an entry than its owner, which would reuse that version."""
         views = {name: peer.allocator.view().entries for name, peer in self.peers.items()}
         own = {
-            (name, one.token): one.version
+            (name, entry.token): entry.version
             for name, entries in views.items()
-            for one in entries
-            if one.peer == name
+            for entry in entries
+            if entry.peer == name
         }
         for entries in views.values():
-            for one in entries:
-                known = own.get((one.peer, one.token), one.version)
-                assert one.version <= known, f"{one.nickname} forgot a version"
+            for entry in entries:
+                known = own.get((entry.peer, entry.token), entry.version)
+                assert entry.version <= known, f"{entry.nickname} forgot a version"

@@ -1,7 +1,7 @@
-"""Routers of nothing but mesh, on real sockets of this machine: node, runner and transport.
+"""Routers that consist only of mesh node, runner and transport, on real loopback sockets.
 
-Their data path establishes every connection at once. Their clock runs faster than that of the machine, so
-that nobody waits long for the next try of a dial.
+Their data path establishes every connection at once. Their clock runs faster than real time, so that tests do
+not wait long for a redial.
 """
 
 from __future__ import annotations
@@ -14,8 +14,10 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, Final, cast
+from unittest.mock import Mock
 
 from tests.fakes.gossip import FakeWordChannel, words
+from tests.fakes.router_disk import MemoryStore
 from tests.fakes.until import until
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.control_messages import ControlCodec
@@ -23,7 +25,9 @@ from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology import topology_features
 from weave_cli.router.peers.mesh_runner import MeshRunner
-from weave_cli.router.peers.transport import Introduction, PeerLink, Transport
+from weave_cli.router.peers.name_guard import NameGuard
+from weave_cli.router.peers.peer_contacts import PeerContacts
+from weave_cli.router.peers.peer_link import Introduction, PeerLink
 from weave_cli.router.wire.intro import LOWEST_VERSION, Features
 from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
 
@@ -31,12 +35,12 @@ _SPEED: Final = 30.0
 
 
 def clock() -> float:
-    """Seconds of the fast clock."""
+    """The accelerated clock."""
     return 1_000_000.0 + time.monotonic() * _SPEED
 
 
-class _WillingPlane:
-    """A data path over which everything works from the start."""
+class _FakeDataPath:
+    """A data path on which every connection works at once."""
 
     def __init__(self) -> None:
         self.established: Callable[[int], None] = lambda _: None
@@ -72,7 +76,7 @@ class _WillingPlane:
 
 
 class LoopbackPeer:
-    """One router; `pump` does what the real one's does, and sends nothing while `is_disk_full`."""
+    """One router. Like the real pump, `pump` sends nothing while `is_disk_full`."""
 
     def __init__(
         self,
@@ -102,25 +106,33 @@ class LoopbackPeer:
         self.words = FakeWordChannel()
         self.node.open_channel("words", self.words)
         self.channel = self.words.channel
-        self.plane = _WillingPlane()
+        self.plane = _FakeDataPath()
         self.forgotten: list[PeerName] = []
-        self.runner = MeshRunner(
-            self.node,
-            cast(Any, self.plane),
-            clock,
-            self.pump,
-            lambda names: self.forgotten.extend(names),
-            lambda remote_ip: self._trusts,
-        )
         self._trusts = trusts
-        self.plane.established = self.runner.overlay_established
+        self.contacts = PeerContacts(
+            cast(Any, MemoryStore()), clock, self.node.is_known, tuple, self.node.rejections.current
+        )
         introduction = Introduction(
             features=self._features,
             make_secret=None if password is None else lambda: Secret(password, os.urandom(KEY_SIZE)),
             lowest_version=lowest_version,
         )
-        self.transport = Transport(self.runner, introduction, clock, self.port)
-        self.runner.transport = self.transport
+        self.runner = MeshRunner(
+            self.node,
+            cast(Any, self.plane),
+            introduction=introduction,
+            port=self.port,
+            guard=Mock(NameGuard, refusal=lambda: None),
+            contacts=self.contacts,
+            clock=clock,
+            monotonic=clock,
+            pump=self.pump,
+            trusts=lambda remote_ip: trusts,
+            on_forgotten=self.forgotten.extend,
+            on_ipv6=lambda: None,
+        )
+        self.transport = self.runner.transport
+        self.plane.established = self.runner.overlay_established
         self.is_disk_full = False
         self._timer: asyncio.TimerHandle | None = None
         self._is_pumping = self._pump_again = False
@@ -131,13 +143,13 @@ class LoopbackPeer:
 
     @property
     def links(self) -> list[PeerLink]:
-        """Introduced ones."""
+        """The links whose handshake is complete."""
         return list(self.runner._links.values())
 
     @property
     def neighbours(self) -> set[PeerName]:
         """Peers with an established connection to this one."""
-        return {one.remote for one in self.node.connections() if one.established}
+        return {connection.remote for connection in self.node.connections() if connection.established}
 
     def connect(self, *others: LoopbackPeer) -> None:
         self.connect_to(other.address for other in others)
@@ -174,15 +186,15 @@ class LoopbackPeer:
                     self.runner.send_all()
         finally:
             self._is_pumping = False
-        self._set_alarm()
+        self._set_timer()
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         if self._timer:
             self._timer.cancel()
         delay_s = max(0.0, self.node.next_wake() - clock()) / _SPEED
-        self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_alarm)
+        self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
-    def _on_alarm(self) -> None:
+    def _on_timer(self) -> None:
         self.node.on_wake(clock())
         self.pump()
 
@@ -201,7 +213,7 @@ class LoopbackPeer:
 
 @asynccontextmanager
 async def loopback_peers(*peers: LoopbackPeer) -> AsyncIterator[None]:
-    """The peers listen inside, and are all gone behind it."""
+    """Start the peers on entry and stop them on exit."""
     for peer in peers:
         await peer.start()
     try:
@@ -209,15 +221,15 @@ async def loopback_peers(*peers: LoopbackPeer) -> AsyncIterator[None]:
     finally:
         for peer in peers:
             await peer.stop()
-        # Transports that were aborted tell their protocols so in the loop's next round.
+        # Aborted transports notify their protocols in the loop's next iteration.
         await asyncio.sleep(0)
 
 
 @asynccontextmanager
 async def connected_peers(**settings: Any) -> AsyncIterator[tuple[LoopbackPeer, LoopbackPeer]]:
     """Two peers; the first has dialled the second."""
-    one, two = LoopbackPeer(1, **settings), LoopbackPeer(2, **settings)
-    async with loopback_peers(one, two):
-        one.connect(two)
-        await until(lambda: one.neighbours == {two.name} and two.neighbours == {one.name})
-        yield one, two
+    host1, host2 = LoopbackPeer(1, **settings), LoopbackPeer(2, **settings)
+    async with loopback_peers(host1, host2):
+        host1.connect(host2)
+        await until(lambda: host1.neighbours == {host2.name} and host2.neighbours == {host1.name})
+        yield host1, host2

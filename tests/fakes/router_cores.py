@@ -1,8 +1,8 @@
-"""Whole router cores on the pretended network: mesh node, allocator and names, as `assembly` joins them.
+"""Router cores (mesh node, allocator and name registry) on a simulated network.
 
-Containers live on hosts and outlive routers. A container knows what it was told: its address, and that its
-name is registered. After a restart the host does what the plugin does: it gives up what no container has any
-more, claims the rest again, and registers the names again.
+Containers belong to hosts and outlive routers. A container keeps the address that it was given and expects
+its name to be registered. After a restart the host acts like the plugin: it releases the addresses of removed
+containers, claims the others again, and registers their names again.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
 from weave_cli.router.ipam.operations import Answered, Cancelled, Refused
 from weave_cli.router.mesh.node import MeshNode
 
-#: Why nodes end connections when all is well.
+#: Reasons for which a healthy node closes a connection.
 _HARMLESS = ("Multiple connections to", "cannot connect to ourself", "Found unknown remote name")
-#: And why this network does.
-_OURS = ("cut", "stopped", "read timed out", "closed by the other end")
+#: Reasons for which the simulated network closes a connection.
+_SIMULATED = ("cut", "stopped", "read timed out", "closed by the other end")
 
 
 @dataclass(eq=False)
 class Core:
-    """The parts of one life of a router."""
+    """The parts of one run of a router."""
 
     node: MeshNode
     allocator: Allocator
@@ -41,7 +41,7 @@ class Core:
 
 @dataclass(eq=False)
 class Host:
-    """What outlives its router: disk and containers. waiting: requests by number, with their containers."""
+    """The state that outlives a router. waiting: the container of each pending request, by number."""
 
     number: int
     disk: RouterDisk
@@ -53,7 +53,7 @@ class Host:
 
 
 class RouterNetwork(FakeNetwork):
-    """Hosts with routers. Containers are named `cN` in the whole network, each once."""
+    """Hosts with routers. Containers have unique names of the form `cN`."""
 
     def __init__(
         self, seed: int, *, whole: str, make_setup: Callable[[int], InitialRing], discovery: bool = True
@@ -68,14 +68,14 @@ class RouterNetwork(FakeNetwork):
         self.problems: list[str] = []
         self._numbers = itertools.count(1)
 
-    # What operators and users do
+    # User actions
 
     def connect(self, number: int, *others: int) -> None:
         self.targets[number] = (*self.targets.get(number, ()), *others)
         super().connect(number, *others)
 
     def run(self, number: int, subnet: Cidr | None = None) -> str:
-        """Start a container that wants an address of a subnet."""
+        """Start a container with any address of a subnet."""
         request = next(self._numbers)
         ident = f"c{request}"
         self.hosts[number].waiting[request] = ident
@@ -86,16 +86,16 @@ class RouterNetwork(FakeNetwork):
         return ident
 
     def run_at(self, number: int, cidr: Cidr) -> str:
-        """Start a container that wants this very address."""
+        """Start a container with this address."""
         request = next(self._numbers)
         ident = f"c{request}"
         self.hosts[number].waiting[request] = ident
-        self._claim(number, request, ident, cidr, is_patient=True)
+        self._claim(number, request, ident, cidr, blocking=True)
         self.drain(self.stations[number])
         return ident
 
     def remove(self, number: int, ident: str) -> None:
-        """A container ends."""
+        """Remove a container."""
         cidr = self.hosts[number].containers.pop(ident)
         core = self.cores[number]
         core.registry.remove(container=ident, now=self.now)
@@ -103,7 +103,7 @@ class RouterNetwork(FakeNetwork):
         self.drain(self.stations[number])
 
     def restart_with(self, number: int, copy: DiskCopy | None = None) -> None:
-        """A router starts again, with what it has written, or with another copy of its disk."""
+        """Restart a router from its disk, or from a copy of it."""
         host = self.hosts[number]
         host.waiting.clear()
         host.disk.load(host.disk.copy() if copy is None else copy)
@@ -114,19 +114,19 @@ class RouterNetwork(FakeNetwork):
             if ident not in host.containers:
                 core.allocator.delete(ident, self.now)
         for ident, cidr in host.containers.items():
-            self._claim(number, next(self._numbers), ident, cidr, is_patient=False)
+            self._claim(number, next(self._numbers), ident, cidr, blocking=False)
             self._register(number, ident, cidr)
         self.drain(station)
 
     def take_over(self, number: int, dead: int) -> int:
-        """`weave rmpeer` on one host; the number of addresses gained."""
+        """Run `weave rmpeer` on one host; returns the number of addresses gained."""
         self.guard.takes_over(peer_name(dead))
-        gained = self.cores[number].allocator.take_over(f"host{dead}", self.now)
+        gained = self.cores[number].allocator.take_over(f"host{dead}", self.now, find_refusal=lambda _: "")
         self.drain(self.stations[number])
         return gained
 
     def leave(self, number: int) -> None:
-        """`weave reset`: all containers end, the space goes to another peer, the router stops."""
+        """`weave reset`: remove all containers, hand over the ranges, and stop the router."""
         for ident in list(self.hosts[number].containers):
             self.remove(number, ident)
         self.cores[number].allocator.leave(self.now)
@@ -138,7 +138,7 @@ class RouterNetwork(FakeNetwork):
     def running(self) -> list[int]:
         return [number for number, station in self.stations.items() if station.is_up]
 
-    # What FakeNetwork asks
+    # FakeNetwork hooks
 
     def next_wake(self, station: Station) -> float:
         core = self.cores[station.number]
@@ -164,9 +164,9 @@ class RouterNetwork(FakeNetwork):
             self.cores[number].allocator.peers_forgotten(forgotten)
             self.cores[number].registry.peers_forgotten(forgotten, self.now)
             super().drain(station)
-        # Before any message leaves: those are pulled by an action of their own.
+        # This precedes all sending, because messages are pulled by a separate action.
         self.hosts[number].disk.commit()
-        self._take_answers(number)
+        self._process_outcomes(number)
 
     def _build(self, station: Station) -> None:
         number, node = station.number, station.node
@@ -184,13 +184,16 @@ class RouterNetwork(FakeNetwork):
             saved=host.disk.load(host.disk.copy()),
             directory=node,
             rng=random.Random(self.rng.random()),
+            refusal=lambda: None,
+            list_targets=tuple,
+            count_hosts=len,
         )
         node.open_channel(ADDRESSES, allocator)
         registry = NameRegistry(name=station.name, domain="weave.local.", directory=node)
         node.open_channel(NAMES, registry)
         self.cores[number] = Core(node, allocator, registry)
 
-    def _take_answers(self, number: int) -> None:
+    def _process_outcomes(self, number: int) -> None:
         host, core = self.hosts[number], self.cores[number]
         while event := core.allocator.next_event():
             ident = host.waiting.pop(event.request, None)
@@ -205,13 +208,13 @@ class RouterNetwork(FakeNetwork):
                 case Answered() | Cancelled():
                     pass
 
-    def _claim(self, number: int, request: int, ident: str, cidr: Cidr, *, is_patient: bool) -> None:
+    def _claim(self, number: int, request: int, ident: str, cidr: Cidr, *, blocking: bool) -> None:
         self.cores[number].allocator.claim(
-            request, ident, cidr, no_error_on_unknown=not is_patient, is_container=True, now=self.now
+            request, ident, cidr, no_error_on_unknown=not blocking, is_container=True, now=self.now
         )
 
     def _close(self, end: End, reason: str, *, tell_node: bool) -> None:
-        if not reason.startswith((*_HARMLESS, *_OURS)):
+        if not reason.startswith((*_HARMLESS, *_SIMULATED)):
             self.problems.append(f"host{end.station.number} from host{end.other.station.number}: {reason}")
         super()._close(end, reason, tell_node=tell_node)
 
@@ -219,10 +222,10 @@ class RouterNetwork(FakeNetwork):
         self.cores[number].registry.add(f"{ident}.weave.local.", ident, cidr.address, self.now)
         super().drain(self.stations[number])
 
-    # What must hold
+    # Invariants
 
     def check_addresses(self) -> None:
-        """No address is at two containers."""
+        """No two containers have the same address."""
         users: dict[int, str] = {}
         for host in self.hosts.values():
             for ident, cidr in host.containers.items():
@@ -230,7 +233,7 @@ class RouterNetwork(FakeNetwork):
                 assert other == ident, f"{cidr} is given to {other} and {ident}"
 
     def agrees(self) -> bool:
-        """Whether `check_agreement` has nothing to say."""
+        """Whether `check_agreement` passes."""
         try:
             self.check_agreement()
         except AssertionError:
@@ -238,10 +241,12 @@ class RouterNetwork(FakeNetwork):
         return True
 
     def check_agreement(self) -> None:
-        """After a quiet time: one ring without holes, honest counts, every name everywhere, and no more."""
+        """After a quiet period, all hosts have the same complete ring and exactly the names in use."""
         running = self.running()
         rings = {
-            number: [(one.token, one.size, one.peer) for one in self.cores[number].allocator.view().entries]
+            number: [
+                (entry.token, entry.size, entry.peer) for entry in self.cores[number].allocator.view().entries
+            ]
             for number in running
         }
         first = rings[running[0]]
@@ -253,7 +258,7 @@ class RouterNetwork(FakeNetwork):
         for ident, (number, cidr) in living.items():
             assert self.cores[number].allocator.lookup(ident, cidr) == [cidr], f"{ident} lost {cidr}"
             owner = self._owner(first, cidr.address)
-            assert owner in (None, peer_name(number)), f"{cidr} of {ident} is at another peer's"
+            assert owner in (None, peer_name(number)), f"{cidr} of {ident} is in another peer's range"
         self._check_names({ident: cidr.address for ident, (_, cidr) in living.items()})
 
     def _containers(self, number: int) -> list[tuple[str, Cidr]]:
@@ -264,12 +269,12 @@ class RouterNetwork(FakeNetwork):
 
     def _check_names(self, living: dict[str, int]) -> None:
         for number in self.running():
-            told = {
+            registered = {
                 entry.container_id: entry.address
                 for entry in self.cores[number].registry.entries()
                 if entry.is_alive
             }
-            lost, stale = living.keys() - told.keys(), told.keys() - living.keys()
+            lost, stale = living.keys() - registered.keys(), registered.keys() - living.keys()
             assert not lost, f"host{number} does not know {sorted(lost)}"
             assert not stale, f"host{number} still knows {sorted(stale)}"
-            assert told == living
+            assert registered == living

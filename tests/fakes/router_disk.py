@@ -1,63 +1,86 @@
-"""What a router keeps over restarts, as its database would: kept, copied, put back, or lost."""
+"""Test doubles for the router's persistent state."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
+from weave_cli.router.ipam.journal import RingOnDisk, SqliteJournal
 from weave_cli.router.ipam.ring import Ring
-from weave_cli.router.store.database import RingOnDisk
+from weave_cli.router.store.database import Store
+
+
+class MemoryStore:
+    """The key-value part of Store, in memory."""
+
+    def __init__(self) -> None:
+        self.texts: dict[str, str] = {}
+
+    def find_text(self, key: str) -> str | None:
+        return self.texts.get(key)
+
+    def save_text(self, key: str, text: str) -> None:
+        self.texts[key] = text
+
+
+class JournalStore(Store):
+    """A real database with its allocator journal."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path)
+        self.journal = SqliteJournal(self)
 
 
 @dataclass(frozen=True, slots=True)
 class DiskCopy:
-    """What is on the disk at one moment. owned: owner, address and whether it is a container, by address."""
+    """A snapshot of the disk. owned: owner, CIDR and is_container, by address."""
 
     ring: RingOnDisk = field(default_factory=RingOnDisk)
     owned: Mapping[int, tuple[str, Cidr, bool]] = field(default_factory=dict)
 
 
 class RouterDisk:
-    """Plays the Journal, with the real rules of what of a ring is written (`store.RingOnDisk`)."""
+    """An in-memory Journal that stores the ring by the real rules of RingOnDisk."""
 
     def __init__(self, us: PeerName) -> None:
         self._us = us
         self._written = DiskCopy()
         self._ring: Ring | None = None
         self._owned: dict[int, tuple[str, Cidr, bool]] = {}
-        self._has_notes = False
+        self._is_dirty = False
 
     def save_ring(self, ring: Ring) -> None:
         self._ring = ring
-        self._has_notes = True
+        self._is_dirty = True
 
     def add_owned(self, ident: str, cidr: Cidr, is_container: bool) -> None:
         self._owned[cidr.address] = (ident, cidr, is_container)
-        self._has_notes = True
+        self._is_dirty = True
 
     def remove_owned(self, cidr: Cidr) -> None:
         self._owned.pop(cidr.address, None)
-        self._has_notes = True
+        self._is_dirty = True
 
     def commit(self) -> None:
-        """Write what was noted."""
-        if self._has_notes:
+        """Write the queued changes."""
+        if self._is_dirty:
             ring = (
                 self._written.ring if self._ring is None else self._written.ring.after(self._ring, self._us)
             )
             self._written = DiskCopy(ring, dict(self._owned))
-            self._ring, self._has_notes = None, False
+            self._ring, self._is_dirty = None, False
 
     def copy(self) -> DiskCopy:
-        """What is written just now."""
+        """The committed state."""
         return self._written
 
     def load(self, copy: DiskCopy) -> SavedState:
-        """A new life begins with this on the disk; what was only noted is lost."""
-        self._written, self._ring, self._has_notes = copy, None, False
+        """Restart from this snapshot; queued changes are lost."""
+        self._written, self._ring, self._is_dirty = copy, None, False
         self._owned = dict(copy.owned)
         holdings: dict[str, OwnedAddresses] = {}
         for ident, cidr, is_container in copy.owned.values():

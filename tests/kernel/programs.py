@@ -1,4 +1,4 @@
-"""Programs in the namespaces of hosts, asked through the HTTP API that every kind of router has."""
+"""Router processes in host namespaces, controlled through the HTTP API that all routers have."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Answer = tuple[int, str]
 
 
 class Program:
-    """One program on a host, started again and again; its state is in a directory that outlives it."""
+    """A restartable process on a host, with its state in a directory that outlives it."""
 
     def __init__(self, host: Host, state: Path) -> None:
         self.host = host
@@ -36,11 +36,11 @@ class Program:
 
     @property
     def has_died(self) -> bool:
-        """True when it ended by itself."""
+        """True if the process exited without being stopped."""
         return self._shall_run and not self.is_running
 
     def run(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
-        """Start it; what it says is kept in `log`."""
+        """Start the process; its output is available from `log`."""
         with open(self.state.with_suffix(".log"), "ab") as log:
             self._process = subprocess.Popen(
                 ["ip", "netns", "exec", self.host.namespace, *command],
@@ -57,14 +57,14 @@ class Program:
         assert self.is_running, self.log()
 
     def kill(self) -> None:
-        """End it as a power cut would."""
+        """Kill the process, as in a power failure."""
         assert self._process
         self._shall_run = False
         self._process.kill()
         self._process.wait()
 
     def stop(self) -> int:
-        """End it in good order; its exit status."""
+        """Stop the process gracefully and return its exit status."""
         assert self._process
         self._shall_run = False
         self._process.terminate()
@@ -81,23 +81,23 @@ class Program:
         body: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
-        """Status and body; status 0 when nobody answers."""
+        """Return the status and the body; status 0 if there is no response."""
 
         def call() -> Answer:
             connection = http.client.HTTPConnection("127.0.0.1", 6784, timeout=timeout_s)
             with contextlib.closing(connection):
                 connection.request(method, path, body, dict(headers or {}))
-                answer = connection.getresponse()
-                return answer.status, answer.read().decode()
+                response = connection.getresponse()
+                return response.status, response.read().decode()
 
         with contextlib.suppress(OSError, http.client.HTTPException):
             return call_in(self.host.namespace, call)
         return 0, ""
 
 
-def eventually(is_true: Callable[[], object], what: Callable[[], str], timeout_s: float = 30) -> None:
-    """Wait until it is true; fails with what `what` gives after so many seconds."""
+def eventually(condition: Callable[[], object], describe: Callable[[], str], timeout_s: float = 30) -> None:
+    """Wait until the condition is true. After the timeout, fail with the text from `describe`."""
     deadline = time.monotonic() + timeout_s
-    while not is_true():
-        assert time.monotonic() < deadline, what()
+    while not condition():
+        assert time.monotonic() < deadline, describe()
         time.sleep(0.1)

@@ -1,4 +1,4 @@
-"""Whole routers of ours as processes in namespaces."""
+"""Our router as a process in a namespace."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from tests.kernel.programs import Program
 
 
 class Router(Program):
-    """A router on a host, without names."""
+    """A router without weaveDNS."""
 
     def start(self, *options: str) -> None:
         """Start and wait until it is ready."""
-        self._begin(*options)
+        self._spawn(*options)
         self.wait_until_ready()
 
     def fail_to_start(self, *options: str) -> int:
-        """Start what must end by itself; its exit status."""
-        self._begin(*options)
+        """Start a router that is expected to exit, and return its exit status."""
+        self._spawn(*options)
         self._shall_run = False
         assert self._process
         return self._process.wait(20)
 
-    def _begin(self, *options: str) -> None:
+    def _spawn(self, *options: str) -> None:
         number = self.host.number
         self.run(
             [

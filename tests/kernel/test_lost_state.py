@@ -60,51 +60,51 @@ def delete_all(state: Path) -> None:
 
 
 def test_single_host_keeps_the_addresses_in_use(router: Make) -> None:
-    one = router()
-    one.start()
-    exposed = allocate(one, "weave:expose")
-    one.host.run(f"ip addr add {exposed} dev weave")
+    host1 = router()
+    host1.start()
+    exposed = allocate(host1, "weave:expose")
+    host1.host.run(f"ip addr add {exposed} dev weave")
     in_use: list[str] = []
     for damage in (truncate_log, corrupt_log, delete_all):
-        in_use.append(attach(one, f"c{len(in_use)}"))
+        in_use.append(attach(host1, f"c{len(in_use)}"))
         assert len({exposed, *in_use}) == len(in_use) + 1
-        one.kill()
-        damage(one.state)
-        one.start()
-        assert owned(one) == {"weave:expose": [exposed], RECOVERED_OWNER: in_use}, damage.__name__
-    assert allocate(one, "new") not in (exposed, *in_use)
-    assert one.ask("PUT", f"/ip/other/{in_use[0]}")[0] == 400
+        host1.kill()
+        damage(host1.state)
+        host1.start()
+        assert owned(host1) == {"weave:expose": [exposed], RECOVERED_OWNER: in_use}, damage.__name__
+    assert allocate(host1, "new") not in (exposed, *in_use)
+    assert host1.ask("PUT", f"/ip/other/{in_use[0]}")[0] == 400
 
-    # An address goes to its container once that is known, and is free once it is no longer in use.
-    assert one.ask("PUT", f"/ip/c0/{in_use[0]}?noErrorOnUnknown=true")[0] == 204
-    one.host.run("ip link del vethwlc1")
-    assert one.ask("PUT", f"/ip/other/{in_use[1]}")[0] == 204
-    one.host.run("ip link del vethwlc2")
-    eventually(lambda: RECOVERED_OWNER not in owned(one), one.log)
-    assert owned(one)["c0"] == [in_use[0]]
+    # An address is assigned to its container once that is known, and released once it is unused.
+    assert host1.ask("PUT", f"/ip/c0/{in_use[0]}?noErrorOnUnknown=true")[0] == 204
+    host1.host.run("ip link del vethwlc1")
+    assert host1.ask("PUT", f"/ip/other/{in_use[1]}")[0] == 204
+    host1.host.run("ip link del vethwlc2")
+    eventually(lambda: RECOVERED_OWNER not in owned(host1), host1.log)
+    assert owned(host1)["c0"] == [in_use[0]]
 
 
 def test_release_by_the_owner_in_an_old_backup_does_not_free_an_address_in_use(router: Make) -> None:
-    one = router()
-    one.start()
-    cidr = allocate(one, "former")
-    one.kill()
-    backup = shutil.copytree(one.state, one.state.with_suffix(".old"))
-    one.start()
-    one.ask("DELETE", "/ip/former")
-    assert attach(one, "current") == cidr
-    one.kill()
-    delete_all(one.state)
-    shutil.copytree(backup, one.state, dirs_exist_ok=True)
-    one.start()
-    assert one.ask("DELETE", "/ip/former")[0] == 204
-    assert allocate(one, "new") != cidr
+    host1 = router()
+    host1.start()
+    cidr = allocate(host1, "former")
+    host1.kill()
+    backup = shutil.copytree(host1.state, host1.state.with_suffix(".old"))
+    host1.start()
+    host1.ask("DELETE", "/ip/former")
+    assert attach(host1, "current") == cidr
+    host1.kill()
+    delete_all(host1.state)
+    shutil.copytree(backup, host1.state, dirs_exist_ok=True)
+    host1.start()
+    assert host1.ask("DELETE", "/ip/former")[0] == 204
+    assert allocate(host1, "new") != cidr
 
 
 def test_plugin_with_an_old_journal_does_not_release_an_address_in_use(router: Make, tmp_path: Path) -> None:
-    one = router()
-    one.start()
-    address = parse_cidr(attach(one, "current")).address
+    host1 = router()
+    host1.start()
+    address = parse_cidr(attach(host1, "current")).address
 
     def start_plugin() -> UnrecordedEndpoints:
         with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
@@ -113,28 +113,28 @@ def test_plugin_with_an_old_journal_does_not_release_an_address_in_use(router: M
             assert journal.find_releasing() is None and endpoints.has_address(address)
             return endpoints
 
-    endpoints = call_in(one.host.namespace, start_plugin)
-    one.host.run("ip link del vethwlcurrent")
-    assert not call_in(one.host.namespace, lambda: endpoints.has_address(address))
+    endpoints = call_in(host1.host.namespace, start_plugin)
+    host1.host.run("ip link del vethwlcurrent")
+    assert not call_in(host1.host.namespace, lambda: endpoints.has_address(address))
 
 
 @pytest.mark.parametrize("damage", [truncate_log, delete_all])
 def test_first_host_of_a_mesh_does_not_take_the_whole_range_again(
     router: Make, damage: Callable[[Path], None]
 ) -> None:
-    """It has no peers on its command line, so a new host in its place would not wait for anyone."""
-    one, two = router(), router()
-    one.start()
-    two.start(one.host.address)
-    allocate(one, "first")
+    """It has no peers on its command line, so as a new host it would not wait for any."""
+    host1, host2 = router(), router()
+    host1.start()
+    host2.start(host1.host.address)
+    allocate(host1, "first")
     theirs = "10.32.0.2/12"
-    assert two.ask("PUT", f"/ip/theirs/{theirs}")[0] == 204
-    eventually(lambda: two.host.address in one.host.run("bridge fdb show dev weave-vxlan"), one.log)
-    one.kill()
-    two.kill()
-    damage(one.state)
-    one.start()
+    assert host2.ask("PUT", f"/ip/theirs/{theirs}")[0] == 204
+    eventually(lambda: host2.host.address in host1.host.run("bridge fdb show dev weave-vxlan"), host1.log)
+    host1.kill()
+    host2.kill()
+    damage(host1.state)
+    host1.start()
     if damage is delete_all:
-        assert one.ask("POST", "/ip/early", timeout_s=1) == (0, "")
-        two.start(one.host.address)
-    assert theirs not in {allocate(one, f"new{number}") for number in range(3)}
+        assert host1.ask("POST", "/ip/early", timeout_s=1) == (0, "")
+        host2.start(host1.host.address)
+    assert theirs not in {allocate(host1, f"new{number}") for number in range(3)}

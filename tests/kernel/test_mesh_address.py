@@ -19,13 +19,16 @@ _ADDRESSES = ("10.205.1.1", "10.205.1.2", "2001:db8::1", "2001:db8::2")
 
 
 def list_open(host: Host, port: int) -> list[str]:
-    """The host's addresses at which a wildcard socket, like the kernel's, receives from outside."""
+    """The host's addresses at which a wildcard socket, like the kernel's, receives external packets."""
 
     def arrives(address: str) -> bool:
-        def make() -> socket.socket:
+        def open_socket() -> socket.socket:
             return socket.socket(family_of(address), socket.SOCK_DGRAM)
 
-        with call_in(host.namespace, make) as receiver, call_in(host.underlay.router, make) as sender:
+        with (
+            call_in(host.namespace, open_socket) as receiver,
+            call_in(host.underlay.router, open_socket) as sender,
+        ):
             receiver.bind(("", port))
             receiver.settimeout(0.3)
             sender.sendto(b"probe", (address, port))
@@ -42,7 +45,7 @@ def apply(host: Host, facts: FirewallFacts) -> bool:
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_the_kernels_ports_are_open_at_the_given_address_only(underlay: Underlay, backend: str) -> None:
+def test_kernel_ports_are_open_only_at_the_given_address(underlay: Underlay, backend: str) -> None:
     host = underlay.host()
     add_docker_rules(host, backend)
     host.run("ip address add 10.205.1.2/24 dev eth0")
@@ -51,17 +54,17 @@ def test_the_kernels_ports_are_open_at_the_given_address_only(underlay: Underlay
     underlay.run_in(underlay.router, "ip address add 2001:db8::fe/64 dev h1 nodad")
     for address in _ADDRESSES[2:]:
         underlay.run_in(underlay.router, f"ping -c1 -w10 {address}")
-    everyone = parse_trusted_subnets("0.0.0.0/0,::/0")
-    for own, trusted, port, expected in (
+    all_subnets = parse_trusted_subnets("0.0.0.0/0,::/0")
+    for address, trusted, port, expected in (
         ("::", None, 6784, _ADDRESSES),
         ("0.0.0.0", None, 6784, _ADDRESSES[:2]),
         ("10.205.1.2", None, 6784, ["10.205.1.2"]),
         ("2001:db8::2", None, 6784, ["2001:db8::2"]),
         ("10.205.1.2", (), 6784, ["10.205.1.2"]),  # WireGuard
-        ("10.205.1.2", everyone, 6785, ["10.205.1.2"]),  # WireGuard
-        ("10.205.1.2", everyone, 6784, _ADDRESSES[:2]),
+        ("10.205.1.2", all_subnets, 6785, ["10.205.1.2"]),  # WireGuard
+        ("10.205.1.2", all_subnets, 6784, _ADDRESSES[:2]),
     ):
-        facts = FirewallFacts(mesh_address=own, clear_sources=trusted)
+        facts = FirewallFacts(mesh_address=address, clear_sources=trusted)
         apply(host, facts)
         call_in(host.namespace, lambda: ensure_rules_without_router(FirewallFacts()))
         assert list_open(host, port) == list(expected), facts
@@ -81,12 +84,14 @@ def test_chains_of_an_earlier_launch_are_removed_from_every_table(underlay: Unde
     assert call_in(host.namespace, list_our_chains) == expected
 
 
-@pytest.mark.parametrize(("own", "device"), [("10.205.1.1", "weave-vxlan"), ("2001:db8::1", "weave-vxlan6")])
-def test_vxlan_is_sent_from_the_given_address(underlay: Underlay, own: str, device: str) -> None:
+@pytest.mark.parametrize(
+    ("address", "device"), [("10.205.1.1", "weave-vxlan"), ("2001:db8::1", "weave-vxlan6")]
+)
+def test_vxlan_is_sent_from_the_given_address(underlay: Underlay, address: str, device: str) -> None:
     host = underlay.host()
     host.run("ip address add 2001:db8::1/64 dev eth0 nodad")
-    config = replace(CONFIG, uses_ipv6=True, firewall=FirewallFacts(mesh_address=own))
+    config = replace(CONFIG, uses_ipv6=True, firewall=FirewallFacts(mesh_address=address))
     first, second = (call_in(host.namespace, lambda: ensure_network(config)) for _ in range(2))
-    assert f" local {own} " in host.run(f"ip -d link show {device}")
+    assert f" local {address} " in host.run(f"ip -d link show {device}")
     assert (first.vxlan_index, first.vxlan6_index) == (second.vxlan_index, second.vxlan6_index)
-    assert (first.vxlan6_index is not None) == (":" in own)
+    assert (first.vxlan6_index is not None) == (":" in address)

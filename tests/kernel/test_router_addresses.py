@@ -1,4 +1,4 @@
-"""Routers that divide, hand over and take over the address range, as processes with disks."""
+"""Router processes that divide, hand over and take over the address range."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ def name_of(router: Router) -> str:
     return f"7a:00:00:00:00:{router.host.number:02x}"
 
 
-def owned(asked: Router) -> dict[str, int]:
-    """How many addresses each peer owns, as one router says."""
-    page = asked.ask("GET", "/status/ipam")[1]
+def owned(router: Router) -> dict[str, int]:
+    """The number of addresses that each peer owns, according to this router."""
+    page = router.ask("GET", "/status/ipam")[1]
     return {line[:17]: int(line.split(" IPs ")[0].split()[-1]) for line in page.splitlines()}
 
 
@@ -28,86 +28,86 @@ def lose_disk(router: Router) -> None:
         path.unlink()
 
 
-def test_seeds_divide_the_range_and_others_get_of_it(router: Make) -> None:
-    one, two, late = router(), router(), router()
-    seeds = f"--ipalloc-init=seed={name_of(two)},7a::{one.host.number:x}"
-    one.start(seeds)
-    two.start(seeds, one.host.address)
-    late.start("--ipalloc-init=observer", one.host.address)
-    assert owned(one) == {name_of(one): 1 << 19, name_of(two): 1 << 19}
-    assert one.ask("POST", "/ip/c1") == (200, "10.32.0.1/12")
-    assert two.ask("POST", "/ip/c2") == (200, "10.40.0.0/12")
-    status, given = late.ask("POST", "/ip/c3/10.35.1.0/24")
-    assert (status, given[:8]) == (200, "10.35.1.")
-    eventually(lambda: owned(two).get(name_of(late)), lambda: str(owned(two)))
+def test_seeds_divide_the_range_and_other_peers_get_space_from_them(router: Make) -> None:
+    host1, host2, late = router(), router(), router()
+    seeds = f"--ipalloc-init=seed={name_of(host2)},7a::{host1.host.number:x}"
+    host1.start(seeds)
+    host2.start(seeds, host1.host.address)
+    late.start("--ipalloc-init=observer", host1.host.address)
+    assert owned(host1) == {name_of(host1): 1 << 19, name_of(host2): 1 << 19}
+    assert host1.ask("POST", "/ip/c1") == (200, "10.32.0.1/12")
+    assert host2.ask("POST", "/ip/c2") == (200, "10.40.0.0/12")
+    status, cidr = late.ask("POST", "/ip/c3/10.35.1.0/24")
+    assert (status, cidr[:8]) == (200, "10.35.1.")
+    eventually(lambda: owned(host2).get(name_of(late)), lambda: str(owned(host2)))
 
 
-def test_two_of_three_agree_and_the_observer_waits_for_them(router: Make) -> None:
-    one, two, observer = router(), router(), router()
+def test_two_of_three_peers_agree_while_the_observer_waits(router: Make) -> None:
+    host1, host2, observer = router(), router(), router()
     observer.start("--ipalloc-init=observer")
-    one.start("--ipalloc-init=consensus=3", observer.host.address)
-    assert one.ask("POST", "/ip/c1", timeout_s=1) == (0, "")
-    assert "awaiting consensus (quorum: 2, known: 1)" in one.ask("GET", "/status")[1]
+    host1.start("--ipalloc-init=consensus=3", observer.host.address)
+    assert host1.ask("POST", "/ip/c1", timeout_s=1) == (0, "")
+    assert "awaiting consensus (quorum: 2, known: 1)" in host1.ask("GET", "/status")[1]
     assert observer.ask("POST", "/ip/c3", timeout_s=1) == (0, "")
     assert "Status: priming" in observer.ask("GET", "/status")[1]
-    two.start("--ipalloc-init=consensus=3", observer.host.address)
-    assert one.ask("POST", "/ip/c1")[0] == 200
+    host2.start("--ipalloc-init=consensus=3", observer.host.address)
+    assert host1.ask("POST", "/ip/c1")[0] == 200
     assert observer.ask("POST", "/ip/c3")[0] == 200
-    eventually(lambda: set(owned(one)) >= {name_of(one), name_of(two)}, one.log)
+    eventually(lambda: set(owned(host1)) >= {name_of(host1), name_of(host2)}, host1.log)
 
 
-def test_ranges_of_the_dead_are_taken_over_and_those_of_the_living_are_not(router: Make) -> None:
-    one, two = router(), router()
-    seeds = f"--ipalloc-init=seed={name_of(one)},{name_of(two)}"
-    one.start(seeds)
-    two.start(seeds, one.host.address)
-    eventually(lambda: "host" in one.ask("GET", "/status/connections")[1], one.log)
-    status, reason = one.ask("DELETE", f"/peer/host{two.host.number}")
-    assert status == 400 and reason.startswith(f"{name_of(two)} (host{two.host.number}) is in the mesh")
-    assert len(owned(one)) == 2
-    two.kill()
-    eventually(lambda: "unreachable" in one.ask("GET", "/status/ipam")[1], one.log)
-    assert one.ask("DELETE", f"/peer/host{two.host.number}") == (
+def test_only_the_ranges_of_dead_peers_are_taken_over(router: Make) -> None:
+    host1, host2 = router(), router()
+    seeds = f"--ipalloc-init=seed={name_of(host1)},{name_of(host2)}"
+    host1.start(seeds)
+    host2.start(seeds, host1.host.address)
+    eventually(lambda: "host" in host1.ask("GET", "/status/connections")[1], host1.log)
+    status, reason = host1.ask("DELETE", f"/peer/host{host2.host.number}")
+    assert status == 400 and reason.startswith(f"{name_of(host2)} (host{host2.host.number}) is in the mesh")
+    assert len(owned(host1)) == 2
+    host2.kill()
+    eventually(lambda: "unreachable" in host1.ask("GET", "/status/ipam")[1], host1.log)
+    assert host1.ask("DELETE", f"/peer/host{host2.host.number}") == (
         200,
-        f"{1 << 19} IPs taken over from host{two.host.number}\n",
+        f"{1 << 19} IPs taken over from host{host2.host.number}\n",
     )
-    assert one.ask("POST", "/ip/c/10.47.0.0/24") == (200, "10.47.0.1/24")
-    # Who comes back from the dead has nothing any more, but asks and gets.
-    two.start(one.host.address)
-    eventually(lambda: owned(two) == {name_of(one): 1 << 20}, lambda: str(owned(two)))
-    assert two.ask("POST", "/ip/late")[0] == 200
+    assert host1.ask("POST", "/ip/c/10.47.0.0/24") == (200, "10.47.0.1/24")
+    # The returning peer owns nothing, but can request space.
+    host2.start(host1.host.address)
+    eventually(lambda: owned(host2) == {name_of(host1): 1 << 20}, lambda: str(owned(host2)))
+    assert host2.ask("POST", "/ip/late")[0] == 200
 
 
 @pytest.mark.parametrize("disk", ["lost", "old"])
-def test_what_a_container_has_stays_its_own_when_the_disk_is_lost_or_old(router: Make, disk: str) -> None:
-    one, two = router(), router()
+def test_container_keeps_its_address_when_the_disk_is_lost_or_outdated(router: Make, disk: str) -> None:
+    host1, host2 = router(), router()
     first_ring = "--ipalloc-init=consensus=2"
-    one.start(first_ring)
-    two.start(first_ring, one.host.address)
-    assert two.ask("POST", "/ip/c1")[0] == 200
-    two.kill()
-    copy = shutil.copytree(two.state, two.state.with_suffix(".old"))
-    two.start(first_ring, one.host.address)
-    # Since the copy: an address more, and space given away.
-    mine = two.ask("POST", "/ip/c2")[1]
-    two.ask("DELETE", "/ip/c1")
-    eventually(lambda: "established" in two.ask("GET", "/status/connections")[1], two.log)
+    host1.start(first_ring)
+    host2.start(first_ring, host1.host.address)
+    assert host2.ask("POST", "/ip/c1")[0] == 200
+    host2.kill()
+    copy = shutil.copytree(host2.state, host2.state.with_suffix(".old"))
+    host2.start(first_ring, host1.host.address)
+    # After the backup, allocate another address and donate space.
+    mine = host2.ask("POST", "/ip/c2")[1]
+    host2.ask("DELETE", "/ip/c1")
+    eventually(lambda: "established" in host2.ask("GET", "/status/connections")[1], host2.log)
     for number in range(4):
         subnet = f"10.{32 + number * 4}.0.0/24"
-        assert one.ask("POST", f"/ip/theirs{number}/{subnet}")[0] == 200
-    theirs = one.ask("GET", "/ip")[1]
-    two.kill()
-    lose_disk(two)
+        assert host1.ask("POST", f"/ip/theirs{number}/{subnet}")[0] == 200
+    theirs = host1.ask("GET", "/ip")[1]
+    host2.kill()
+    lose_disk(host2)
     if disk == "old":
         for path in copy.glob("weave.db*"):
-            shutil.copy(path, two.state)
-    two.start(first_ring, one.host.address)
+            shutil.copy(path, host2.state)
+    host2.start(first_ring, host1.host.address)
     if disk == "old":
-        two.ask("DELETE", "/ip/c1")
-    assert two.ask("PUT", f"/ip/c2/{mine}")[0] == 204
-    eventually(lambda: owned(one) == owned(two), lambda: f"{owned(one)} {owned(two)}")
-    eventually(lambda: " established " in two.ask("GET", "/status/connections")[1], two.log)
+        host2.ask("DELETE", "/ip/c1")
+    assert host2.ask("PUT", f"/ip/c2/{mine}")[0] == 204
+    eventually(lambda: owned(host1) == owned(host2), lambda: f"{owned(host1)} {owned(host2)}")
+    eventually(lambda: " established " in host2.ask("GET", "/status/connections")[1], host2.log)
     for number in range(20):
-        given = two.ask("POST", f"/ip/new{number}")[1]
-        assert given != mine and f'"{given}"' not in theirs
-    assert one.is_running and "which I think I own" not in one.log() + two.log()
+        cidr = host2.ask("POST", f"/ip/new{number}")[1]
+        assert cidr != mine and f'"{cidr}"' not in theirs
+    assert host1.is_running and "which I think I own" not in host1.log() + host2.log()

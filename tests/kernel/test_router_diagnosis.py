@@ -53,22 +53,22 @@ def wait_for_reasons(router: Router, expected: dict[str, str]) -> Report:
     return reports[-1]
 
 
-def test_wrong_clock_is_named_on_every_host(router: Callable[..., Router]) -> None:
-    one, two, wrong = routers = router(), router(), router()
-    start_with_dns(one)
-    assert one.ask("POST", "/ip/c")[0] == 200
-    for other in (two, wrong):
-        start_with_dns(other, one.host.address)
+def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) -> None:
+    host1, host2, wrong = routers = router(), router(), router()
+    start_with_dns(host1)
+    assert host1.ask("POST", "/ip/c")[0] == 200
+    for other in (host2, wrong):
+        start_with_dns(other, host1.host.address)
         assert other.ask("POST", "/ip/c", timeout_s=30)[0] == 200
-    # Only a host that receives names compares clocks. The others have none to receive.
-    assert one.ask("PUT", "/name/c/10.32.0.1?fqdn=c.weave.local")[0] == 204
+    # Only a host that receives DNS entries compares clocks, and only the first host has any to send.
+    assert host1.ask("PUT", "/name/c/10.32.0.1?fqdn=c.weave.local")[0] == 204
     wrong.stop()
-    two.host.cut_from(wrong.host)  # it learns the reason from the first host
-    start_with_dns(wrong, one.host.address, clock_ahead_s=7200)
+    host2.host.cut_from(wrong.host)  # it learns the reason from the first host
+    start_with_dns(wrong, host1.host.address, clock_ahead_s=7200)
 
     reports = [
-        wait_for_reasons(one, {"host3": "its clock is 2 h ahead of the other hosts'"}),
-        wait_for_reasons(two, {"host3": "its clock is 2 h ahead of the other hosts'"}),
+        wait_for_reasons(host1, {"host3": "its clock is 2 h ahead of the other hosts'"}),
+        wait_for_reasons(host2, {"host3": "its clock is 2 h ahead of the other hosts'"}),
         wait_for_reasons(
             wrong,
             {
@@ -80,41 +80,44 @@ def test_wrong_clock_is_named_on_every_host(router: Callable[..., Router]) -> No
     for report in reports:
         findings = list(check_daemons(Circumstances(settings=read_settings({}), report=report)))
         assert "daemons.unreachable-owner" in [finding.code for finding in findings]
-        assert not [finding for finding in findings if "rmpeer" in finding.mend]
-    for other in (one, two):
+        assert not [finding for finding in findings if "rmpeer" in finding.fix]
+    for other in (host1, host2):
         status, text = other.ask("DELETE", "/peer/host3")
         assert status == 400 and "its addresses may be in use" in text
 
     wrong.stop()
-    two.host.heal_from(wrong.host)
-    start_with_dns(wrong, one.host.address)
-    for each in routers:
-        assert HostState.REFUSED not in [host.state for host in list_hosts(wait_for_reasons(each, {}))]
+    host2.host.heal_from(wrong.host)
+    start_with_dns(wrong, host1.host.address)
+    for host in routers:
+        assert HostState.REFUSED not in [host.state for host in list_hosts(wait_for_reasons(host, {}))]
 
 
 def test_named_address_replaces_a_discovered_one(router: Callable[..., Router]) -> None:
-    one, two, three = router(), router(), router()
-    one.host.run(f"ip link add private type veth peer name private netns {two.host.namespace}")
-    for each in (one, two):
-        each.host.run(f"ip addr add 10.206.0.{each.host.number}/24 dev private")
-        each.host.run("ip link set private up")
+    host1, host2, host3 = router(), router(), router()
+    host1.host.run(f"ip link add private type veth peer name private netns {host2.host.namespace}")
+    for host in (host1, host2):
+        host.host.run(f"ip addr add 10.206.0.{host.host.number}/24 dev private")
+        host.host.run("ip link set private up")
 
     def wait_for_connection(ip: str) -> None:
         def is_connected() -> bool:
-            connections = read_report(one)["Router"]["Connections"]
-            return any(c["State"] == "established" and c["Address"].startswith(f"{ip}:") for c in connections)
+            connections = read_report(host1)["Router"]["Connections"]
+            return any(
+                connection["State"] == "established" and connection["Address"].startswith(f"{ip}:")
+                for connection in connections
+            )
 
-        eventually(is_connected, one.log, timeout_s=60)
+        eventually(is_connected, host1.log, timeout_s=60)
 
-    two.start()
-    one.start("10.206.0.2")
-    three.start(one.host.address, two.host.address)
+    host2.start()
+    host1.start("10.206.0.2")
+    host3.start(host1.host.address, host2.host.address)
     wait_for_connection("10.206.0.2")
 
-    two.stop()
+    host2.stop()
     rule = "INPUT -i private -p tcp -j REJECT --reject-with tcp-reset"
-    two.host.run(f"iptables -w -A {rule}")
-    two.start(three.host.address)
-    wait_for_connection(two.host.address)
-    two.host.run(f"iptables -w -D {rule}")
+    host2.host.run(f"iptables -w -A {rule}")
+    host2.start(host3.host.address)
+    wait_for_connection(host2.host.address)
+    host2.host.run(f"iptables -w -D {rule}")
     wait_for_connection("10.206.0.2")

@@ -1,4 +1,4 @@
-"""What the kernel tells of a host whose cable is pulled while nobody sends anything."""
+"""What the kernel reports about an idle connection whose remote host is unplugged."""
 
 from __future__ import annotations
 
@@ -9,28 +9,28 @@ from tests.kernel.programs import eventually
 from weave_cli.host.system.tcp_info import Silence, enable_keepalive, read_silence
 
 
-def test_a_host_is_silent_while_it_is_gone_and_keeps_its_connection(underlay: Underlay) -> None:
-    here, there = underlay.host(), underlay.host()
-    with call_in(there.namespace, lambda: socket.create_server((there.address, 6783))) as server:
-        connection = call_in(here.namespace, lambda: socket.create_connection((there.address, 6783)))
+def test_unplugged_host_is_silent_and_keeps_its_connection(underlay: Underlay) -> None:
+    local, remote = underlay.host(), underlay.host()
+    with call_in(remote.namespace, lambda: socket.create_server((remote.address, 6783))) as server:
+        connection = call_in(local.namespace, lambda: socket.create_connection((remote.address, 6783)))
         accepted, _ = server.accept()
         with connection, accepted:
             enable_keepalive(connection)
 
             def silence() -> Silence:
-                told = read_silence(connection)
-                assert told is not None
-                return told
+                result = read_silence(connection)
+                assert result is not None
+                return result
 
             eventually(lambda: silence().seconds > 0.9, lambda: str(silence()))
             eventually(lambda: silence().seconds < 0.5, lambda: str(silence()))
             assert silence().unanswered == 0
 
-            underlay.run_in(underlay.router, f"ip link set h{there.number} down")
+            underlay.run_in(underlay.router, f"ip link set h{remote.number} down")
             eventually(lambda: silence().unanswered >= 2, lambda: str(silence()))
             assert silence().seconds > 1.9
 
-            underlay.run_in(underlay.router, f"ip link set h{there.number} up")
+            underlay.run_in(underlay.router, f"ip link set h{remote.number} up")
             eventually(lambda: silence() < (1.2, 1), lambda: str(silence()))
             connection.sendall(b"still here")
             assert accepted.recv(10) == b"still here"

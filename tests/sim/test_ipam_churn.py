@@ -1,4 +1,4 @@
-"""Ten allocators under delay, loss, partitions and crashes: no address twice, none lost in the end."""
+"""Ten allocators under delay, loss, partitions and crashes: no address is duplicated or lost."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ PEERS = 10
 USABLE = 62  # of the /26
 
 
-def quiet(mesh: FakeAllocatorMesh) -> None:
-    """No more trouble, and time enough for everybody to hear everything."""
+def converge(mesh: FakeAllocatorMesh) -> None:
+    """End all faults and let the gossip converge."""
     mesh.cut()
     mesh.loss = 0.0
     for _ in range(3):
@@ -25,18 +25,18 @@ def quiet(mesh: FakeAllocatorMesh) -> None:
 
 
 def owners(peer: FakePeer) -> list[tuple[int, PeerName]]:
-    return [(one.token, one.peer) for one in peer.allocator.view().entries]
+    return [(entry.token, entry.peer) for entry in peer.allocator.view().entries]
 
 
 def elect(mesh: FakeAllocatorMesh) -> list[FakePeer]:
-    """All begin at once, hardly hearing each other, until they agree on one ring."""
+    """Start an election on all peers at once, under heavy loss, and wait until they agree on a ring."""
     peers = [mesh.add(number, InitialRing(peer_count=PEERS)) for number in range(1, PEERS + 1)]
     for peer in peers:
         peer.wait_for_ring()
     mesh.wait(20)
     if mesh.rng.random() < 0.5:
         mesh.rng.choice(peers).start()
-    quiet(mesh)
+    converge(mesh)
     assert owners(peers[0])
     assert all(owners(peer) == owners(peers[0]) for peer in peers)
     assert mesh.problems == []
@@ -58,8 +58,8 @@ def take_step(mesh: FakeAllocatorMesh, peers: list[FakePeer], ident: str) -> Non
         case 7:
             peer.journal.crash_at = peer.journal.calls + mesh.rng.randrange(1, 12)
         case 8:
-            apart = mesh.rng.sample(peers, mesh.rng.randrange(1, PEERS))
-            mesh.cut(apart, [one for one in peers if one not in apart])
+            group = mesh.rng.sample(peers, mesh.rng.randrange(1, PEERS))
+            mesh.cut(group, [other for other in peers if other not in group])
         case 9:
             mesh.cut()
         case 10:
@@ -69,7 +69,7 @@ def take_step(mesh: FakeAllocatorMesh, peers: list[FakePeer], ident: str) -> Non
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_no_address_is_given_twice(seed: int) -> None:
+def test_no_address_is_allocated_twice(seed: int) -> None:
     mesh = FakeAllocatorMesh(seed, loss=0.3, delay_s=2.0)
     peers = elect(mesh)
     mesh.loss = 0.2
@@ -78,29 +78,29 @@ def test_no_address_is_given_twice(seed: int) -> None:
         mesh.check()
     for peer in peers:
         peer.journal.crash_at = None
-    quiet(mesh)
+    converge(mesh)
     mesh.check()
     assert all(owners(peer) == owners(peers[0]) for peer in peers), "rings differ"
-    assert mesh.problems == [], "honest peers never quarrel"
+    assert mesh.problems == [], "correct peers never conflict"
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_whole_range_is_used_up_whoever_is_asked(seed: int) -> None:
+def test_whole_range_can_be_allocated_from_any_peers(seed: int) -> None:
     mesh = FakeAllocatorMesh(seed, delay_s=0.1)
     peers = elect(mesh)
     numbers = [
         (peer, peer.allocate(f"c{count}")) for count in range(USABLE) for peer in [mesh.rng.choice(peers)]
     ]
     mesh.wait(200)
-    given = [peer.answers.get(number) for peer, number in numbers]
-    assert all(isinstance(one, Cidr) for one in given)
-    assert len(set(given)) == USABLE
+    cidrs = [peer.answers.get(number) for peer, number in numbers]
+    assert all(isinstance(cidr, Cidr) for cidr in cidrs)
+    assert len(set(cidrs)) == USABLE
     mesh.check()
     late = peers[0].allocate("late")
     mesh.wait(20)
     assert late not in peers[0].answers
-    giver, number = numbers[0]
-    giver.delete("c0")
-    mesh.gossip()  # which tells who has free space
+    releaser, number = numbers[0]
+    releaser.delete("c0")
+    mesh.gossip()  # announces the free address
     mesh.wait(20)
-    assert peers[0].answers[late] == giver.answers[number]
+    assert peers[0].answers[late] == releaser.answers[number]

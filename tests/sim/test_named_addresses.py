@@ -1,4 +1,4 @@
-"""A peer that the user named by one address stays connected there, although others know it by another."""
+"""A peer stays connected at its configured address, even if other peers know it by another one."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_named_address_is_used_after_a_restart(seed: int, caller: int, called: i
 
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.parametrize(("caller", "called"), [(1, 2), (2, 1)])
-def test_discovered_address_serves_only_while_the_named_one_is_down(
+def test_discovered_address_is_used_only_while_the_named_one_is_down(
     seed: int, caller: int, called: int
 ) -> None:
     network = FakeNetwork(seed)

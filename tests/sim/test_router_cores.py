@@ -1,9 +1,8 @@
-"""Whole router cores through trouble: in the end one view, and at no moment an address twice.
+"""Router cores under faults: no address is ever duplicated, and all hosts converge.
 
-Each seed is a life of a mesh: hosts that join, containers that come and go, slow and broken connections,
-partitions, crashes; then calm, in which a disk is lost or put back, or a host leaves or dies; then trouble
-again.
-`--sim-seeds 1000` lives more of them, `--sim-seeds 300-399` those.
+Each seed is one scenario with two rounds. A round has a fault phase (container churn, slow and broken
+connections, partitions, crashes), a quiet phase, and one disruption of a host (its disk is lost or restored,
+or it leaves or dies). `--sim-seeds 1000` runs more seeds; `--sim-seeds 300-399` runs a range.
 """
 
 from __future__ import annotations
@@ -21,8 +20,8 @@ from weave_cli.router.ipam.allocator import InitialRing
 pytestmark = pytest.mark.sim
 
 
-class Life:
-    """One seed's mesh and all that happens to it."""
+class Scenario:
+    """One seed's mesh and the events that happen to it."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -43,17 +42,16 @@ class Life:
         return InitialRing(peer_count=self.count, is_observer=is_observer)
 
     def run(self) -> None:
-        """From the first router to the last look."""
         self.join()
         for _ in range(2):
-            self.trouble()
-            self.calm()
-            self.turn()
+            self.inject_faults()
+            self.converge()
+            self.disrupt_one_host()
         self.network.check_agreement()
         self.check_waiting()
 
     def join(self) -> None:
-        """Routers start one after the other, some of them long before they are needed."""
+        """Start the routers one after another, at random intervals."""
         self.network.add(self.count)
         for number in range(2, self.count + 1):
             others = {1, 2, number - 1} if self.discovery else {number - 1, self.rng.randrange(1, number)}
@@ -65,9 +63,9 @@ class Life:
             self.network.connect(1, self.count, self.count - 1)
             self.network.connect(2, self.count)
 
-    # Trouble
+    # Fault phase
 
-    def trouble(self) -> None:
+    def inject_faults(self) -> None:
         for _ in range(25):
             self.take_step()
             self.network.run_for(self.rng.choice([0.01, 0.2, 1, 4]))
@@ -91,8 +89,8 @@ class Life:
             case 10 | 11:
                 network.cut(number, rng.choice(running))
             case 12:
-                apart = rng.sample(running, rng.randrange(1, len(running)))
-                network.partition(apart, [one for one in running if one not in apart])
+                group = rng.sample(running, rng.randrange(1, len(running)))
+                network.partition(group, [other for other in running if other not in group])
             case 13:
                 network.heal()
             case 14:
@@ -101,15 +99,15 @@ class Life:
                 host.copies.append(host.disk.copy())
 
     def small_subnet(self) -> Cidr:
-        """A quarter of the range, which is the default subnet of nobody."""
+        """A random quarter of the range."""
         whole = self.network.whole
         quarter = whole.network.size // 4
         return Cidr(whole.address + self.rng.randrange(4) * quarter, whole.prefix_len + 2)
 
-    # Calm
+    # Quiet phase
 
-    def calm(self) -> None:
-        """Nothing goes wrong any more, for long enough that everybody hears everything."""
+    def converge(self) -> None:
+        """End all faults and let the gossip converge."""
         network = self.network
         network.heal()
         for number in network.running():
@@ -118,7 +116,7 @@ class Life:
         self.settle(220)
 
     def settle(self, limit_s: float) -> None:
-        """Everybody agrees within this time, and goes on to."""
+        """Check that all hosts agree within this time, and still agree 40 s later."""
         network = self.network
         network.run_for(10)
         network.run_until(network.agrees, limit_s - 10, every_s=10)
@@ -127,8 +125,8 @@ class Life:
         network.check_agreement()
         network.check_addresses()
 
-    def turn(self) -> None:
-        """What an operator, or a disk, may do to one host while all is calm."""
+    def disrupt_one_host(self) -> None:
+        """Apply a user action or a disk failure to one host of a quiet mesh."""
         network, rng = self.network, self.rng
         number = rng.choice(network.running())
         host = network.hosts[number]
@@ -137,45 +135,45 @@ class Life:
                 network.restart_with(number, DiskCopy())
             case 1 if host.copies:
                 network.restart_with(number, rng.choice(host.copies))
-            case 2 if self.holds_without(number):
+            case 2 if self.is_connected_without(number):
                 network.leave(number)
                 network.run_for(70)
                 network.check_agreement()
                 network.restart_with(number, DiskCopy())
                 host.copies.clear()
-            case 3 if not self.dead and self.holds_without(number):
+            case 3 if not self.dead and self.is_connected_without(number):
                 self.die(number)
             case 4 if self.dead:
                 network.restart_with(self.dead.pop())
             case _:
                 network.restart_with(number)
         self.settle(100)
-        assert network.problems == [], "honest peers never quarrel"
+        assert network.problems == [], "correct peers never conflict"
 
-    def holds_without(self, number: int) -> bool:
-        """Whether the others can still reach each other, by the targets that they were given."""
+    def is_connected_without(self, number: int) -> bool:
+        """Whether the other hosts can still reach each other through their configured targets."""
         network = self.network
         others = set(network.running()) - {number}
-        links = [(one, other) for one, targets in network.targets.items() for other in targets]
+        links = [(source, other) for source, targets in network.targets.items() for other in targets]
         reached = {min(others)}
         while grown := {
-            there
+            far
             for link in links
-            for here, there in (link, link[::-1])
-            if here in reached and there in others - reached
+            for near, far in (link, link[::-1])
+            if near in reached and far in others - reached
         }:
             reached |= grown
         return self.discovery or reached == others
 
     def die(self, number: int) -> None:
-        """A host is gone for good, and another takes its addresses over."""
+        """Stop a host permanently and let another one take over its addresses."""
         network = self.network
         network.stop(number)
         host = network.hosts[number]
         owned = sum(
-            one.size
-            for one in network.cores[network.running()[0]].allocator.view().entries
-            if one.peer == peer_name(number)
+            entry.size
+            for entry in network.cores[network.running()[0]].allocator.view().entries
+            if entry.peer == peer_name(number)
         )
         host.containers.clear()
         host.waiting.clear()
@@ -185,7 +183,7 @@ class Life:
         self.dead.append(number)
 
     def check_waiting(self) -> None:
-        """Whoever still waits for an address does so because there is none."""
+        """An allocation may be pending only if its subnet has no free address."""
         network = self.network
         used = {cidr.address for host in network.hosts.values() for cidr in host.containers.values()}
         for number in network.running():
@@ -195,35 +193,36 @@ class Life:
                 assert not free, f"host{number} waits for {pending.subnet}, where {len(free)} are free"
 
 
-def test_mesh_lives_through_trouble(sim_seed: int) -> None:
+def test_mesh_survives_faults(sim_seed: int) -> None:
     try:
-        Life(sim_seed).run()
-    except Exception as failure:
-        failure.add_note(
+        Scenario(sim_seed).run()
+    except Exception as error:
+        error.add_note(
             f"repeat with: pytest tests/sim/test_router_cores.py --sim-seeds {sim_seed}-{sim_seed}"
         )
         raise
 
 
-def test_two_hundred_routers_agree_though_each_knows_only_a_few() -> None:
+@pytest.mark.parametrize("count", [40, pytest.param(200, marks=pytest.mark.night)])
+def test_sparsely_connected_routers_agree(count: int) -> None:
     rng = random.Random(1)
     seeds = tuple(peer_name(number) for number in range(1, 9))
     network = RouterNetwork(
         1, whole="10.32.0.0/16", make_setup=lambda _: InitialRing(seeds=seeds), discovery=False
     )
     network.spread = 20
-    network.add(200)
-    for number in range(2, 201):
+    network.add(count)
+    for number in range(2, count + 1):
         network.connect(number, *{number - 1, rng.randrange(1, number)})
     network.run_for(15)
-    hosts = rng.sample(range(1, 201), 16)
+    hosts = rng.sample(range(1, count + 1), 16)
     for number in hosts:
         network.run(number)
         network.run_for(0.2)
     network.run_for(10)
     network.check_agreement()
     assert all(len(network.hosts[number].containers) == 1 for number in hosts)
-    network.partition(range(1, 101), range(101, 201))
+    network.partition(range(1, count // 2 + 1), range(count // 2 + 1, count + 1))
     network.run_for(5)
     for number in hosts[:8]:
         network.remove(number, *network.hosts[number].containers)

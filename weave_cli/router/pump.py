@@ -1,4 +1,4 @@
-"""The router's main step: after each event it settles all parts, and it wakes them when they asked for it.
+"""The router's main step: processes pending work after each event, and runs the timers of all parts.
 
 Runs in the event loop's thread.
 """
@@ -16,14 +16,14 @@ from weave_cli.base.errors import StoreError
 
 log = logging.getLogger(__name__)
 
-#: Seconds between two attempts to write the journal.
+#: Interval between attempts to write the journal.
 _RETRY_S: Final = 1.0
-#: A clock that goes back further than this was set; otherwise it was only adjusted.
-_SET_BACK_S: Final = 1.0
+#: A larger backward change of the clock is a step, not a gradual adjustment.
+_CLOCK_STEP_S: Final = 1.0
 
 
-class Sleeper(Protocol):
-    """A part of the router that wants to be called at a certain time, in Unix seconds."""
+class TimerSource(Protocol):
+    """A part of the router with timers. Times are in Unix seconds."""
 
     def next_wake(self) -> float | None: ...
     def on_wake(self, now: float) -> None: ...
@@ -31,86 +31,84 @@ class Sleeper(Protocol):
 
 
 class Pump:
-    """One per router."""
+    """Runs `settle` after each event and each timer, never re-entrantly."""
 
     def __init__(
-        self, sleepers: Sequence[Sleeper], clock: Callable[[], float], settle: Callable[[], None]
+        self, timer_sources: Sequence[TimerSource], clock: Callable[[], float], settle: Callable[[], None]
     ) -> None:
-        """sleepers: parts that may want to be woken. settle: does everything that is due; raises
-        StoreError.
-        """
-        self._sleepers = sleepers
+        """settle: does all pending work; may raise StoreError."""
+        self._timer_sources = list(timer_sources)
         self._clock = clock
         self._settle = settle
         self._timer: asyncio.TimerHandle | None = None
         self._is_running = False
         self._run_again = False
-        self._told = ""
-        """Why the database cannot be written, as the log says already."""
+        self._logged_error = ""
+        """The last write error that was logged."""
         self._clock_lead_s = clock() - time.monotonic()
 
+    def add_timer_source(self, source: TimerSource) -> None:
+        self._timer_sources.append(source)
+
     def run(self) -> None:
-        """Settle everything. While the journal cannot be written, nothing is sent."""
+        """Do all pending work. While the journal cannot be written, nothing is sent."""
         with suppress(StoreError):
             self.run_for_caller()
 
     def run_for_caller(self) -> None:
-        """Settle everything, then set the timer.
-
-        Raises StoreError; noted changes are kept and written later.
-        """
+        """Like `run`, but raises StoreError. Queued changes are kept and written later."""
         if self._is_running:
-            # links that close while we settle call this again; one loop is enough
+            # Links that close during `settle` call this again; the running loop handles it.
             self._run_again = True
             return
         self._follow_clock()
         self._is_running = True
-        is_stuck = True
+        has_failed = True
         try:
             self._run_again = True
             while self._run_again:
                 self._run_again = False
                 self._settle()
-            is_stuck = False
-            if self._told:
-                self._told = ""
+            has_failed = False
+            if self._logged_error:
+                self._logged_error = ""
                 log.info("the database can be written again")
         except StoreError as error:
-            if error.message != self._told:
-                self._told = error.message
+            if error.message != self._logged_error:
+                self._logged_error = error.message
                 log.error("%s. %s Trying again", error.message, error.hint)
             raise
         finally:
             self._is_running = False
-            self._set_alarm(_RETRY_S if is_stuck else None)
+            self._set_timer(_RETRY_S if has_failed else None)
 
     def stop(self) -> None:
         if self._timer:
             self._timer.cancel()
 
-    def _set_alarm(self, within_s: float | None) -> None:
+    def _set_timer(self, within_s: float | None) -> None:
         if self._timer:
             self._timer.cancel()
         delay_s = within_s
         if delay_s is None:
-            wakes = [wake for one in self._sleepers if (wake := one.next_wake()) is not None]
+            wakes = [wake for source in self._timer_sources if (wake := source.next_wake()) is not None]
             delay_s = max(0.0, min(wakes) - self._clock())
-        self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_alarm)
+        self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
     def _follow_clock(self) -> None:
-        """Parts wait for Unix times: a clock that is set back must not make them wait longer."""
-        former_s, self._clock_lead_s = self._clock_lead_s, self._clock() - time.monotonic()
-        set_back_s = former_s - self._clock_lead_s
-        if set_back_s > _SET_BACK_S:
+        """Timers are in Unix time, so they must be moved when the clock is set back."""
+        previous_s, self._clock_lead_s = self._clock_lead_s, self._clock() - time.monotonic()
+        set_back_s = previous_s - self._clock_lead_s
+        if set_back_s > _CLOCK_STEP_S:
             log.warning("the clock was set back by %.0f s", set_back_s)
-            for one in self._sleepers:
-                one.set_back(set_back_s)
+            for source in self._timer_sources:
+                source.set_back(set_back_s)
 
-    def _on_alarm(self) -> None:
-        # whatever fails, there is a next attempt
-        self._set_alarm(_RETRY_S)
+    def _on_timer(self) -> None:
+        # Ensures a retry even if a timer source raises.
+        self._set_timer(_RETRY_S)
         self._follow_clock()
         now = self._clock()
-        for one in self._sleepers:
-            one.on_wake(now)
+        for source in self._timer_sources:
+            source.on_wake(now)
         self.run()

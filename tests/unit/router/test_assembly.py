@@ -10,25 +10,30 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.loopback_mesh import LoopbackPeer, loopback_peers
 from tests.fakes.until import until
+from weave_cli.base.connection_failures import Failure
 from weave_cli.base.errors import HostError, UsageError
+from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.assembly import Router
 from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.options import parse_options
+from weave_cli.router.peers import name_guard
 
 HOUR_S = 3600.0
 
 
 @pytest.fixture
-def weaver(tmp_path: Path) -> Iterator[Router]:
-    made = Router(parse_options([f"--state-dir={tmp_path}", "--name=7a:00:00:00:00:01", "--port=16783"]))
-    yield made
-    made._store.close()
+def router(tmp_path: Path) -> Iterator[Router]:
+    router = Router(parse_options([f"--state-dir={tmp_path}", "--name=7a:00:00:00:00:01", "--port=16783"]))
+    yield router
+    router._context.store.close()
 
 
 @pytest.fixture
 def make_router(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Router]:
-    """Makes one whose data path and listener open without a host; by `is_restart` it died before."""
+    """Create a router whose data path and mesh listener do not touch the host."""
     monkeypatch.chdir(tmp_path)
 
     async def succeed(*_: object) -> None: ...
@@ -36,153 +41,154 @@ def make_router(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[...
     def make(*options: str, is_restart: bool = False) -> Router:
         if is_restart:
             Path("restart.sentinel").touch()
-        ground = (f"--state-dir={tmp_path}", "--http-addr=127.0.0.1:0", "--port=16783")
-        made = Router(parse_options([*ground, *options]))
-        monkeypatch.setattr(made._dataplane, "prepare", succeed)
-        monkeypatch.setattr(made._dataplane, "open", succeed)
-        monkeypatch.setattr(made._transport, "listen", succeed)
-        return made
+        common = (f"--state-dir={tmp_path}", "--http-addr=127.0.0.1:0", "--port=16783")
+        router = Router(parse_options([*common, *options]))
+        monkeypatch.setattr(router._datapath.core, "prepare", succeed)
+        monkeypatch.setattr(router._datapath.core, "open", succeed)
+        monkeypatch.setattr(router._peers.runner.transport, "listen", succeed)
+        return router
 
     return make
 
 
-def until_alarm_s(weaver: Router) -> float:
-    """How long it is until the router wakes by itself."""
-    assert weaver._pump._timer is not None
-    return weaver._pump._timer.when() - asyncio.get_running_loop().time()
+def until_timer_s(router: Router) -> float:
+    """Seconds until the pump's timer fires."""
+    assert router._context.pump._timer is not None
+    return router._context.pump._timer.when() - asyncio.get_running_loop().time()
 
 
 async def test_clock_that_is_set_back_delays_nothing(
-    weaver: Router, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    router: Router, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.WARNING)
     target = DirectTarget(text="host9", address="10.9.9.9:1")
-    weaver._node.connect([target], replace=False, now=time.time())
-    weaver._node.dial_failed(target.address, "refused", time.time())
-    weaver._registry.add("gone.weave.local.", "c", 1, time.time())  # type: ignore[union-attr]
-    weaver._registry.remove(now=time.time())  # type: ignore[union-attr]
-    weaver._allocator.wait_for_ring(1, time.time())  # type: ignore[union-attr]
-    weaver._pump.run()
-    monkeypatch.setattr(weaver._pump, "_clock", lambda: time.time() - HOUR_S)
-    weaver._pump.run()
-    assert until_alarm_s(weaver) < 30
-    assert weaver._pump._timer is not None
-    weaver._pump._timer.cancel()
+    router._context.node.connect([target], replace=False, now=time.time())
+    router._context.node.dial_failed(target.address, Failure("refused"), time.time())
+    assert router._dns and router._ipam
+    router._dns.registry.add("gone.weave.local.", "c", 1, time.time())
+    router._dns.registry.remove(now=time.time())
+    router._ipam.allocator.wait_for_ring(1, time.time())
+    router._context.pump.run()
+    monkeypatch.setattr(router._context.pump, "_clock", lambda: time.time() - HOUR_S)
+    router._context.pump.run()
+    assert until_timer_s(router) < 30
+    assert router._context.pump._timer is not None
+    router._context.pump._timer.cancel()
     now = time.time() - HOUR_S
-    parts = (weaver._node, weaver._allocator, weaver._registry)
+    parts = (router._context.node, router._ipam.allocator, router._dns.registry)
     assert [part.next_wake() < now + 30 for part in parts] == [True] * 3  # type: ignore
-    (shown,) = weaver._node.targets()
-    assert shown.next_try is not None and shown.next_try < now + 30
+    (status,) = router._context.node.targets()
+    assert status.next_try is not None and status.next_try < now + 30
     assert caplog.messages == ["the clock was set back by 3600 s"]
 
 
-@pytest.mark.parametrize("options", [["--resume"], ["10.9.9.2"]], ids=["resumed", "named anew"])
-async def test_a_new_launch_wants_the_peers_of_the_last_one_if_it_resumes(
+@pytest.mark.parametrize("options", [["--resume"], ["10.9.9.2"]], ids=["resumed", "new peers"])
+async def test_launch_keeps_the_stored_peers_only_with_resume(
     options: list[str], make_router: Callable[..., Router]
 ) -> None:
-    weaver = make_router("--no-dns", *options)
-    weaver._store.save_targets(["10.9.9.1"])
-    weaver._store.commit()
-    await weaver.start(asyncio.Event())
-    wanted = weaver._node.direct_targets()
+    router = make_router("--no-dns", *options)
+    router._context.store.save_targets(["10.9.9.1"])
+    router._context.store.commit()
+    await router.start(asyncio.Event())
+    wanted = router._context.node.direct_targets()
     assert wanted == (("10.9.9.1",) if options == ["--resume"] else ("10.9.9.2",))
-    assert weaver._store.targets() == list(wanted)
-    await weaver.stop()
+    assert router._context.store.targets() == list(wanted)
+    await router.stop()
 
 
 async def test_connect_during_a_restart_forgets_no_peer(
     make_router: Callable[..., Router], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    weaver = make_router(is_restart=True)
-    weaver._store.save_targets(["10.9.9.1"])
-    weaver._store.commit()
+    router = make_router(is_restart=True)
+    router._context.store.save_targets(["10.9.9.1"])
+    router._context.store.commit()
 
     async def refuse() -> None:
-        await weaver.connect(["10.9.9.2"], replace=False)
+        await router.connect(["10.9.9.2"], replace=False)
         raise HostError("no bridge")
 
-    monkeypatch.setattr(weaver._dataplane, "prepare", refuse)
+    monkeypatch.setattr(router._datapath.core, "prepare", refuse)
     with pytest.raises(HostError):
-        await weaver.start(asyncio.Event())
-    assert weaver._store.targets() == ["10.9.9.2", "10.9.9.1"]
-    await weaver.stop()
+        await router.start(asyncio.Event())
+    assert router._context.store.targets() == ["10.9.9.2", "10.9.9.1"]
+    await router.stop()
 
 
 @pytest.mark.parametrize("is_restart", [False, True])
-def test_a_resolver_that_does_not_answer_holds_up_no_end(
+def test_unresponsive_resolver_does_not_delay_shutdown(
     is_restart: bool, make_router: Callable[..., Router], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked, answers = threading.Event(), threading.Event()
+    was_called, may_respond = threading.Event(), threading.Event()
     done: list[bool] = []
 
-    def look_up(*question: object, **more: object) -> None:
-        asked.set()
-        done.append(answers.wait(20))
+    def resolve(*args: object, **kwargs: object) -> None:
+        was_called.set()
+        done.append(may_respond.wait(20))
         raise socket.gaierror(socket.EAI_AGAIN, "too late")
 
-    weaver = make_router("--no-dns", "host2", is_restart=is_restart)
-    monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    # The API asks the resolver for its own address.
-    monkeypatch.setattr(weaver._apis[0], "start", weaver._transport.listen)
+    router = make_router("--no-dns", "host2", is_restart=is_restart)
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    # The API resolves its own address.
+    monkeypatch.setattr(router._api.servers[0], "start", router._peers.runner.transport.listen)
 
     async def end() -> None:
         stopping = asyncio.Event()
-        start = asyncio.create_task(weaver.start(stopping))
-        await until(asked.is_set)
+        start = asyncio.create_task(router.start(stopping))
+        await until(was_called.is_set)
         stopping.set()
         await start
-        assert weaver.is_ready == is_restart
-        await weaver.stop()
+        assert router.is_ready == is_restart
+        await router.stop()
 
     asyncio.run(end())
     assert done == []
-    answers.set()
+    may_respond.set()
 
 
-async def test_alarm_that_fails_is_not_the_last_one(weaver: Router, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_timer_is_set_again_after_an_exception(router: Router, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(now: float) -> None:
-        raise ValueError("a defect")
+        raise ValueError("a bug")
 
-    monkeypatch.setattr(weaver._node, "on_wake", fail)
-    with pytest.raises(ValueError, match="a defect"):
-        weaver._pump._on_alarm()
-    assert 0 < until_alarm_s(weaver) < 30
-    assert weaver._pump._timer is not None
-    weaver._pump._timer.cancel()
+    monkeypatch.setattr(router._context.node, "on_wake", fail)
+    with pytest.raises(ValueError, match="a bug"):
+        router._context.pump._on_timer()
+    assert 0 < until_timer_s(router) < 30
+    assert router._context.pump._timer is not None
+    router._context.pump._timer.cancel()
 
 
 async def test_start_that_fails_late_leaves_no_thread(
     make_router: Callable[..., Router], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    weaver = make_router("--dns-listen-address=127.0.0.1:0")
+    router = make_router("--dns-listen-address=127.0.0.1:0")
 
     async def fail(*_: object) -> None:
         raise HostError("port in use")
 
-    monkeypatch.setattr(weaver._transport, "listen", fail)
+    monkeypatch.setattr(router._peers.runner.transport, "listen", fail)
     with pytest.raises(HostError):
-        await weaver.start(asyncio.Event())
-    await weaver.stop()
+        await router.start(asyncio.Event())
+    await router.stop()
     assert not [thread.name for thread in threading.enumerate() if thread.name.startswith("dns-")]
 
 
 @pytest.mark.parametrize(
     "request_bytes", [b"POST /ip/c1 HTTP/1.0\r\n\r\n", b"POST /ip/c1 HTTP/1.1\r\nHost: localhost\r\n\r\n"]
 )
-async def test_calls_that_wait_when_the_router_stops_are_answered(
+async def test_pending_requests_are_cancelled_when_the_router_stops(
     tmp_path: Path, request_bytes: bytes
 ) -> None:
     options = [f"--state-dir={tmp_path}", "--http-addr=127.0.0.1:0", "--init-peer-count=3"]
-    weaver = Router(parse_options(options))
-    await weaver._apis[0].start()
-    reader, writer = await asyncio.open_connection("127.0.0.1", weaver._apis[0].port)
+    router = Router(parse_options(options))
+    await router._api.servers[0].start()
+    reader, writer = await asyncio.open_connection("127.0.0.1", router._api.servers[0].port)
     writer.write(request_bytes)
-    assert weaver.addresses is not None
-    service = weaver.addresses
+    assert router.addresses is not None
+    service = router.addresses
     await until(lambda: service._waiting)
-    await weaver.stop()
-    answer = await reader.read()
-    assert answer[8:15] == b" 200 OK" and answer.endswith(b"\r\n\r\ncancelled")
+    await router.stop()
+    response = await reader.read()
+    assert response[8:15] == b" 200 OK" and response.endswith(b"\r\n\r\ncancelled")
     writer.close()
 
 
@@ -194,15 +200,15 @@ async def test_calls_that_wait_when_the_router_stops_are_answered(
         ("--init-peer-count=1", []),
     ],
 )
-def test_first_ring_is_made_as_the_operator_says(tmp_path: Path, option: str, entries: list[int]) -> None:
-    weaver = Router(
+def test_first_ring_follows_the_options(tmp_path: Path, option: str, entries: list[int]) -> None:
+    router = Router(
         parse_options([f"--state-dir={tmp_path}", "--name=7a::1", "--http-addr=127.0.0.1:0", option])
     )
-    assert weaver._allocator is not None
-    view = weaver._allocator.view()
-    assert [one.peer & 0xFF for one in view.entries] == entries
+    assert router._ipam is not None
+    view = router._ipam.allocator.view()
+    assert [entry.peer & 0xFF for entry in view.entries] == entries
     assert view.is_voter == ("observer" not in option)
-    weaver._store.close()
+    router._context.store.close()
 
 
 @pytest.mark.parametrize("option", ["--ipalloc-init=observer", "--init-peer-count=3"])
@@ -211,44 +217,86 @@ def test_first_ring_without_a_range_is_refused(option: str) -> None:
         parse_options(["--ipalloc-range=", option])
 
 
-def test_password_comes_from_its_file_and_goes_into_keys_only(tmp_path: Path) -> None:
+def test_password_is_read_from_its_file_and_used_only_for_keys(tmp_path: Path) -> None:
     file = tmp_path / "password"
     file.touch(mode=0o600)
     file.write_text("wEaVe\n")
-    weaver = Router(parse_options([f"--state-dir={tmp_path}", f"--password-file={file}"]))
-    introduction = weaver._transport._introduction
+    router = Router(parse_options([f"--state-dir={tmp_path}", f"--password-file={file}"]))
+    introduction = router._peers.runner.transport._introduction
     assert introduction.make_secret is not None
-    one, other = introduction.make_secret(), introduction.make_secret()
-    assert one.password == other.password == b"wEaVe"
-    assert one.private_key != other.private_key
-    report = weaver.report()
+    first, second = introduction.make_secret(), introduction.make_secret()
+    assert first.password == second.password == b"wEaVe"
+    assert first.private_key != second.private_key
+    report = router.report()
     assert report["Router"]["Encryption"]
     assert "wEaVe" not in str(report)
-    weaver._store.close()
+    router._context.store.close()
 
 
-def test_router_does_not_start_without_the_password_it_was_promised(tmp_path: Path) -> None:
+def test_router_does_not_start_if_the_password_file_is_missing(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="cannot read password file"):
         Router(parse_options([f"--state-dir={tmp_path}", f"--password-file={tmp_path}/absent"]))
 
 
-def test_peers_in_trusted_subnets_are_told_so(tmp_path: Path) -> None:
-    words = [f"--state-dir={tmp_path}", "--trusted-subnets=10.1.0.0/16,192.168.7.9/24"]
-    weaver = Router(parse_options(words))
-    told = {ip: weaver._trusts(ip) for ip in ("10.1.255.1", "192.168.7.1", "10.2.0.1")}
-    assert told == {"10.1.255.1": True, "192.168.7.1": True, "10.2.0.1": False}
-    assert weaver.report()["Router"]["TrustedSubnets"] == ["10.1.0.0/16", "192.168.7.0/24"]
-    weaver._store.close()
+def test_peers_in_trusted_subnets_are_trusted(tmp_path: Path) -> None:
+    arguments = [f"--state-dir={tmp_path}", "--trusted-subnets=10.1.0.0/16,192.168.7.9/24"]
+    router = Router(parse_options(arguments))
+    trusted = {ip: router._peers.trusts(ip) for ip in ("10.1.255.1", "192.168.7.1", "10.2.0.1")}
+    assert trusted == {"10.1.255.1": True, "192.168.7.1": True, "10.2.0.1": False}
+    assert router.report()["Router"]["TrustedSubnets"] == ["10.1.0.0/16", "192.168.7.0/24"]
+    router._context.store.close()
 
 
-def test_with_a_password_nobody_introduces_himself_in_clear_unless_asked() -> None:
+def test_password_requires_protocol_version_2_by_default() -> None:
     assert parse_options([]).lowest_protocol_version == 1
     assert parse_options(["--password-file=/p"]).lowest_protocol_version == 2
-    asked = ["--password-file=/p", "--min-protocol-version=1"]
-    assert parse_options(asked).lowest_protocol_version == 1
+    explicit = ["--password-file=/p", "--min-protocol-version=1"]
+    assert parse_options(explicit).lowest_protocol_version == 1
 
 
 @pytest.mark.parametrize("version", ["0", "3", "-1"])
-def test_protocol_version_that_is_none_is_refused(version: str) -> None:
+def test_invalid_protocol_version_is_rejected(version: str) -> None:
     with pytest.raises(UsageError, match="min-protocol-version"):
         parse_options([f"--min-protocol-version={version}"])
+
+
+def test_defining_or_removing_a_network_updates_dns(router: Router) -> None:
+    automatic, on_weave, on_shop = (
+        parse_cidr("10.32.0.0/12"),
+        parse_address("10.32.0.5"),
+        parse_address("10.40.1.5"),
+    )
+    assert router._dns is not None
+    registry, now = router._dns.registry, time.time()
+    registry.add("web.weave.local.", "c1", on_weave, now)
+    registry.add("web.weave.local.", "c2", on_shop, now)
+    for is_removed, expected in ((False, [on_weave]), (True, [on_weave, on_shop])):
+        before = registry.generation
+        definition = Definition(version=0, subnet="10.40.1.0/24", is_removed=is_removed)
+        router._shared_networks.channel.define("shop", definition, now)
+        assert registry.generation > before
+        assert registry.lookup("web.weave.local.", (automatic,)) == expected
+
+
+async def test_copy_is_detected_before_the_api_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    original = LoopbackPeer(1)
+    arguments = [f"--state-dir={tmp_path}", "--http-addr=127.0.0.1:0", "--no-dns", "--name=7a:00:00:00:00:01"]
+    monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: ["127.0.0.1"])
+    Router(parse_options(arguments))._context.store.close()
+    monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: ["10.9.9.9"])
+    monkeypatch.setattr(name_guard, "is_own_address", lambda _: False)
+    copy = Router(parse_options([*arguments, f"--port={original.port}"]))
+    refusals: list[str | None] = []
+
+    async def start_api() -> None:
+        refusals.append(copy._peers.guard.refusal())
+        raise HostError("stop the test here")
+
+    monkeypatch.setattr(copy._api.servers[0], "start", start_api)
+    async with loopback_peers(original):
+        with pytest.raises(HostError):
+            await copy.start(asyncio.Event())
+        await copy.stop()
+    assert refusals[0] is not None and "run 'weave rejoin' here" in refusals[0]

@@ -1,4 +1,4 @@
-"""The order in which a router that restarts begins: containers are asking weaveDNS already."""
+"""The start order of a restarting router, whose containers are already querying weaveDNS."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def _wait_for_dns(router: Router) -> NameRecordService:
     return names
 
 
-async def test_names_are_answered_before_there_is_a_data_path(
+async def test_dns_responds_before_the_data_path_is_ready(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def prepare() -> None:
@@ -37,14 +37,14 @@ async def test_names_are_answered_before_there_is_a_data_path(
     options = ["--dns-listen-address=127.0.0.1:0", "--http-addr=127.0.0.1:0", "--port=16783", "--resume"]
     for is_restart in (False, True):
         router = Router(parse_options([f"--state-dir={tmp_path}", "--name=7a:00:00:00:00:01", *options]))
-        monkeypatch.setattr(router._dataplane, "prepare", prepare)
+        monkeypatch.setattr(router._datapath.core, "prepare", prepare)
         starting = asyncio.create_task(router.start(asyncio.Event()))
         names = await _wait_for_dns(router)
         if not is_restart:
             names.add("web.weave.local.", "c1", parse_address("10.32.0.5"))
         query = dns.message.make_query("web.weave.local.", "A")
-        answer = await dns.asyncquery.udp(query, "127.0.0.1", port=names.server.port, timeout=10)
-        assert [str(data) for rrset in answer.answer for data in rrset] == ["10.32.0.5"]
+        response = await dns.asyncquery.udp(query, "127.0.0.1", port=names.server.port, timeout=10)
+        assert [str(data) for rrset in response.answer for data in rrset] == ["10.32.0.5"]
         starting.cancel()
         await asyncio.gather(starting, return_exceptions=True)
         await router.stop()
@@ -62,14 +62,21 @@ def test_queries_wait_while_a_restarted_router_is_being_imported(
         client.settimeout(10)
         client.connect(("127.0.0.1", port))
         for arguments in ([listen], [listen, "--no-dns"], []):
-            hold_sockets(arguments)  # its first start
+            hold_sockets(arguments)  # the first start
             client.send(b"?")
             with pytest.raises(ConnectionRefusedError):
                 client.recv(512)
             SENTINEL.touch()
         hold_sockets([listen])
         client.send(dns.message.make_query("web.weave.local.", "A").to_wire())
-        server = DnsServer("127.0.0.1", port, served, domain="weave.local.")
+        server = DnsServer(
+            "127.0.0.1",
+            port,
+            served,
+            domain="weave.local.",
+            is_complete=lambda: True,
+            may_recurse=lambda client: True,
+        )
         server.start()
         try:
             assert dns.message.from_wire(client.recv(512)).answer

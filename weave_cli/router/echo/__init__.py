@@ -1,1 +1,1 @@
-"""The endpoint that responds to `weave connectivity test` from other hosts."""
+"""The echo responder for `weave connectivity test` on other hosts."""

@@ -1,7 +1,7 @@
-"""A minimal IP host that answers connectivity tests from a port of the bridge. No I/O.
+"""A minimal IPv4 host that responds to connectivity tests on a bridge port. No I/O.
 
-It answers ARP and pings, echoes UDP and TCP data sent to its port, and answers datagrams to a multicast
-group. It keeps no TCP state: replies use the sequence number that the sender expects next, which works as
+It replies to ARP and ping, echoes UDP and TCP data sent to its port, and replies to datagrams for a multicast
+group. It keeps no TCP state: a reply uses the sequence number that the sender expects next, which works as
 long as the sender waits for each reply.
 """
 
@@ -27,17 +27,17 @@ _ICMP, TCP_PROTOCOL, UDP_PROTOCOL = 1, 6, 17
 _TTL: Final = 64
 
 _FIN, _SYN, _RST, _PSH, _ACK = 1, 2, 4, 8, 16
-_FIRST_NUMBER: Final = 0x57656176
+_INITIAL_SEQUENCE: Final = 0x57656176
 _WINDOW: Final = 8192
 
-#: Most senders whose packets are counted.
+#: Maximum number of senders whose packets are counted.
 _MAX_SENDERS: Final = 64
 
 
 class EchoHost:
     """`receive` takes a frame from the bridge and returns the reply, if any."""
 
-    #: Of IP and TCP.
+    #: Length of the IP and TCP headers.
     _HEADERS_LEN = 40
 
     def __init__(self, mac: bytes, address: int, mtu: int) -> None:
@@ -51,7 +51,7 @@ class EchoHost:
         return {format_address(sender): dict(counts) for sender, counts in self._seen.items()}
 
     def receive(self, frame: bytes) -> bytes | None:
-        """The reply frame. Malformed frames get none."""
+        """Return the reply frame; None if there is none, as for a malformed frame."""
         try:
             return self._receive(frame)
         except struct.error:
@@ -61,85 +61,85 @@ class EchoHost:
         target, sender, ethertype = _ETHERNET.unpack_from(frame)
         if sender[0] & 1 or (not target[0] & 1 and target != self.mac):
             return None
-        answer = self._answer(ethertype, frame[_ETHERNET.size :])
-        return None if answer is None else _ETHERNET.pack(sender, self.mac, ethertype) + answer
+        reply = self._reply(ethertype, frame[_ETHERNET.size :])
+        return None if reply is None else _ETHERNET.pack(sender, self.mac, ethertype) + reply
 
-    def _answer(self, ethertype: int, body: bytes) -> bytes | None:
+    def _reply(self, ethertype: int, body: bytes) -> bytes | None:
         if ethertype == _ETHERTYPE_ARP:
-            return self._answer_arp(body)
-        return self._answer_ip(body) if ethertype == _ETHERTYPE_IP else None
+            return self._reply_arp(body)
+        return self._reply_ip(body) if ethertype == _ETHERTYPE_IP else None
 
     def _count(self, sender: int, kind: str) -> None:
         if sender in self._seen or len(self._seen) < _MAX_SENDERS:
             self._seen.setdefault(sender, Counter())[kind] += 1
 
-    def _answer_arp(self, body: bytes) -> bytes | None:
-        hardware, protocol, *sizes, operation, mac, sender, _, wanted = _ARP.unpack_from(body)
-        if (hardware, protocol, *sizes, operation) != (1, _ETHERTYPE_IP, 6, 4, 1) or wanted != self.address:
+    def _reply_arp(self, body: bytes) -> bytes | None:
+        hardware, protocol, *sizes, operation, mac, sender, _, target = _ARP.unpack_from(body)
+        if (hardware, protocol, *sizes, operation) != (1, _ETHERTYPE_IP, 6, 4, 1) or target != self.address:
             return None
         self._count(sender, "arp")
         return _ARP.pack(1, _ETHERTYPE_IP, 6, 4, 2, self.mac, self.address, mac, sender)
 
-    def _answer_ip(self, body: bytes) -> bytes | None:
-        first, _, length, _, fragment, _, protocol, _, sender, target = _IP.unpack_from(body)
-        header = (first & 15) * 4
-        if first >> 4 != 4 or header < _IP.size or not header <= length <= len(body):
+    def _reply_ip(self, body: bytes) -> bytes | None:
+        version_ihl, _, length, _, fragment, _, protocol, _, sender, target = _IP.unpack_from(body)
+        header_len = (version_ihl & 15) * 4
+        if version_ihl >> 4 != 4 or header_len < _IP.size or not header_len <= length <= len(body):
             return None
         if target not in (self.address, TEST_GROUP):
             return None
         if fragment & 0x3FFF:
             self._count(sender, "fragment")
             return None
-        payload = body[header:length]
+        payload = body[header_len:length]
         if target == TEST_GROUP:
-            answer = self._answer_udp(payload, sender, "multicast") if protocol == UDP_PROTOCOL else None
+            reply = self._reply_udp(payload, sender, "multicast") if protocol == UDP_PROTOCOL else None
         elif protocol == _ICMP:
-            answer = self._answer_ping(payload, sender)
+            reply = self._reply_ping(payload, sender)
         elif protocol == UDP_PROTOCOL:
-            answer = self._answer_udp(payload, sender, "udp")
+            reply = self._reply_udp(payload, sender, "udp")
         elif protocol == TCP_PROTOCOL:
-            answer = self._answer_tcp(payload, sender)
+            reply = self._reply_tcp(payload, sender)
         else:
             return None
-        return None if answer is None else self._wrap(answer, protocol, sender)
+        return None if reply is None else self._wrap(reply, protocol, sender)
 
-    def _answer_ping(self, payload: bytes, sender: int) -> bytes | None:
+    def _reply_ping(self, payload: bytes, sender: int) -> bytes | None:
         if len(payload) < 8 or payload[:2] != b"\x08\x00":
             return None
         self._count(sender, "icmp")
-        answer = bytes(4) + payload[4:]
-        return answer[:2] + internet_checksum(answer).to_bytes(2, "big") + answer[4:]
+        reply = bytes(4) + payload[4:]
+        return reply[:2] + internet_checksum(reply).to_bytes(2, "big") + reply[4:]
 
-    def _answer_udp(self, payload: bytes, sender: int, kind: str) -> bytes | None:
+    def _reply_udp(self, payload: bytes, sender: int, kind: str) -> bytes | None:
         source, target, length, _ = _UDP.unpack_from(payload)
-        # Two such hosts would answer each other for ever, so requests from that port get no reply.
+        # Two echo hosts would reply to each other forever, so ignore requests from the test port.
         if target != TEST_PORT or source == TEST_PORT or not _UDP.size <= length <= len(payload):
             return None
         self._count(sender, kind)
-        answer = _UDP.pack(target, source, length, 0) + payload[_UDP.size : length]
-        checksum = self._checksum(answer, UDP_PROTOCOL, sender) or 0xFFFF
-        return answer[:6] + checksum.to_bytes(2, "big") + answer[8:]
+        reply = _UDP.pack(target, source, length, 0) + payload[_UDP.size : length]
+        checksum = self._checksum(reply, UDP_PROTOCOL, sender) or 0xFFFF
+        return reply[:6] + checksum.to_bytes(2, "big") + reply[8:]
 
-    def _answer_tcp(self, segment: bytes, sender: int) -> bytes | None:
-        source, target, number, expected, offset, flags, *_ = _TCP.unpack_from(segment)
+    def _reply_tcp(self, segment: bytes, sender: int) -> bytes | None:
+        source, target, sequence, ack, offset, flags, *_ = _TCP.unpack_from(segment)
         data = segment[(offset >> 4) * 4 :]
         if target != TEST_PORT or source == TEST_PORT or flags & _RST:
             return None
         self._count(sender, "tcp")
         options = b""
         if flags & _SYN:
-            own, answered, reply = _FIRST_NUMBER, number + 1, _SYN | _ACK
+            reply_sequence, reply_ack, reply_flags = _INITIAL_SEQUENCE, sequence + 1, _SYN | _ACK
             options, data = struct.pack(">BBH", 2, 4, self._mtu - self._HEADERS_LEN), b""
         elif data or flags & _FIN:
-            own, answered = expected, number + len(data) + bool(flags & _FIN)
-            reply = _ACK | (_PSH if data else 0) | (flags & _FIN)
+            reply_sequence, reply_ack = ack, sequence + len(data) + bool(flags & _FIN)
+            reply_flags = _ACK | (_PSH if data else 0) | (flags & _FIN)
         else:
             return None
         size = (_TCP.size + len(options)) // 4 << 4
-        fields = (TEST_PORT, source, own, answered & 0xFFFFFFFF, size, reply, _WINDOW, 0, 0)
-        answer = _TCP.pack(*fields) + options + data
-        checksum = self._checksum(answer, TCP_PROTOCOL, sender)
-        return answer[:16] + checksum.to_bytes(2, "big") + answer[18:]
+        fields = (TEST_PORT, source, reply_sequence, reply_ack & 0xFFFFFFFF, size, reply_flags, _WINDOW, 0, 0)
+        reply = _TCP.pack(*fields) + options + data
+        checksum = self._checksum(reply, TCP_PROTOCOL, sender)
+        return reply[:16] + checksum.to_bytes(2, "big") + reply[18:]
 
     def _checksum(self, packet: bytes, protocol: int, receiver: int) -> int:
         pseudo = struct.pack(">IIHH", self.address, receiver, protocol, len(packet))

@@ -1,4 +1,4 @@
-"""The host of echo_host.py in IPv6: answers neighbour solicitations instead of ARP. No I/O."""
+"""The IPv6 variant of EchoHost, which replies to neighbour solicitations instead of ARP. No I/O."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ _ECHO_REQUEST, _ECHO_REPLY, _SOLICITATION = 128, 129, 135
 class EchoHost6(EchoHost):
     _HEADERS_LEN = 60
 
-    def _answer(self, ethertype: int, body: bytes) -> bytes | None:
+    def _reply(self, ethertype: int, body: bytes) -> bytes | None:
         if ethertype != int.from_bytes(ETHERTYPE_IPV6, "big"):
             return None
-        length, protocol, *ends = _HEADER.unpack_from(body)
-        sender, target = (int.from_bytes(end, "big") for end in ends)
+        length, protocol, *addresses = _HEADER.unpack_from(body)
+        sender, target = (int.from_bytes(address, "big") for address in addresses)
         payload = body[_HEADER.size : _HEADER.size + length]
         if len(payload) < max(length, 8) or not sender:
             return None
@@ -38,21 +38,21 @@ class EchoHost6(EchoHost):
                 return None
             self._count(sender, "arp")
             return advertise_neighbour(self.address, self.mac, to=sender)
-        answer = None
+        reply = None
         if target == ALL_NODES and protocol == UDP_PROTOCOL:
-            answer = self._answer_udp(payload, sender, "multicast")
+            reply = self._reply_udp(payload, sender, "multicast")
         elif target != self.address:
             return None
         elif protocol == ICMPV6 and payload[0] == _ECHO_REQUEST:
             self._count(sender, "icmp")
             return wrap_icmpv6(self.address, sender, _ECHO_REPLY, payload[4:])
         elif protocol == UDP_PROTOCOL:
-            answer = self._answer_udp(payload, sender, "udp")
+            reply = self._reply_udp(payload, sender, "udp")
         elif protocol == TCP_PROTOCOL:
-            answer = self._answer_tcp(payload, sender)
+            reply = self._reply_tcp(payload, sender)
         elif protocol == _FRAGMENT:
             self._count(sender, "fragment")
-        return None if answer is None else wrap_ipv6(self.address, sender, protocol, answer)
+        return None if reply is None else wrap_ipv6(self.address, sender, protocol, reply)
 
     def _checksum(self, packet: bytes, protocol: int, receiver: int) -> int:
         return internet_checksum(pseudo_header(self.address, receiver, protocol, len(packet)) + packet)

@@ -1,7 +1,7 @@
-"""Answers connectivity tests of other hosts, from a port of the weave bridge.
+"""Responds to connectivity tests from other hosts on a port of the weave bridge.
 
-It takes an address from the allocator, a name, and a TAP device, so that to the bridge it is a container. It
-exists only while somebody tests.
+The responder has an allocated address, a DNS name and a TAP device, so the bridge treats it like a container.
+It exists only while a test is running.
 """
 
 from __future__ import annotations
@@ -10,13 +10,14 @@ import asyncio
 import logging
 import os
 import random
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.errors import HostError, RouterError, WeaveError
-from weave_cli.base.names import TEST_DEVICE, TEST_OWNER
+from weave_cli.base.names import TEST_DEVICE, TEST_OWNER, PeerName, format_peer_name
 from weave_cli.host.devices.bridge import absence, read_bridge
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
 from weave_cli.net.addresses import Address, Cidr
@@ -30,23 +31,29 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-#: It ends this long after the last request.
-_LIFE_S: Final = 60.0
-_ADDRESS_PATIENCE_S: Final = 2.0
+#: The responder closes this long after the last request.
+_IDLE_TIMEOUT_S: Final = 60.0
+_ALLOCATION_TIMEOUT_S: Final = 2.0
 
 
 @dataclass(slots=True)
-class _Open:
+class _Endpoint:
     hosts: Sequence[EchoHost]
     cidrs: Sequence[Cidr]
-    """Of IPv4, and of IPv6 if the network has it."""
+    """The IPv4 address, and the IPv6 address if the network has IPv6."""
     fqdn: str
     tap: Tap
-    end: asyncio.TimerHandle
+    timer: asyncio.TimerHandle
+
+
+def responder_label(name: PeerName, nickname: str) -> str:
+    """The DNS label of this host's responder."""
+    label = re.sub(r"[^a-z0-9]+", "-", nickname.lower()).strip("-")[:40]
+    return f"weave-test-{label or 'host'}-{format_peer_name(name).replace(':', '')}"
 
 
 class Responder:
-    """Open while it is requested again and again; `close` ends it at once."""
+    """Stays open as long as `offer` is called repeatedly; `close` closes it at once."""
 
     def __init__(
         self,
@@ -55,35 +62,35 @@ class Responder:
         label: str,
         ipv6_subnets: Ipv6Subnets,
     ) -> None:
-        """label: beginning of its name in weaveDNS."""
+        """label: the first label of its name in weaveDNS."""
         self._addresses = addresses
         self._names = names
         self._label = label
         self._ipv6_subnets = ipv6_subnets
-        self._open: _Open | None = None
-        self._opening = asyncio.Lock()
+        self._endpoint: _Endpoint | None = None
+        self._lock = asyncio.Lock()
 
     async def offer(self) -> dict[str, Any]:
-        """Answer tests for another minute; returns the address. Raises WeaveError if that is not possible."""
-        async with self._opening:
-            if self._open is None:
-                self._open = await self._begin()
-            self._open.end.cancel()
-            self._open.end = asyncio.get_running_loop().call_later(_LIFE_S, self._close)
-            addresses = dict(zip(("address", "address6"), map(str, self._open.cidrs), strict=False))
-            return {**addresses, "fqdn": self._open.fqdn}
+        """Respond to tests for another minute and return the addresses. Raises WeaveError on failure."""
+        async with self._lock:
+            if self._endpoint is None:
+                self._endpoint = await self._create_endpoint()
+            self._endpoint.timer.cancel()
+            self._endpoint.timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT_S, self._close)
+            addresses = dict(zip(("address", "address6"), map(str, self._endpoint.cidrs), strict=False))
+            return {**addresses, "fqdn": self._endpoint.fqdn}
 
     async def seen(self) -> dict[str, Any]:
-        hosts = () if self._open is None else self._open.hosts
+        hosts = () if self._endpoint is None else self._endpoint.hosts
         return {"seen": {sender: counts for host in hosts for sender, counts in host.seen().items()}}
 
     def close(self) -> None:
-        if self._open is not None:
-            self._open.end.cancel()
+        if self._endpoint is not None:
+            self._endpoint.timer.cancel()
             self._close()
 
-    async def _begin(self) -> _Open:
-        cidr = await self._find_address()
+    async def _create_endpoint(self) -> _Endpoint:
+        cidr = await self._allocate_address()
         subnet6 = self._ipv6_subnets.find(cidr)
         cidrs = (cidr,) if subnet6 is None else (cidr, derive_address6(subnet6, cidr.address))
         try:
@@ -93,51 +100,51 @@ class Responder:
             raise
         loop = asyncio.get_running_loop()
         fqdn = "" if self._names is None else f"{self._label}.{self._names.domain}"
-        made = _Open(hosts, cidrs, fqdn, tap, loop.call_later(_LIFE_S, self._close))
-        loop.add_reader(tap.fd, self._answer, made)
+        endpoint = _Endpoint(hosts, cidrs, fqdn, tap, loop.call_later(_IDLE_TIMEOUT_S, self._close))
+        loop.add_reader(tap.fd, self._on_readable, endpoint)
         if self._names is not None:
-            for one in cidrs:
-                self._names.add(fqdn, TEST_OWNER, Address(one.address))
-        log.info("answering trials of other hosts at %s", cidr)
-        return made
+            for address in cidrs:
+                self._names.add(fqdn, TEST_OWNER, Address(address.address))
+        log.info("responding to connectivity tests at %s", cidr)
+        return endpoint
 
-    async def _find_address(self) -> Cidr:
+    async def _allocate_address(self) -> Cidr:
         if self._addresses is None:
-            raise RouterError("this router gives out no addresses")
+            raise RouterError("address allocation is disabled on this router")
         allocation = self._addresses.allocate(TEST_OWNER, self._addresses.default_subnet, is_container=False)
         try:
-            cidr = await asyncio.wait_for(allocation, _ADDRESS_PATIENCE_S)
+            cidr = await asyncio.wait_for(allocation, _ALLOCATION_TIMEOUT_S)
         except TimeoutError:
             cidr = None
         if cidr is None:
             raise RouterError("no address is free, or the hosts have not divided the range yet")
         return cidr
 
-    def _answer(self, made: _Open) -> None:
+    def _on_readable(self, endpoint: _Endpoint) -> None:
         with suppress(BlockingIOError):
             while True:
                 try:
-                    frame = made.tap.read().frames[0]
-                    for answer in filter(None, [host.receive(frame) for host in made.hosts]):
-                        made.tap.write(answer)
+                    frame = endpoint.tap.read().frames[0]
+                    for reply in filter(None, [host.receive(frame) for host in endpoint.hosts]):
+                        endpoint.tap.write(reply)
                 except BlockingIOError:
                     raise
                 except OSError as error:
-                    # somebody deleted the device; the next request gets a new one
-                    log.warning("cannot answer trials any more: %s", error.strerror)
+                    # The device was deleted; the next request creates a new one.
+                    log.warning("cannot respond to connectivity tests: %s", error.strerror)
                     self.close()
                     return
 
     def _close(self) -> None:
-        made, self._open = self._open, None
-        if made is None:
+        endpoint, self._endpoint = self._endpoint, None
+        if endpoint is None:
             return
-        asyncio.get_running_loop().remove_reader(made.tap.fd)
-        made.tap.close()
+        asyncio.get_running_loop().remove_reader(endpoint.tap.fd)
+        endpoint.tap.close()
         if self._names is not None:
             self._names.remove(hostname=None, container=TEST_OWNER, address=None)
         self._release()
-        log.info("no longer answering trials")
+        log.info("no longer responding to connectivity tests")
 
     def _release(self) -> None:
         if self._addresses is not None:
@@ -146,8 +153,8 @@ class Responder:
 
 
 def _make_port(cidrs: Sequence[Cidr]) -> tuple[list[EchoHost], Tap]:
-    """Make the device and add it to the bridge. Blocks."""
-    # Most routers are never tested.
+    """Create the TAP device and add it to the bridge. Blocks."""
+    # Imported late, because most routers are never tested.
     from weave_cli.router.datapath.forwarder.tap import Tap
     from weave_cli.router.echo.echo_host import EchoHost
     from weave_cli.router.echo.echo_host6 import EchoHost6
@@ -159,10 +166,10 @@ def _make_port(cidrs: Sequence[Cidr]) -> tuple[list[EchoHost], Tap]:
     try:
         tap = Tap(descriptor)
         if ensure_tap_port(bridge.mtu, name=TEST_DEVICE, leads_to_peers=False) is None:
-            raise HostError(f"network device {TEST_DEVICE} has vanished")
+            raise HostError(f"network device {TEST_DEVICE} has disappeared")
     except BaseException:
         os.close(descriptor)
         raise
     mac = bytes((0x02, *random.SystemRandom().randbytes(5)))
-    kinds = zip((EchoHost, EchoHost6), cidrs, strict=False)
-    return [kind(mac, cidr.address, bridge.mtu) for kind, cidr in kinds], tap
+    hosts = zip((EchoHost, EchoHost6), cidrs, strict=False)
+    return [host_class(mac, cidr.address, bridge.mtu) for host_class, cidr in hosts], tap

@@ -1,8 +1,8 @@
-"""The addresses of this host: which part of the range is ours, what of it is free, and who uses the rest.
+"""This host's addresses: the ranges that it owns, which addresses are free, and who uses the others.
 
-`AddressPool` keeps ring, free space and allocations consistent with each other and with the journal. Owners
-are container ids, `weave:expose`, or, for callers without an id, the address itself as text. See
-docs/protocol/addresses.md.
+`AddressPool` keeps the ring, the free space and the allocations consistent with each other and with the
+journal. An owner is a container ID, `weave:expose`, or, for callers without an ID, the address itself as
+text. See docs/protocol/addresses.md.
 """
 
 from __future__ import annotations
@@ -12,11 +12,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges
-from weave_cli.router.ipam.ring import Ring, as_cidr, merge_rings
+from weave_cli.router.ipam.ring import Ring, address_conflict, as_cidr, merge_rings
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
@@ -28,11 +29,11 @@ class OwnedAddresses:
 
 
 class Journal(Protocol):
-    """Records changes before anybody hears of them.
+    """Persists changes before they become visible to peers or clients.
 
-    Calls only note a change. The runtime commits all noted changes in one transaction before it takes
-    messages or events from the allocator, so a crash never undoes what a peer or a caller was told. While it
-    cannot commit, nothing is sent.
+    Calls only queue a change. The router commits all queued changes in one transaction before it takes
+    messages or events from the allocator, so a crash never undoes what a peer or a client has received. While
+    commits fail, nothing is sent.
     """
 
     def save_ring(self, ring: Ring) -> None: ...
@@ -92,12 +93,9 @@ def owner_name(ident: str, address: int) -> str:
     return format_address(address) if ident == ANONYMOUS_OWNER else ident
 
 
-log = logging.getLogger(__name__)
-
-
 @dataclass(frozen=True, slots=True)
 class SavedState:
-    """What an earlier run of this peer, under the same name, left in the journal."""
+    """The journal's contents from an earlier run under the same peer name."""
 
     ring: Ring | None = None
     holdings: Mapping[str, OwnedAddresses] = field(default_factory=dict)
@@ -105,9 +103,7 @@ class SavedState:
 
 @dataclass(frozen=True, slots=True)
 class RingChange:
-    """Effect of a received ring. updated: it had something new; gained: number of addresses that are ours
-    now.
-    """
+    """The effect of a received ring. updated: it had new entries. gained: number of addresses gained."""
 
     updated: bool
     gained: int
@@ -115,8 +111,10 @@ class RingChange:
 
 @dataclass(frozen=True, slots=True)
 class Takeover:
-    """Other peers own ranges where addresses are in use here: somebody took over what is ours, or our journal
-    is older than a grant of ours. ring: what they say; owner: the first of them.
+    """Other peers own ranges with addresses that are in use on this host.
+
+    Either a peer took over our ranges, or our journal predates one of our grants. ring: the received ring.
+    owner: the owner of the first range.
     """
 
     ring: Ring
@@ -127,19 +125,19 @@ class Takeover:
 NO_CHANGE: Final = RingChange(updated=False, gained=0)
 
 
-def _leave_out(reserved: Iterable[Range], part: Range) -> Iterator[Range]:
-    """The rest of a range, ascending like the reserved parts."""
+def _exclude(reserved: Iterable[Range], part: Range) -> Iterator[Range]:
+    """Yield the pieces of `part` outside the reserved ranges. Input and output are ascending."""
     start = part.start
-    for one in reserved:
-        if start < min(one.start, part.end):
-            yield Range(start, min(one.start, part.end))
-        start = max(start, one.end)
+    for block in reserved:
+        if start < min(block.start, part.end):
+            yield Range(start, min(block.start, part.end))
+        start = max(start, block.end)
     if start < part.end:
         yield Range(start, part.end)
 
 
 class AddressPool:
-    """Our part of the range, and who owns the rest."""
+    """This host's share of the range, and the ring that records who owns the rest."""
 
     def __init__(self, us: PeerName, whole: Range, journal: Journal, saved: SavedState) -> None:
         self._us = us
@@ -149,7 +147,7 @@ class AddressPool:
         self._space = FreeSpace()
         self._takeover: Takeover | None = None
         self.reserved: tuple[Range, ...] = ()
-        """Parts of the range that belong to networks of their own, ascending."""
+        """Parts of the range that are reserved for `weave network` subnets, ascending."""
         self._load(saved)
 
     @property
@@ -168,14 +166,16 @@ class AddressPool:
     def use_next_free(
         self, ident: str, subnet: Cidr, *, is_container: bool, takes_reserved: bool = False, offset: int = 0
     ) -> Cidr | None:
-        """Allocate a free address of ours in a subnet; None if there is none.
+        """Allocate a free local address in a subnet; None if there is none.
 
-        takes_reserved: also one that is reserved for a smaller subnet. offset: how much higher containers see
-        the address; an anonymous owner is named after what they see.
+        takes_reserved: may use an address that is reserved for a smaller subnet. offset: container address
+        minus allocated address; an anonymous owner is named after the container address.
         """
-        reserved = () if takes_reserved else [one for one in self.reserved if one.size < subnet.network.size]
-        parts = _leave_out(reserved, subnet.usable)
-        address = next((one for one in map(self._space.next_free, parts) if one is not None), None)
+        reserved = (
+            () if takes_reserved else [part for part in self.reserved if part.size < subnet.network.size]
+        )
+        parts = _exclude(reserved, subnet.usable)
+        address = next((free for free in map(self._space.next_free, parts) if free is not None), None)
         if address is None:
             return None
         cidr = Cidr(address, subnet.prefix_len)
@@ -183,7 +183,7 @@ class AddressPool:
         return cidr
 
     def use(self, ident: str, cidr: Cidr, *, is_container: bool) -> None:
-        """Allocate this address: a free one of ours, or one outside the range that nobody here uses."""
+        """Allocate this address, which must be free and ours, or outside the range and unused here."""
         if cidr.address in self.whole:
             self._space.take(Range(cidr.address, cidr.address + 1))
             self.ring.count_use(cidr.address, -1)
@@ -204,21 +204,19 @@ class AddressPool:
         self.ring.seed(names)
         self._space = FreeSpace(self.ring.owned_by(self._us))
         self._journal.save_ring(self.ring)
-        log.info("the range %s is divided among %d peers", as_cidr(self.whole), len(self.ring.seeds))
+        log.info("range %s divided; seed peers: %d", as_cidr(self.whole), len(self.ring.seeds))
 
-    def donate(self, wanted: Range, asker: PeerName) -> Range | None:
+    def donate(self, wanted: Range, requester: PeerName) -> Range | None:
         """Give part of our free space in a range to another peer; None if we have none."""
         donation = self._space.choose_donation(wanted)
         if donation is not None:
             self._space.take(donation)
-            self.ring.grant(donation, asker)
+            self.ring.grant(donation, requester)
             self._count_and_save()
         return donation
 
     def merge(self, theirs: Ring) -> RingChange:
-        """Merge a received ring into ours; raises RemoteProtocolError, and changes nothing, if they
-        conflict.
-        """
+        """Merge a received ring into ours. On a conflict, raise RemoteProtocolError and change nothing."""
         merged = merge_rings(self.ring, theirs, self._us, self.has_allocations, accepts_loss=True)
         if merged.ring == self.ring:
             return NO_CHANGE
@@ -226,53 +224,55 @@ class AddressPool:
         lost, gained = subtract_ranges(before, after), subtract_ranges(after, before)
         if used := tuple(filter(self.has_allocations, lost)):
             self._takeover = Takeover(theirs, merged.ring.owner_of(used[0].start) or UNKNOWN_PEER, used)
-            # Raises with the message that Go routers use, if they would have noticed.
+            # Raises with the Go routers' message if they would have detected this conflict.
             merge_rings(self.ring, theirs, self._us, self.has_allocations)
-            raise RemoteProtocolError(f"incoming ring takes {used[0]} away, where addresses are in use")
+            raise address_conflict(f"incoming ring takes {used[0]} away, where addresses are in use")
         self.ring = merged.ring
-        for stretch in lost:
-            log.warning("another peer owns %s now, of which nothing was in use here", stretch)
-            self._space.take(stretch)
-        for stretch in gained:
-            self._gain(stretch)
+        for part in lost:
+            log.warning("another peer now owns %s; none of its addresses was in use here", part)
+            self._space.take(part)
+        for part in gained:
+            self._gain(part)
         self._count_and_save()
-        return RingChange(merged.updated, sum(stretch.size for stretch in gained))
+        return RingChange(merged.updated, sum(part.size for part in gained))
 
     @property
     def takeover(self) -> Takeover | None:
-        """What others have taken over and we still use; None if there is nothing."""
-        found = self._takeover
-        if found is not None and not any(map(self.has_allocations, found.ranges)):
-            # The next ring will do: nothing of it is in use any more.
-            self._takeover = found = None
-        return found
+        """The ranges that other peers took over and that are still in use here; None if there are none."""
+        takeover = self._takeover
+        if takeover is not None and not any(map(self.has_allocations, takeover.ranges)):
+            # None of the addresses is in use any more, so the next ring can be merged.
+            self._takeover = takeover = None
+        return takeover
 
     def accept_takeover(self) -> None:
-        """Let others have what they took over, with the addresses in use there."""
-        found, self._takeover = self._takeover, None
-        if found is None:
+        """Give up the ranges that other peers took over, including the addresses in use there."""
+        takeover, self._takeover = self._takeover, None
+        if takeover is None:
             return
-        self.ring = merge_rings(self.ring, found.ring, self._us, self.has_allocations, accepts_loss=True).ring
+        self.ring = merge_rings(
+            self.ring, takeover.ring, self._us, self.has_allocations, accepts_loss=True
+        ).ring
         for ident, cidrs in self.allocations.all().items():
             for cidr in cidrs:
                 if not self._may_be_used(cidr.address):
                     self.allocations.remove(ident, cidr)
         self._space = FreeSpace()
-        for stretch in self.ring.owned_by(self._us):
-            self._gain(stretch)
+        for part in self.ring.owned_by(self._us):
+            self._gain(part)
         self._count_and_save()
 
     def take_over(self, peer: PeerName) -> int:
         """Make everything that a dead peer owns ours; returns the number of addresses gained."""
         gained = self.ring.transfer(peer, self._us)
-        for stretch in gained:
-            self._gain(stretch)
+        for part in gained:
+            self._gain(part)
         if gained:
             self._count_and_save()
-        return sum(stretch.size for stretch in gained)
+        return sum(part.size for part in gained)
 
     def hand_over(self, heir: PeerName | None) -> None:
-        """Give everything we own to another peer; without an heir it has no owner, and nothing is saved."""
+        """Transfer all our ranges to the heir. Without one they have no owner, and nothing is saved."""
         self.ring.transfer(self._us, UNKNOWN_PEER if heir is None else heir)
         self._space = FreeSpace()
         if heir is not None:
@@ -284,21 +284,23 @@ class AddressPool:
 
     def _load(self, saved: SavedState) -> None:
         """Restore the saved state if it divided the same range; otherwise start empty."""
-        is_other = saved.ring is not None and saved.ring.whole != self.whole
-        if is_other and saved.ring is not None:
-            log.warning("the stored division is of %s: starting without it", as_cidr(saved.ring.whole))
+        is_other_range = saved.ring is not None and saved.ring.whole != self.whole
+        if is_other_range and saved.ring is not None:
+            log.warning("discarding the stored ring, which is for range %s", as_cidr(saved.ring.whole))
             self._journal.save_ring(self.ring)
         elif saved.ring is not None:
             self.ring = saved.ring
         kept: dict[str, OwnedAddresses] = {}
         for ident, holding in saved.holdings.items():
-            cidrs = [] if is_other else [one for one in holding.cidrs if self._may_be_used(one.address)]
+            cidrs = (
+                [] if is_other_range else [cidr for cidr in holding.cidrs if self._may_be_used(cidr.address)]
+            )
             if cidrs:
                 kept[ident] = OwnedAddresses(holding.is_container, cidrs)
-            self._forget(ident, [one for one in holding.cidrs if one not in cidrs])
+            self._forget(ident, [cidr for cidr in holding.cidrs if cidr not in cidrs])
         self.allocations = Allocations(self._journal, kept)
-        for stretch in self.ring.owned_by(self._us):
-            self._gain(stretch)
+        for part in self.ring.owned_by(self._us):
+            self._gain(part)
         if self.ring.report_free(self._us, self._space.count_free):
             self._journal.save_ring(self.ring)
 
@@ -307,13 +309,13 @@ class AddressPool:
 
     def _forget(self, ident: str, cidrs: Iterable[Cidr]) -> None:
         for cidr in cidrs:
-            log.warning("%s of %s is not ours any more", format_address(cidr.address), ident)
+            log.warning("this peer no longer owns %s, used by %s", format_address(cidr.address), ident)
             self._journal.remove_owned(cidr)
 
-    def _gain(self, stretch: Range) -> None:
-        """Add a range to our free space, except for addresses that are in use here already."""
-        used = sorted(address for address in self.allocations.addresses() if address in stretch)
-        for free in subtract_ranges([stretch], [Range(address, address + 1) for address in used]):
+    def _gain(self, part: Range) -> None:
+        """Add a range to the free space, except for addresses that are already in use here."""
+        used = sorted(address for address in self.allocations.addresses() if address in part)
+        for free in subtract_ranges([part], [Range(address, address + 1) for address in used]):
             self._space.give_back(free)
 
     def _count_and_save(self) -> None:

@@ -32,20 +32,20 @@ _NO_REQUEST: Final = 0
 
 
 class AddressRecovery:
-    """After `before_claim` and `intercept_release`, the caller runs the pump."""
+    """The caller must run the pump after `before_claim` and `intercept_release`."""
 
     def __init__(self, allocator: Allocator, clock: Callable[[], float], pump: Callable[[], None]) -> None:
         self._allocator = allocator
         self._clock = clock
         self._pump = pump
-        #: Containers' addresses at the start. Their records may be outdated, and name former owners.
+        #: Container addresses found at startup. Their records may be outdated and name former owners.
         self._inherited: dict[int, BridgeAddress] = {}
         #: Addresses that are recorded or being claimed under RECOVERED_OWNER.
         self._held: dict[int, BridgeAddress] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     async def start(self, *, is_new_database: bool) -> None:
-        """Call this before the API or any peer can ask for an address."""
+        """Call this before the API or any peer can request an address."""
         whole = self._allocator.view().whole
         in_use = [entry for entry in await asyncio.to_thread(_list_in_use) if entry.cidr.address in whole]
         self._inherited = {entry.cidr.address: entry for entry in in_use if entry.port}
@@ -54,7 +54,7 @@ class AddressRecovery:
         unrecorded = [entry for entry in in_use if self._allocator.owner_of(entry.cidr.address) is None]
         if (unrecorded or is_new_database) and await asyncio.to_thread(_had_peers):
             log.warning(
-                "this host was connected to others, and its records may be incomplete: allocating no"
+                "this host had peers, and its address records may be incomplete: allocating no"
                 " addresses until another host connects, for at most %.0f s",
                 _PEER_WAIT_S,
             )
@@ -68,7 +68,7 @@ class AddressRecovery:
             self._timer.cancel()
 
     def before_claim(self, address: int, *, is_in_use: bool) -> None:
-        """Make way for a claim. is_in_use: the claim names the container that already has the address."""
+        """Release a held address for a claim. is_in_use: the claim names the container that has it."""
         if is_in_use:
             self._inherited.pop(address, None)
         entry = self._held.get(address)

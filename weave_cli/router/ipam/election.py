@@ -1,6 +1,6 @@
-"""Which peers divide the range first: Paxos over gossip. See docs/protocol/addresses.md#election.
+"""Elects the peers that first divide the range: Paxos over gossip (docs/protocol/addresses.md#election).
 
-A proposer broadcasts all promises and acceptances that it knows of, and the others answer with their own.
+A proposer broadcasts all promises and acceptances that it knows, and the other peers reply with their own.
 A peer that sees a quorum accept the same proposal knows the result.
 """
 
@@ -32,8 +32,8 @@ class ProposalId:
 
 
 NO_PROPOSAL: Final = ProposalId(0, NodeId(UNKNOWN_PEER, 0))
-#: In a long election, we propose again in one of this many intervals, on average.
-_RAREST_PROPOSAL: Final = 8
+#: In a long election, propose again once in this many retry intervals, on average.
+_MAX_PROPOSAL_BACKOFF: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +47,11 @@ class Claims:
 
 
 class Consensus:
-    """The votes as one node knows them."""
+    """The votes known to one node."""
 
     def __init__(self, node: NodeId, quorum: int = 0) -> None:
-        """quorum is 0 until we propose something. Until then we vote but decide nothing, as the quorum of
-        others may be larger.
+        """quorum is 0 until this node proposes. Until then it votes but decides nothing, because other nodes
+        may require a larger quorum.
         """
         self._node = node
         self.quorum = quorum
@@ -80,7 +80,7 @@ class Consensus:
         return changed
 
     def think(self) -> bool:
-        """Update our own claims from what we know; True if they changed."""
+        """Update this node's claims from the known ones; True if they changed."""
         before = self.knows.get(self._node)
         ours = self._ours
         promise = max((claims.promise for claims in self.knows.values()), default=NO_PROPOSAL)
@@ -111,9 +111,7 @@ class Consensus:
         return self.knows.get(self._node, Claims())
 
     def _accept_own(self, ours: Claims) -> Claims:
-        """Accept our own proposal once a quorum promised it: with the value that they are bound to, or
-        ours.
-        """
+        """Accept our proposal once a quorum has promised it, with the last accepted value or a new one."""
         promised = [claims for claims in self.knows.values() if claims.promise == ours.promise]
         if len(promised) < self.quorum:
             return ours
@@ -125,40 +123,42 @@ class Consensus:
         return Claims(ours.promise, ours.promise, value, origin)
 
 
-def _higher(one: Claims, other: Claims) -> Claims:
-    accepted = other if other.accepted > one.accepted else one
-    return Claims(max(one.promise, other.promise), accepted.accepted, accepted.value, accepted.origin)
+def _higher(first: Claims, second: Claims) -> Claims:
+    accepted = second if second.accepted > first.accepted else first
+    return Claims(max(first.promise, second.promise), accepted.accepted, accepted.value, accepted.origin)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InitialRing:
-    """How the first ring is made.
+    """How the range is first divided (`--ipalloc-init`).
 
-    peer_count is the expected number of hosts; if it is 0, the targets of the user and we are counted.
-    Seeds divide the range without an election. An observer waits for the ring of others.
+    peer_count is the expected number of hosts; 0 means this host plus the configured peers. Seeds divide the
+    range without an election. An observer waits for a ring from other peers.
     """
 
     peer_count: int = 0
-    list_targets: Callable[[], Sequence[str]] = tuple
-    count_hosts: Callable[[Sequence[str]], int] = len
-    """Counts the other hosts among targets: a list may name us, or a host twice."""
     seeds: tuple[PeerName, ...] = ()
     is_observer: bool = False
 
-    def quorum(self, targets: Sequence[str]) -> int:
-        """How many peers have to agree."""
-        peers = self.peer_count or self.count_hosts(targets) + 1
-        return peers // 2 + 1
-
 
 class Election:
-    """Our part in the election. It starts when somebody waits for a ring, and ends when there is one."""
+    """This peer's part in the election, from the first request that needs a ring until a ring exists."""
 
-    def __init__(self, node: NodeId, setup: InitialRing) -> None:
+    def __init__(
+        self,
+        node: NodeId,
+        setup: InitialRing,
+        list_targets: Callable[[], Sequence[str]],
+        count_hosts: Callable[[Sequence[str]], int],
+    ) -> None:
+        """count_hosts: counts the other hosts among targets, which may include this host or duplicates."""
         self._node = node
         self._setup = setup
+        self._list_targets = list_targets
+        self._count_hosts = count_hosts
         self._consensus: Consensus | None = None
-        #: We started it and propose again every few seconds. Observers ask for a ring instead.
+        #: True once this peer has started the election. Voters then propose every few seconds; observers
+        #: request a ring instead.
         self.is_running = False
         self._targets: Sequence[str] = ()
         self._rounds = 0
@@ -169,7 +169,7 @@ class Election:
 
     @property
     def quorum(self) -> int:
-        """0 while we have not proposed anything."""
+        """0 until this peer has proposed."""
         return self._consensus.quorum if self._consensus else 0
 
     @property
@@ -177,39 +177,38 @@ class Election:
         return len(self._consensus.knows) if self._consensus else 0
 
     def claims_to_send(self) -> Mapping[NodeId, Claims] | None:
-        """What to send to others: present, even if empty, from voters; None from observers."""
+        """The claims for a state message: possibly empty for a voter, None for an observer."""
         if not self.is_voter:
             return None
         return self._consensus.knows if self._consensus else {}
 
     def propose(self) -> None:
-        """Start the election or another round; the result has to be broadcast."""
+        """Start the election or another round. The caller must broadcast the result."""
         self._rounds += 1
         if self.is_voter:
             voting = self._voting()
             if not self.is_running:
-                self._targets = self._setup.list_targets()
-            # Counted for each round: a target may turn out to be ourselves, or the same host as another one.
+                self._targets = self._list_targets()
+            # Recounted in each round: a target may turn out to be this host or a duplicate.
             # The smaller quorum is still a majority of the hosts.
-            voting.quorum = self._setup.quorum(self._targets)
+            peers = self._setup.peer_count or self._count_hosts(self._targets) + 1
+            voting.quorum = peers // 2 + 1
             voting.propose()
         self.is_running = True
 
-    def shall_propose_again(self, rng: random.Random) -> bool:
-        """Less often the longer it takes: on slow networks, peers that propose in step would outbid each
-        other for ever.
-        """
-        return rng.random() < 1 / max(1, min(self._rounds, _RAREST_PROPOSAL))
+    def should_propose_again(self, rng: random.Random) -> bool:
+        """Back off randomly: on slow networks, peers that propose in step would outbid each other forever."""
+        return rng.random() < 1 / max(1, min(self._rounds, _MAX_PROPOSAL_BACKOFF))
 
     def follow(self, theirs: Mapping[NodeId, Claims]) -> bool:
-        """Merge the claims of others; True if ours changed and have to be sent."""
+        """Merge the claims of other nodes; True if ours changed and must be sent."""
         if not self.is_voter or not theirs:
             return False
         voting = self._voting()
         return voting.update(theirs) and voting.think()
 
     def vote(self) -> tuple[PeerName, Mapping[NodeId, Claims]]:
-        """Whose proposal we follow, and our own claims."""
+        """Return the proposer that this node has promised, and this node's claims."""
         ours = self._voting().knows.get(self._node, Claims())
         return ours.promise.proposer.name, {self._node: ours}
 
@@ -218,7 +217,7 @@ class Election:
         return self._consensus.decision() if self._consensus else None
 
     def end(self) -> None:
-        """Stop: there is a ring."""
+        """Stop the election because a ring exists."""
         self._consensus = None
         self.is_running = False
 

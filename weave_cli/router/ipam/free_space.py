@@ -1,4 +1,4 @@
-"""The free addresses of this host's part of the range, and which of them is given out next."""
+"""Tracks the free addresses in this host's share of the range and chooses the next one to allocate."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import Final
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.ring import join_ranges
 
-#: Remember that many released addresses.
+#: Maximum number of remembered `reuse_last` addresses.
 _MAX_RELEASED: Final = 1024
 
 
 class FreeSpace:
-    """The free parts of what we own, as sorted ranges: a pool may hold a million addresses."""
+    """Free addresses as sorted ranges, because a pool may hold a million addresses."""
 
     def __init__(self, free: Iterable[Range] = ()) -> None:
         self._free = join_ranges(sorted(free))
@@ -22,92 +22,97 @@ class FreeSpace:
         """Free addresses that are reused last, in the order of their release."""
 
     def count_free(self, part: Range) -> int:
-        return sum(cut.size for cut in self.free_in(part))
+        return sum(piece.size for piece in self.free_in(part))
 
     def free_in(self, part: Range) -> Iterator[Range]:
         """The free parts of a range, ascending."""
-        at = max(0, self._at(part.start))
-        while at < len(self._free) and self._free[at].start < part.end:
-            start, end = max(self._free[at].start, part.start), min(self._free[at].end, part.end)
+        index = max(0, self._index_at(part.start))
+        while index < len(self._free) and self._free[index].start < part.end:
+            start, end = max(self._free[index].start, part.start), min(self._free[index].end, part.end)
             if start < end:
                 yield Range(start, end)
-            at += 1
+            index += 1
 
     def is_free(self, address: int) -> bool:
-        at = self._at(address)
-        return at >= 0 and address in self._free[at]
+        index = self._index_at(address)
+        return index >= 0 and address in self._free[index]
 
     def next_free(self, part: Range) -> int | None:
         """The lowest free address; those released with `reuse_last` only if there is no other."""
-        for stretch in self.free_in(part):
-            for address in range(stretch.start, stretch.end):
+        for free_range in self.free_in(part):
+            for address in range(free_range.start, free_range.end):
                 if address not in self._released:
                     return address
         return next((address for address in self._released if address in part), None)
 
     def take(self, part: Range) -> None:
-        at = self._at(part.start)
-        whole = self._free[at]
-        if not (whole.start <= part.start and part.end <= whole.end):
+        index = self._index_at(part.start)
+        enclosing = self._free[index]
+        if not (enclosing.start <= part.start and part.end <= enclosing.end):
             raise ValueError(f"{part} is not all free")
-        rest = [Range(whole.start, part.start), Range(part.end, whole.end)]
-        self._free[at : at + 1] = [one for one in rest if one.size]
-        for address in [one for one in self._released if one in part] if part.size > 1 else [part.start]:
+        rest = [Range(enclosing.start, part.start), Range(part.end, enclosing.end)]
+        self._free[index : index + 1] = [piece for piece in rest if piece.size]
+        for address in (
+            [address for address in self._released if address in part] if part.size > 1 else [part.start]
+        ):
             self._released.pop(address, None)
 
     def give_back(self, part: Range, *, reuse_last: bool = False) -> None:
-        """reuse_last: for a single address whose last owner may come back for it."""
-        at = self._at(part.start) + 1
+        """reuse_last: for a single address that its last owner may claim again."""
+        index = self._index_at(part.start) + 1
         if self.count_free(part):
             raise ValueError(f"{part} is free already")
-        before = self._free[at - 1] if at and self._free[at - 1].end == part.start else None
-        after = self._free[at] if at < len(self._free) and self._free[at].start == part.end else None
+        before = self._free[index - 1] if index and self._free[index - 1].end == part.start else None
+        after = self._free[index] if index < len(self._free) and self._free[index].start == part.end else None
         joined = Range(before.start if before else part.start, after.end if after else part.end)
-        self._free[at - bool(before) : at + bool(after)] = [joined]
+        self._free[index - bool(before) : index + bool(after)] = [joined]
         if reuse_last:
             self._released[part.start] = None
             if len(self._released) > _MAX_RELEASED:
                 del self._released[next(iter(self._released))]
 
     def choose_donation(self, wanted: Range) -> Range | None:
-        """What to give away of a range: its largest aligned free block, or half of it if that is most of what
-        is free.
+        """Choose what to donate from a range: its largest aligned free block, or half of that block if it
+        holds most of the free addresses.
         """
         free = list(self.free_in(wanted))
         if not free:
             return None
         biggest = biggest_block(free[0])
-        for stretch in free[1:]:
-            block = biggest_block(stretch)
+        for free_range in free[1:]:
+            block = biggest_block(free_range)
             if block.size >= biggest.size:
                 biggest = block
-        if biggest.size > sum(stretch.size for stretch in free) // 2:
+        if biggest.size > sum(free_range.size for free_range in free) // 2:
             return Range(biggest.start + biggest.size // 2, biggest.end)
         return biggest
 
-    def _at(self, address: int) -> int:
+    def _index_at(self, address: int) -> int:
         """Index of the last free range that starts at or before an address; -1 if there is none."""
-        return bisect_right(self._free, address, key=lambda one: one.start) - 1
+        return bisect_right(self._free, address, key=lambda free: free.start) - 1
 
 
-def biggest_block(stretch: Range) -> Range:
+def biggest_block(free_range: Range) -> Range:
     """The largest part of a range that is a CIDR."""
-    size = 1 << (stretch.size.bit_length() - 1)
+    size = 1 << (free_range.size.bit_length() - 1)
     while True:
-        start = -(-stretch.start // size) * size
-        if start + size <= stretch.end:
+        start = -(-free_range.start // size) * size
+        if start + size <= free_range.end:
             return Range(start, start + size)
         size //= 2
 
 
-def subtract_ranges(whole: Iterable[Range], taken: Iterable[Range]) -> list[Range]:
-    """What is in the first but not in the second; both ascending."""
-    left = list(whole)
+def subtract_ranges(ranges: Iterable[Range], taken: Iterable[Range]) -> list[Range]:
+    """Return the parts of `ranges` that are not in `taken`. Both are ascending."""
+    left = list(ranges)
     for cut in taken:
         left = [
             piece
-            for one in left
-            for piece in (Range(one.start, min(one.end, cut.start)), Range(max(one.start, cut.end), one.end))
+            for part in left
+            for piece in (
+                Range(part.start, min(part.end, cut.start)),
+                Range(max(part.start, cut.end), part.end),
+            )
             if piece.start < piece.end
         ]
     return left

@@ -47,7 +47,7 @@ class UnicastKind(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class State:
-    """What a peer knows. paxos is None from observers; ring is None while there is none."""
+    """A peer's allocator state. paxos is None for observers; ring is None until the range is divided."""
 
     now: int
     sender: PeerName
@@ -60,15 +60,17 @@ def encode_state(state: State) -> bytes:
     """Payload of gossip and broadcasts, and of ring updates after their first byte."""
     value: dict[str, Any] = {"Now": state.now, "Nicknames": dict(state.nicknames)}
     if state.paxos is not None:
-        value["Paxos"] = [(_node_out(node), _claims_out(claims)) for node, claims in state.paxos.items()]
+        value["Paxos"] = [
+            (_encode_node(node), _encode_claims(claims)) for node, claims in state.paxos.items()
+        ]
     if state.ring is not None:
         value["Ring"] = {
             "Start": state.ring.whole.start,
             "End": state.ring.whole.end,
             "Peer": state.sender,
             "Entries": [
-                {"Token": one.token, "Peer": one.peer, "Version": one.version, "Free": one.free}
-                for one in state.ring.entries
+                {"Token": entry.token, "Peer": entry.peer, "Version": entry.version, "Free": entry.free}
+                for entry in state.ring.entries
             ],
             "Seeds": list(state.ring.seeds),
         }
@@ -82,100 +84,102 @@ def decode_state(data: bytes) -> State:
     paxos = value["Paxos"]
     return State(
         now=value["Now"],
-        sender=_peer_in(ring["Peer"]) if ring else PeerName(0),
-        nicknames={_peer_in(name): nickname for name, nickname in (value["Nicknames"] or {}).items()},
-        paxos=None if paxos is None else {_node_in(node): _claims_in(claims) for node, claims in paxos},
-        ring=None if ring is None else _ring_in(ring),
+        sender=_decode_peer(ring["Peer"]) if ring else PeerName(0),
+        nicknames={_decode_peer(name): nickname for name, nickname in (value["Nicknames"] or {}).items()},
+        paxos=None
+        if paxos is None
+        else {_decode_node(node): _decode_claims(claims) for node, claims in paxos},
+        ring=None if ring is None else _decode_ring(ring),
     )
 
 
 def encode_range(part: Range) -> bytes:
-    """The range that a space request asks for, or that was denied."""
+    """Encode the range of a space request or denial."""
     return encode_stream((_RANGE, {"Start": part.start, "End": part.end}))
 
 
 def decode_range(data: bytes) -> Range:
     """Raises RemoteProtocolError."""
     (value,) = decode_stream(data, _RANGE)
-    part = Range(_address_in(value["Start"]), _address_in(value["End"]))
+    part = Range(_decode_address(value["Start"]), _decode_address(value["End"]))
     if part.start >= part.end:
         raise RemoteProtocolError(f"space request for the empty range {value}")
     return part
 
 
-def _ring_in(value: dict[str, Any]) -> Ring:
-    whole = Range(_address_in(value["Start"]), _address_in(value["End"]))
+def _decode_ring(value: dict[str, Any]) -> Ring:
+    whole = Range(_decode_address(value["Start"]), _decode_address(value["End"]))
     entries = [
         Entry(
-            token=_address_in(one["Token"]),
-            peer=_peer_in(one["Peer"]),
-            version=_small_in(one["Version"]),
-            free=_small_in(one["Free"]),
+            token=_decode_address(entry["Token"]),
+            peer=_decode_peer(entry["Peer"]),
+            version=_decode_uint32(entry["Version"]),
+            free=_decode_uint32(entry["Free"]),
         )
-        for one in value["Entries"]
+        for entry in value["Entries"]
     ]
     if whole.start >= whole.end:
         raise RemoteProtocolError(f"ring over the empty range {whole.start}-{whole.end}")
-    return Ring(whole, entries, map(_peer_in, value["Seeds"]))
+    return Ring(whole, entries, map(_decode_peer, value["Seeds"]))
 
 
-def _node_out(node: NodeId) -> dict[str, Any]:
+def _encode_node(node: NodeId) -> dict[str, Any]:
     return {"Name": node.name, "UID": node.uid}
 
 
-def _proposal_out(proposal: ProposalId) -> dict[str, Any]:
-    return {"Round": proposal.round, "Proposer": _node_out(proposal.proposer)}
+def _encode_proposal(proposal: ProposalId) -> dict[str, Any]:
+    return {"Round": proposal.round, "Proposer": _encode_node(proposal.proposer)}
 
 
-def _claims_out(claims: Claims) -> dict[str, Any]:
+def _encode_claims(claims: Claims) -> dict[str, Any]:
     return {
-        "Promise": _proposal_out(claims.promise),
-        "Accepted": _proposal_out(claims.accepted),
-        "AcceptedVal": {"Value": sorted(claims.value), "Origin": _proposal_out(claims.origin)},
+        "Promise": _encode_proposal(claims.promise),
+        "Accepted": _encode_proposal(claims.accepted),
+        "AcceptedVal": {"Value": sorted(claims.value), "Origin": _encode_proposal(claims.origin)},
     }
 
 
-def _node_in(value: dict[str, Any]) -> NodeId:
-    return NodeId(_peer_in(value["Name"]), value["UID"])
+def _decode_node(value: dict[str, Any]) -> NodeId:
+    return NodeId(_decode_peer(value["Name"]), value["UID"])
 
 
-def _proposal_in(value: dict[str, Any]) -> ProposalId:
+def _decode_proposal(value: dict[str, Any]) -> ProposalId:
     if value["Round"] >= 1 << 63:
-        # The next round would have to be higher; no real election gets near this.
-        raise RemoteProtocolError(f"election in round {value['Round']}")
-    return ProposalId(value["Round"], _node_in(value["Proposer"]))
+        # No higher round could be encoded. A real election never gets this far.
+        raise RemoteProtocolError(f"election round {value['Round']} is too high")
+    return ProposalId(value["Round"], _decode_node(value["Proposer"]))
 
 
-def _claims_in(value: dict[str, Any]) -> Claims:
+def _decode_claims(value: dict[str, Any]) -> Claims:
     accepted = value["AcceptedVal"]
     return Claims(
-        _proposal_in(value["Promise"]),
-        _proposal_in(value["Accepted"]),
-        frozenset(map(_peer_in, accepted["Value"])),
-        _proposal_in(accepted["Origin"]),
+        _decode_proposal(value["Promise"]),
+        _decode_proposal(value["Accepted"]),
+        frozenset(map(_decode_peer, accepted["Value"])),
+        _decode_proposal(accepted["Origin"]),
     )
 
 
-def _peer_in(number: int) -> PeerName:
+def _decode_peer(number: int) -> PeerName:
     if number >= 1 << 48:
         raise RemoteProtocolError(f"peer name of more than 6 bytes: {number:#x}")
     return PeerName(number)
 
 
-def _address_in(number: int) -> int:
+def _decode_address(number: int) -> int:
     if number > 1 << 32:
         raise RemoteProtocolError(f"address of more than 32 bits: {number:#x}")
     return number
 
 
-def _small_in(number: int) -> int:
+def _decode_uint32(number: int) -> int:
     if number >= 1 << 32:
         raise RemoteProtocolError(f"number of more than 32 bits in a ring: {number}")
     return number
 
 
 class CurrentState:
-    """Our state, encoded when it is sent; merging two of them changes nothing."""
+    """Gossip data that encodes the allocator's state at send time, so merging is a no-op."""
 
     def __init__(self, encode: Callable[[float], bytes]) -> None:
         self.encode = encode

@@ -9,7 +9,7 @@ from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse
 
 
 class Nicknames:
-    """Nicknames of ourselves and of every peer we heard of, kept while a peer owns addresses."""
+    """Nicknames of this peer and of all peers seen in messages, kept while a peer owns addresses."""
 
     def __init__(self, us: PeerName, nickname: str) -> None:
         self._us = us
@@ -22,12 +22,12 @@ class Nicknames:
         return dict(self._nicknames)
 
     def learn(self, nicknames: Mapping[PeerName, str]) -> None:
-        """Accept what others say, except about ourselves."""
+        """Accept nicknames from other peers, except for our own."""
         self._nicknames.update((name, nick) for name, nick in nicknames.items() if name != self._us)
 
-    def forget(self, names: Iterable[PeerName], *, but: Iterable[PeerName]) -> None:
-        """Drop peers, except ourselves and those that still own something."""
-        kept = {self._us, *but}
+    def forget(self, names: Iterable[PeerName], *, keep: Iterable[PeerName]) -> None:
+        """Drop these peers, except this peer and those in `keep`."""
+        kept = {self._us, *keep}
         for name in list(names):
             if name not in kept:
                 self._nicknames.pop(name, None)
@@ -42,9 +42,9 @@ class Nicknames:
         return f"{format_peer_name(known)}{nickname}"
 
     def find(self, text: str, is_known: Callable[[PeerName], bool]) -> PeerName | None:
-        """The peer that an operator means by a nickname or a name; None if there is no such peer.
+        """Resolve a nickname or a peer name; None if there is no such peer.
 
-        A reinstalled host has the same nickname as its dead predecessor: the dead one is meant.
+        A reinstalled host has the same nickname as its dead predecessor; the dead peer is preferred.
         """
         matching = [name for name, nickname in self._nicknames.items() if nickname == text]
         if matching:
@@ -57,7 +57,7 @@ class Nicknames:
     def choose_heir(
         self, owners: Iterable[PeerName], is_known: Callable[[PeerName], bool]
     ) -> PeerName | None:
-        """Who gets our addresses: an owner that can be reached, else any peer that can, else another one."""
+        """Choose who inherits our ranges: a reachable owner, else any reachable peer, else any peer."""
         others = [peer for peer in owners if peer not in (self._us, UNKNOWN_PEER)]
         named = [peer for peer in self._nicknames if peer != self._us]
         return next(iter([*filter(is_known, others), *filter(is_known, named), *others, *named]), None)

@@ -1,7 +1,7 @@
-"""Allocations, claims and waits for the ring: what can be done at once, and queues for the rest.
+"""Allocations, claims and waits for the ring: completed at once if possible, otherwise queued.
 
-An operation waits for a ring, for space from another peer, or for an address to be released here. Its caller
-identifies it by a number and gets exactly one outcome, unless it cancels.
+A pending operation waits for a ring, for space from another peer, or for a local address to be released. The
+caller identifies it by a request number and gets exactly one outcome, unless it cancels.
 """
 
 from __future__ import annotations
@@ -17,14 +17,20 @@ from weave_cli.base.names import ANONYMOUS_OWNER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import AddressPool, owner_name
 from weave_cli.router.ipam.ring import as_cidr
+from weave_cli.router_api.error_reasons import Reason
 
 if TYPE_CHECKING:
-    from weave_cli.router.ipam.allocator import Allocator
+    from weave_cli.router.ipam.ring_peer import RingPeer
+
+log = logging.getLogger(__name__)
+
+#: A claim fails after this many attempts to reach the owner.
+MAX_CLAIM_ATTEMPTS: Final = 6
 
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """Done. cidr is the allocated or claimed address, None after a wait for the ring."""
+    """Success. cidr is the allocated or claimed address; None after a wait for the ring."""
 
     request: int
     cidr: Cidr | None
@@ -32,15 +38,17 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """Failed; reason is what the HTTP API answers."""
+    """Failure. reason is the body of the HTTP error response; code and owner go into its error header."""
 
     request: int
     reason: str
+    code: Reason = Reason.OTHER
+    owner: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Cancelled:
-    """This peer is leaving the mesh and allocates nothing any more."""
+    """The operation was cancelled because this peer is leaving the mesh."""
 
     request: int
 
@@ -57,16 +65,16 @@ class PendingAllocation:
     subnet: Cidr
     is_container: bool
     offset: int = 0
-    """How much higher containers see the address."""
+    """Container address minus allocated address."""
 
 
 @dataclass(slots=True, eq=False)
 class PendingClaim:
     """Waits for a ring, or for the owner of the address.
 
-    request is None if the caller already got an answer. asked is the owner that was asked. denied_by has
-    nothing free there; the ring that it sends next may show that the address is ours. failed_attempts counts
-    how often the owner could not be reached.
+    request is None once the caller has a response. asked is the owner that the space request went to.
+    denied_by denied that request, although the ring that it sends next may show that the address is ours.
+    failed_attempts counts how often the owner was unreachable.
     """
 
     request: int | None
@@ -75,43 +83,37 @@ class PendingClaim:
     is_container: bool
     no_error_on_unknown: bool
     is_local_only: bool = False
-    """Refused if the address is in another peer's share, instead of asking for it."""
+    """Fail if another peer owns the address, instead of requesting it from that peer."""
     asked: PeerName | None = None
     denied_by: PeerName | None = None
     failed_attempts: int = 0
 
 
-log = logging.getLogger(__name__)
-
-#: A claim fails after this many attempts to reach the owner.
-MAX_CLAIM_ATTEMPTS: Final = 6
-
-
 class Operations:
     """All pending operations, and the outcomes of finished ones."""
 
-    def __init__(self, us: PeerName, pool: AddressPool, messenger: Allocator, rng: random.Random) -> None:
-        """messenger: sends to other peers what operations need from them."""
+    def __init__(self, us: PeerName, pool: AddressPool, messenger: RingPeer, rng: random.Random) -> None:
+        """messenger: sends the messages that operations need to other peers."""
         self._us = us
         self._pool = pool
         self._messenger = messenger
         self._rng = rng
         self._events: deque[Outcome] = deque()
-        self._primes: list[int] = []
+        self._ring_waits: list[int] = []
         self.claims: list[PendingClaim] = []
         self.allocations: list[PendingAllocation] = []
-        #: Per subnet, the peers that were asked for space since the last tick; the last one has not answered
-        #: yet.
+        #: Per subnet, the peers asked for space since the last tick.
         self._asked: dict[Cidr, list[PeerName]] = {}
+        #: Subnets with an unanswered space request.
         self._awaited: set[Cidr] = set()
-        #: Addresses that Docker's containers had and may want again; none of them runs.
+        #: Addresses of stopped Docker containers, which may claim them again.
         self._spare: set[int] = set()
         #: Requests for addresses that are not yet in use stay pending.
         self.is_paused = False
 
     @property
     def is_waiting(self) -> bool:
-        return bool(self._primes or self.claims or self.allocations)
+        return bool(self._ring_waits or self.claims or self.allocations)
 
     def next_event(self) -> Outcome | None:
         return self._events.popleft() if self._events else None
@@ -119,23 +121,26 @@ class Operations:
     def allocate(self, pending: PendingAllocation, now: float) -> None:
         whole = self._pool.whole
         if not pending.subnet.network.overlaps(whole):
-            self.refuse(pending.request, f"range {pending.subnet} out of bounds: {as_cidr(whole)}")
+            reason = f"range {pending.subnet} out of bounds: {as_cidr(whole)}"
+            self._events.append(Refused(pending.request, reason, Reason.SUBNET_OUT_OF_RANGE))
         elif not self._try_allocation(pending, now):
             self.allocations.append(pending)
 
     def claim(self, pending: PendingClaim, now: float) -> None:
-        """With `is_container`, an address of Docker's becomes spare: its container has stopped."""
+        """With `is_container`, an anonymous address becomes spare: its container has stopped."""
         if self._pool.allocations.owner_of(pending.cidr.address) != pending.ident:
             self.release_spare(Range(pending.cidr.address, pending.cidr.address + 1))
         if not self._try_claim(pending, now):
             if pending.request is None:
-                # The plugin repeats such claims every minute, while the owner may be away for days.
-                again = (None, pending.ident, pending.cidr)
-                self.claims = [one for one in self.claims if (one.request, one.ident, one.cidr) != again]
+                # The plugin repeats such claims every minute, and the owner may be down for days.
+                duplicate = (None, pending.ident, pending.cidr)
+                self.claims = [
+                    claim for claim in self.claims if (claim.request, claim.ident, claim.cidr) != duplicate
+                ]
             self.claims.append(pending)
 
     def release_spare(self, wanted: Range) -> None:
-        """Somebody else asks for this range: a single spare address is released, as no other will do."""
+        """Release a spare address if exactly that address is requested, since no other one can be used."""
         owner = self._pool.allocations.owner_of(wanted.start)
         if wanted.size == 1 and wanted.start in self._spare and owner is not None:
             self._spare.remove(wanted.start)
@@ -143,16 +148,16 @@ class Operations:
                 self._pool.release(owner, cidr)
 
     def wait_for_ring(self, request: int, now: float) -> None:
-        self._primes.append(request)
+        self._ring_waits.append(request)
         if not self._pool.has_ring:
             self._messenger.begin_election(now)
-        self._answer_primes()
+        self._finish_ring_waits()
 
     def cancel(self, request: int) -> None:
-        """Drop an operation whose caller is gone."""
-        self._primes = [one for one in self._primes if one != request]
-        self.claims = [one for one in self.claims if one.request != request]
-        self.allocations = [one for one in self.allocations if one.request != request]
+        """Drop an operation whose caller has disconnected."""
+        self._ring_waits = [waiting for waiting in self._ring_waits if waiting != request]
+        self.claims = [claim for claim in self.claims if claim.request != request]
+        self.allocations = [pending for pending in self.allocations if pending.request != request]
 
     def drop_claim(self, ident: str, address: int) -> None:
         self.claims = [
@@ -163,87 +168,87 @@ class Operations:
         self._events.append(Refused(request, reason))
 
     def refuse_allocations(self, reason: str) -> None:
-        """What was asked for earlier must not be granted later."""
+        """Fail all pending allocations, so that none is granted later."""
         for pending in self.allocations:
             self.refuse(pending.request, reason)
         self.allocations = []
 
-    def refuse_for_good(self, request: int) -> None:
-        """End an operation because we left the mesh."""
+    def abort(self, request: int) -> None:
+        """End an operation because this peer has left the mesh."""
         self._events.append(Cancelled(request))
 
     def cancel_all(self) -> None:
-        claims = (one.request for one in self.claims)
-        allocations = (one.request for one in self.allocations)
-        for request in (*self._primes, *claims, *allocations):
+        claims = (claim.request for claim in self.claims)
+        allocations = (pending.request for pending in self.allocations)
+        for request in (*self._ring_waits, *claims, *allocations):
             if request is not None:
-                self.refuse_for_good(request)
-        self._primes, self.claims, self.allocations = [], [], []
+                self.abort(request)
+        self._ring_waits, self.claims, self.allocations = [], [], []
 
     def tick(self, now: float) -> None:
-        """Called every few seconds: ask again those who did not answer, and those who had no space."""
+        """Called every few seconds: repeat space requests that were denied or not answered."""
         if not self.is_paused:
             self.allocations = [
                 pending for pending in self.allocations if not self._use_free(pending, takes_reserved=True)
             ]
-        self._forget_questions()
+        self._forget_space_requests()
         for claim in self.claims:
             claim.asked = None
         self.retry(now)
 
     def on_gained(self, now: float) -> None:
-        """We got space from others."""
-        self._forget_questions()
+        """Retry after this peer has gained space."""
+        self._forget_space_requests()
         self.retry(now)
 
     def on_denied(self, part: Range, source: PeerName) -> None:
-        """A peer has no free addresses in a range that we asked for."""
+        """Handle a peer's denial of a space request."""
         for claim in self.claims:
             if Range(claim.cidr.address, claim.cidr.address + 1) == part:
                 claim.denied_by = source
-        for subnet in {one.subnet for one in self.allocations if one.subnet.network == part}:
+        for subnet in {pending.subnet for pending in self.allocations if pending.subnet.network == part}:
             self._awaited.discard(subnet)
             self._ask_for_space(subnet)
 
-    def on_told(self, source: PeerName) -> None:
-        """A peer sent its ring, as it does after every denial: denials are final now.
+    def on_ring_update(self, source: PeerName) -> None:
+        """Make a peer's denials final once it has sent its ring, which follows every denial.
 
-        Before that, the address may turn out to be ours, if our journal was lost.
+        Until then the address may turn out to be ours, if our journal was lost.
         """
-        denied = [one for one in self.claims if one.denied_by == source]
-        self.claims = [one for one in self.claims if one not in denied]
+        denied = [claim for claim in self.claims if claim.denied_by == source]
+        self.claims = [claim for claim in self.claims if claim not in denied]
         for claim in denied:
-            self._refuse(claim, self._owned_elsewhere(claim.cidr, source))
+            self._refuse_owned_by_peer(claim, source)
 
     def retry(self, now: float) -> None:
         """Try all pending operations again, oldest first within each kind."""
-        self._answer_primes()
+        self._finish_ring_waits()
         claims, self.claims = self.claims, []
-        self.claims[:0] = [one for one in claims if not self._try_claim(one, now)]
+        self.claims[:0] = [claim for claim in claims if not self._try_claim(claim, now)]
         allocations, self.allocations = self.allocations, []
-        self.allocations[:0] = [one for one in allocations if not self._try_allocation(one, now)]
+        self.allocations[:0] = [pending for pending in allocations if not self._try_allocation(pending, now)]
 
-    def _forget_questions(self) -> None:
+    def _forget_space_requests(self) -> None:
         self._asked.clear()
         self._awaited.clear()
 
-    def _answer_primes(self) -> None:
+    def _finish_ring_waits(self) -> None:
         if self._pool.has_ring:
-            self._events.extend(Answered(request, None) for request in self._primes)
-            self._primes = []
+            self._events.extend(Answered(request, None) for request in self._ring_waits)
+            self._ring_waits = []
 
     def _try_allocation(self, pending: PendingAllocation, now: float) -> bool:
-        """True if it is finished."""
-        found = self._pool.allocations.find(pending.ident, pending.subnet.network)
-        if found:
-            self._events.append(Answered(pending.request, found[0]))
+        """Return True if the allocation is finished."""
+        existing = self._pool.allocations.find(pending.ident, pending.subnet.network)
+        if existing:
+            self._events.append(Answered(pending.request, existing[0]))
             return True
         if not self._has_ring(now) or self.is_paused:
             return False
         if self._use_free(pending):
             return True
         self._ask_for_space(pending.subnet)
-        # What is reserved for other networks is for when nobody else has any, or answers in time.
+        # Addresses reserved for other networks are used only if no peer has space or responds in time.
         return pending.subnet not in self._awaited and self._use_free(pending, takes_reserved=True)
 
     def _use_free(self, pending: PendingAllocation, *, takes_reserved: bool = False) -> bool:
@@ -265,33 +270,32 @@ class Operations:
         return self._pool.has_ring
 
     def _ask_for_space(self, subnet: Cidr) -> None:
-        """Ask one of the peers that have free addresses, chosen at random in proportion to how many.
+        """Request space from a peer chosen at random, weighted by its number of free addresses.
 
-        One request at a time for each subnet: an answer brings half of what the donor has, which is enough
-        for many.
+        One request per subnet at a time: a donor gives half of its space, which serves many allocations.
         """
         if subnet in self._awaited:
             return
         asked = self._asked.setdefault(subnet, [])
         donors = self._pool.ring.donors_for(subnet.network, self._us)
         weights = {peer: free * self._rng.random() for peer, free in donors.items() if peer not in asked}
-        for peer in sorted(weights, key=lambda one: weights[one], reverse=True):
+        for peer in sorted(weights, key=lambda donor: weights[donor], reverse=True):
             if self._messenger.ask_for_space(peer, subnet.network):
                 self._awaited.add(subnet)
                 asked.append(peer)
                 return
 
     def _try_claim(self, pending: PendingClaim, now: float) -> bool:
-        """True if it is finished."""
+        """Return True if the claim is finished."""
         pool, cidr = self._pool, pending.cidr
         is_inside = cidr.address in pool.whole
         holder = pool.allocations.owner_of(cidr.address)
         if holder is not None:
             if pending.ident == ANONYMOUS_OWNER or holder == owner_name(pending.ident, cidr.address):
                 return self._claimed(pending)
-            return self._refuse(pending, f"address {cidr} {_in_use_by(holder, cidr, is_inside=is_inside)}")
+            return self._refuse_in_use(pending, holder, is_inside=is_inside)
         if is_inside and not self._has_ring(now):
-            return self._answer_early(pending)
+            return self._succeed_early(pending)
         if is_inside and self.is_paused and not pending.no_error_on_unknown:
             return False
         owner = pool.owner_of(cidr.address)
@@ -304,32 +308,29 @@ class Operations:
         if owner is None or pending.asked == owner:
             return False
         if pending.is_local_only:
-            return self._refuse(pending, self._owned_elsewhere(pending.cidr, owner))
+            return self._refuse_owned_by_peer(pending, owner)
         address = pending.cidr.address
         pending.asked, pending.denied_by = owner, None
         if self._messenger.ask_for_space(owner, Range(address, address + 1)):
             pending.failed_attempts = 0
             return False
         if pending.no_error_on_unknown:
-            return self._answer_early(pending)
+            return self._succeed_early(pending)
         pending.failed_attempts += 1
         if pending.failed_attempts < MAX_CLAIM_ATTEMPTS:
             return False
-        reason = f"unknown relay destination: {format_peer_name(owner)}"
-        return self._refuse(pending, f"{self._owned_elsewhere(pending.cidr, owner)} - {reason}")
+        detail = f" - unknown relay destination: {format_peer_name(owner)}"
+        return self._refuse_owned_by_peer(pending, owner, detail)
 
-    def _owned_elsewhere(self, cidr: Cidr, owner: PeerName) -> str:
-        return f"address {cidr} is owned by other peer {self._messenger.label(owner)}"
-
-    def _answer_early(self, pending: PendingClaim) -> bool:
-        """Answer callers that do not want to wait with success now, and keep trying."""
+    def _succeed_early(self, pending: PendingClaim) -> bool:
+        """Report success now to a caller that does not want to wait, and keep trying."""
         if pending.no_error_on_unknown and pending.request is not None:
             self._events.append(Answered(pending.request, pending.cidr))
             pending.request = None
         return False
 
     def _claimed(self, pending: PendingClaim) -> bool:
-        if pending.is_container and _is_dockers(pending.ident):
+        if pending.is_container and is_anonymous_owner(pending.ident):
             self._spare.add(pending.cidr.address)
         else:  # it may have been released since it was spare
             self._spare.discard(pending.cidr.address)
@@ -337,25 +338,34 @@ class Operations:
             self._events.append(Answered(pending.request, pending.cidr))
         return True
 
-    def _refuse(self, pending: PendingClaim, reason: str) -> bool:
+    # The next three methods use the error texts of Go routers, which scripts may match.
+
+    def _refuse_owned_by_peer(self, pending: PendingClaim, owner: PeerName, detail: str = "") -> bool:
+        text = f"is owned by other peer {self._messenger.label(owner)}{detail}"
+        return self._refuse(pending, text, Reason.OWNED_BY_PEER)
+
+    def _refuse_in_use(self, pending: PendingClaim, holder: str, *, is_inside: bool) -> bool:
+        if not is_inside:
+            return self._refuse(
+                pending, f"already in use by {holder}", Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, holder
+            )
+        if holder == format_address(pending.cidr.address):
+            return self._refuse(pending, "already in use", Reason.ADDRESS_IN_USE)
+        return self._refuse(pending, f"is already owned by {holder}", Reason.ADDRESS_IN_USE, holder)
+
+    def _refuse(self, pending: PendingClaim, text: str, code: Reason, holder: str = "") -> bool:
+        reason = f"address {pending.cidr} {text}"
         if pending.request is None:
             log.warning("unable to claim for %s: %s", pending.ident, reason)
         else:
-            self.refuse(pending.request, f"Unable to claim: {reason}")
+            self._events.append(Refused(pending.request, f"Unable to claim: {reason}", code, holder))
         return True
 
 
-def _is_dockers(owner: str) -> bool:
-    """Docker names no containers, so each of its addresses has itself as owner."""
+def is_anonymous_owner(owner: str) -> bool:
+    """Docker's IPAM requests name no container, so each such address is recorded as its own owner."""
     try:
         parse_address(owner)
     except UsageError:
         return False
     return True
-
-
-def _in_use_by(holder: str, cidr: Cidr, *, is_inside: bool) -> str:
-    """The message of Go routers for an address that is in use on this host."""
-    if not is_inside:
-        return f"already in use by {holder}"
-    return "already in use" if holder == format_address(cidr.address) else f"is already owned by {holder}"

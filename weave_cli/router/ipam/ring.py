@@ -1,7 +1,7 @@
 """The ring: which peer owns which part of the address range. See docs/protocol/addresses.md#the-ring.
 
-An entry owns the addresses from its token up to the next token; the last one wraps around. Only the owner
-changes an entry, and raises its version; `merge_rings` applies what others changed.
+An entry owns the addresses from its token up to the next token; the last entry wraps around. Only the owner
+changes an entry, and it raises the version each time. `merge_rings` applies the changes of other peers.
 """
 
 from __future__ import annotations
@@ -11,24 +11,25 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address
 
 #: Added to a version when a peer takes over an entry of another, so that it wins over all older updates.
 TAKEOVER_VERSION_JUMP: Final = 100
-#: The journal stores versions of our own entries up to this much ahead, which saves writes. It must stay far
-#: below the jump above, or a peer that comes back after a takeover would win.
+#: The journal stores the versions of our own entries up to this far ahead, which saves writes. This must stay
+#: far below TAKEOVER_VERSION_JUMP, or a peer that returns after a takeover would win.
 VERSIONS_AHEAD: Final = 20
-#: Added to a version with each grant: more than the journal is ever ahead, so that an old copy of the journal
-#: cannot take space back from a peer that received it since.
+#: Added to a version with each grant. It exceeds VERSIONS_AHEAD, so that an old backup of the journal cannot
+#: take space back from a peer that has received it since.
 GRANT_VERSION_JUMP: Final = VERSIONS_AHEAD + 1
-_HIGHEST_VERSION: Final = (1 << 32) - 1
+_MAX_VERSION: Final = (1 << 32) - 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """free: number of free addresses that the owner reported last; never more than it owns."""
+    """free: the number of free addresses that the owner last reported; at most the size of the entry."""
 
     token: int
     peer: PeerName
@@ -62,7 +63,7 @@ class Ring:
         return (after - self.entries[index].token) % self.whole.size
 
     def ranges_of(self, index: int) -> list[Range]:
-        """What an entry owns: one range, or two if it wraps."""
+        """The addresses of an entry: one range, or two if it wraps around."""
         start = self.entries[index].token
         end = start + self.size_of(index)
         if end <= self.whole.end:
@@ -73,10 +74,10 @@ class Ring:
     def owned_by(self, peer: PeerName) -> list[Range]:
         """All ranges of a peer, ascending, adjacent ones joined."""
         parts = sorted(
-            stretch
+            part
             for index, entry in enumerate(self.entries)
             if entry.peer == peer
-            for stretch in self.ranges_of(index)
+            for part in self.ranges_of(index)
         )
         return join_ranges(parts)
 
@@ -91,7 +92,7 @@ class Ring:
         return list(dict.fromkeys(entry.peer for entry in self.entries))
 
     def donors_for(self, wanted: Range, us: PeerName) -> dict[PeerName, int]:
-        """Other owners that have free addresses in or around a range, with their number."""
+        """Other owners with free addresses in entries that overlap a range, and how many they have."""
         donors: dict[PeerName, int] = {}
         for index, entry in enumerate(self.entries):
             if entry.peer != us and entry.free and self.ranges_of(index)[0].overlaps(wanted):
@@ -99,64 +100,64 @@ class Ring:
         return donors
 
     def seed(self, names: Iterable[PeerName]) -> None:
-        """Divide the range for the first time, by halves; all peers come to the same result."""
+        """Divide the range for the first time, by repeated halving. All peers compute the same result."""
         self.seeds = tuple(sorted(set(names)))
         self.entries = list(_divide(self.whole, self.seeds))
 
     def grant(self, granted: Range, to: PeerName, *, jump: int = GRANT_VERSION_JUMP) -> None:
         """Give a range that is entirely ours to another peer. Go routers raise versions by 1 only."""
         start, end = granted.start, granted.end
-        at = self._index_at(start)
-        owner, next_token = self.entries[at].peer, self._next_token(at)
+        index = self._index_at(start)
+        owner, next_token = self.entries[index].peer, self._next_token(index)
         size = min(granted.size, (next_token - start) % self.whole.size or self.whole.size)
-        if self.entries[at].token == start:
-            self._change(at, peer=to, free=size, jump=jump)
+        if self.entries[index].token == start:
+            self._change(index, peer=to, free=size, jump=jump)
         else:
-            self._change(at, free=(start - self.entries[at].token) % self.whole.size, jump=jump)
-            at = self._insert(Entry(token=start, peer=to, free=size))
-        at += 1
-        while at < len(self.entries) and self.entries[at].token < end:
-            left = (end - self.entries[at].token) % self.whole.size or self.whole.size
-            self._change(at, peer=to, free=min(self.entries[at].free, left), jump=jump)
-            at += 1
-        self._close(end, owner)
+            self._change(index, free=(start - self.entries[index].token) % self.whole.size, jump=jump)
+            index = self._insert(Entry(token=start, peer=to, free=size))
+        index += 1
+        while index < len(self.entries) and self.entries[index].token < end:
+            left = (end - self.entries[index].token) % self.whole.size or self.whole.size
+            self._change(index, peer=to, free=min(self.entries[index].free, left), jump=jump)
+            index += 1
+        self._end_grant(end, owner)
 
-    def _close(self, end: int, owner: PeerName) -> None:
-        """Make sure that what follows a grant stays with its owner."""
+    def _end_grant(self, end: int, owner: PeerName) -> None:
+        """Ensure that the addresses after a grant stay with their owner."""
         end = self.whole.start if end == self.whole.end else end
         if self.entries[self._index_at(end)].token != end:
-            at = self._insert(Entry(token=end, peer=owner))
-            self.entries[at] = replace(self.entries[at], free=self.size_of(at))
+            index = self._insert(Entry(token=end, peer=owner))
+            self.entries[index] = replace(self.entries[index], free=self.size_of(index))
 
     def _insert(self, entry: Entry) -> int:
         """Insert an entry in order; returns its index."""
-        at = bisect_right(self.entries, entry.token, key=lambda one: one.token)
-        self.entries.insert(at, entry)
-        return at
+        index = bisect_right(self.entries, entry.token, key=lambda other: other.token)
+        self.entries.insert(index, entry)
+        return index
 
     def transfer(self, giver: PeerName, heir: PeerName) -> list[Range]:
-        """Give all entries of a peer to another one; returns the ranges."""
+        """Transfer all entries of a peer to another peer; returns their ranges."""
         moved = [index for index, entry in enumerate(self.entries) if entry.peer == giver]
-        stretches = sorted(stretch for index in moved for stretch in self.ranges_of(index))
+        ranges = sorted(part for index in moved for part in self.ranges_of(index))
         for index in moved:
             entry = self.entries[index]
             version = later_version(entry.version, TAKEOVER_VERSION_JUMP)
             self.entries[index] = replace(entry, peer=heir, version=version)
-        return stretches
+        return ranges
 
     def report_free(self, us: PeerName, count_free: Callable[[Range], int]) -> bool:
         """Update the number of free addresses in our own entries; True if anything changed."""
         changed = False
         for index, entry in enumerate(self.entries):
             if entry.peer == us:
-                free = sum(count_free(stretch) for stretch in self.ranges_of(index))
+                free = sum(count_free(part) for part in self.ranges_of(index))
                 if free != entry.free:
                     self._change(index, free=free)
                     changed = True
         return changed
 
     def count_use(self, address: int, change: int) -> None:
-        """Adjust that number for one address that was released (+1) or allocated (-1)."""
+        """Adjust the free count for one address that was released (+1) or allocated (-1)."""
         index = self._index_at(address)
         self._change(index, free=self.entries[index].free + change)
 
@@ -171,9 +172,9 @@ class Ring:
             raise RemoteProtocolError("Token is out of range")
         for index, entry in enumerate(self.entries):
             if entry.free > (size := self.size_of(index)):
-                stretch = f"{format_address(entry.token)}-{format_address(self._next_token(index))}"
+                span = f"{format_address(entry.token)}-{format_address(self._next_token(index))}"
                 raise RemoteProtocolError(
-                    f"Entry {stretch} reporting too much free space: {entry.free} > {size}"
+                    f"Entry {span} reporting too much free space: {entry.free} > {size}"
                 )
 
     def _index_at(self, address: int) -> int:
@@ -192,21 +193,21 @@ class Ring:
 
 def later_version(version: int, jump: int = 1) -> int:
     """The version after a change, limited to what fits the field on the wire."""
-    return min(version + jump, _HIGHEST_VERSION)
+    return min(version + jump, _MAX_VERSION)
 
 
 def join_ranges(ranges: Iterable[Range]) -> list[Range]:
     joined: list[Range] = []
-    for one in ranges:
-        if joined and joined[-1].end >= one.start:
-            joined[-1] = Range(joined[-1].start, max(joined[-1].end, one.end))
+    for part in ranges:
+        if joined and joined[-1].end >= part.start:
+            joined[-1] = Range(joined[-1].start, max(joined[-1].end, part.end))
         else:
-            joined.append(one)
+            joined.append(part)
     return joined
 
 
 def as_cidr(whole: Range) -> str:
-    """The range as a CIDR if it is one."""
+    """Format the range as a CIDR if it is one."""
     prefix_len = 32 - (whole.size.bit_length() - 1)
     cidr = Cidr(whole.start, prefix_len)
     return str(cidr) if cidr.network == whole else str(whole)
@@ -224,7 +225,7 @@ def _divide(part: Range, names: Sequence[PeerName]) -> Iterable[Entry]:
 
 @dataclass(frozen=True, slots=True)
 class MergedRing:
-    """The merged ring. updated: something of the received one was taken."""
+    """The merged ring. updated: an entry of the received ring was adopted."""
 
     ring: Ring
     updated: bool
@@ -238,16 +239,16 @@ def merge_rings(
     *,
     accepts_loss: bool = False,
 ) -> MergedRing:
-    """Merge a received ring into ours, by the rules of Go routers since 2.6; raises RemoteProtocolError with
-    their messages.
+    """Merge a received ring into ours by the rules of Weave Net 2.6 and later.
 
-    has_allocations tells whether any address in a range of ours is in use. Go routers ask that for everything
-    up to our next token, even if only the beginning is lost. With accepts_loss newer entries are always
-    taken, and the caller checks whether anything in use was lost.
+    Raises RemoteProtocolError with the Go routers' messages. has_allocations: whether any address in one of
+    our ranges is in use. Go routers check everything up to our next token, even if only the beginning is
+    lost. With accepts_loss, newer entries are always adopted, and the caller checks whether addresses in use
+    were lost.
     """
     _check_compatible(ours, theirs)
-    walk = _Walk(us, ours, has_allocations, accepts_loss)
-    entries, updated = walk.run(theirs.entries)
+    merger = _Merger(us, ours, has_allocations, accepts_loss)
+    entries, updated = merger.run(theirs.entries)
     ring = Ring(ours.whole, entries, ours.seeds or theirs.seeds)
     for index, entry in enumerate(ring.entries):
         if entry.peer == us and entry.free > (size := ring.size_of(index)):
@@ -262,21 +263,24 @@ def merge_rings(
 def _check_compatible(ours: Ring, theirs: Ring) -> None:
     if ours.whole != theirs.whole:
         received_range, our_range = as_cidr(theirs.whole), as_cidr(ours.whole)
-        raise RemoteProtocolError(
-            f"Incompatible IP allocation ranges (received: {received_range}, ours: {our_range})"
-        )
+        message = f"Incompatible IP allocation ranges (received: {received_range}, ours: {our_range})"
+        raise PeerRejectedError(Failure(message, FailureCode.RANGE_MISMATCH))
     theirs.check()
     if ours.seeds and theirs.seeds and ours.seeds != theirs.seeds:
         received, own = (
             " ".join(format_peer_name(name) for name in seeds) for seeds in (theirs.seeds, ours.seeds)
         )
-        raise RemoteProtocolError(
-            f"IP allocation was seeded by different peers (received: [{received}], ours: [{own}])"
-        )
+        message = f"IP allocation was seeded by different peers (received: [{received}], ours: [{own}])"
+        raise PeerRejectedError(Failure(message, FailureCode.SEED_MISMATCH))
 
 
-class _Walk:
-    """Walks both sorted lists of entries side by side."""
+def address_conflict(message: str) -> PeerRejectedError:
+    """The error for a received ring that assigns addresses in use here to another peer."""
+    return PeerRejectedError(Failure(message, FailureCode.ADDRESS_CONFLICT))
+
+
+class _Merger:
+    """Walks the two sorted lists of entries side by side."""
 
     def __init__(
         self, us: PeerName, ours: Ring, has_allocations: Callable[[Range], bool], accepts_loss: bool
@@ -318,23 +322,23 @@ class _Walk:
         self._updated = True
 
     def _insert(self, theirs: Entry, own: int) -> None:
-        """An entry at a token that we do not have: it may split a range of ours."""
+        """Handle an entry at a token that we do not have; it may split one of our ranges."""
         if self._previous == self._us and theirs.peer != self._us and not self._accepts_loss:
-            behind_our_last = own >= len(self._ours)
-            if behind_our_last or self._has_allocations(Range(theirs.token, self._next_token(own))):
-                raise RemoteProtocolError(
+            is_after_our_last = own >= len(self._ours)
+            if is_after_our_last or self._has_allocations(Range(theirs.token, self._next_token(own))):
+                raise address_conflict(
                     f"Peer {format_peer_name(theirs.peer)} says it owns the IP range "
                     f"from {format_address(theirs.token)}, which I think I own"
                 )
         self._take(theirs)
 
     def _choose(self, ours: Entry, theirs: Entry, own: int) -> None:
-        """An entry at a token that both have."""
-        stretch = Range(ours.token, self._next_token(own + 1))
+        """Handle a token that both rings have."""
+        part = Range(ours.token, self._next_token(own + 1))
         if theirs.version < ours.version or (theirs.version, theirs.peer) == (ours.version, ours.peer):
             self._keep(ours)
         elif theirs.version == ours.version:
-            if ours.peer == self._us and self._has_allocations(stretch):
+            if ours.peer == self._us and self._has_allocations(part):
                 raise RemoteProtocolError(
                     f"Inconsistent entries for {format_address(ours.token)}: owned by "
                     f"{format_peer_name(ours.peer)} but incoming message says {format_peer_name(theirs.peer)}"
@@ -346,12 +350,12 @@ class _Walk:
         elif ours.peer != self._us:
             self._take(theirs)
         elif theirs.peer == self._us:
-            # An echo from an earlier run of ours that had a newer version than we stored.
+            # Our own entry from an earlier run, with a newer version than the journal has.
             self._keep(replace(ours, version=later_version(theirs.version)))
-        elif self._accepts_loss or not self._has_allocations(stretch):
+        elif self._accepts_loss or not self._has_allocations(part):
             self._take(theirs)
         else:
-            raise RemoteProtocolError(
+            raise address_conflict(
                 f"Received update for IP range I own at {format_address(ours.token)} v{ours.version}: "
                 f"incoming message says owner {format_peer_name(theirs.peer)} v{theirs.version}"
             )

@@ -1,10 +1,10 @@
-"""The API's access to the allocator: requests become futures, and events their results.
+"""The HTTP API's interface to the allocator: turns requests into futures and outcomes into their results.
 
-Some networks have subnets outside the allocation range. Their addresses are allocated inside it, at a
-constant offset, and translated here: callers only know what containers see. That is for anonymous owners, as
-Docker's addresses have; others cannot be on these networks.
+Some networks have subnets outside the allocation range. Their addresses are allocated inside the range, at a
+constant offset, and translated here, so callers see only container addresses. This applies only to anonymous
+owners, which Docker's addresses have; other owners cannot join these networks.
 
-Answers are given only after the allocator's journal was committed: the pump calls `deliver` then.
+The pump calls `deliver` after it has committed the journal, so no response precedes its commit.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ import itertools
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.operations import Answered, Cancelled, Refused
+from weave_cli.router.ipam.operations import Answered, Cancelled, Refused, is_anonymous_owner
 from weave_cli.router.networks.definitions import Definition
-from weave_cli.router.networks.translation import SubnetOffsets, shift
+from weave_cli.router.networks.placement import SubnetOffsets, shift
+from weave_cli.router_api.error_reasons import RequestRefused
 
 log = logging.getLogger(__name__)
 
 
 class AllocatorService:
-    """Refusals are RouterErrors with the text of Go routers; calls may wait for ever."""
+    """Failures raise RouterError with the Go routers' text. Calls may wait indefinitely."""
 
     def __init__(
         self,
@@ -38,8 +38,8 @@ class AllocatorService:
         list_networks: Callable[[], Iterable[Definition]] = tuple,
         find_refusal: Callable[[PeerName], str] = lambda peer: "",
     ) -> None:
-        """pump: settles everything that a change of the allocator causes; list_networks: those of
-        `weave network`; find_refusal: why a peer that runs cannot connect, or an empty string.
+        """list_networks: the networks of `weave network`. find_refusal: why a running peer cannot connect, or
+        an empty string.
         """
         self._find_refusal = find_refusal
         self._list_networks = list_networks
@@ -47,10 +47,10 @@ class AllocatorService:
         self._clock = clock
         self._pump = pump
         self.recovery = AddressRecovery(allocator, clock, pump)
-        self._numbers = itertools.count(1)
+        self._request_numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Answered | Cancelled]] = {}
         self._late_claims: dict[int, str] = {}
-        """Addresses that are in use already, by request."""
+        """Owners of addresses that were already in use when they were claimed, by request number."""
         self._read_networks()
 
     @property
@@ -58,9 +58,9 @@ class AllocatorService:
         return self._allocator.default_subnet
 
     async def allocate(self, ident: str, subnet: Cidr, *, is_container: bool) -> Cidr | None:
-        """Allocate an address of the subnet; None if we cancelled the operation."""
+        """Allocate an address in the subnet; None if the router cancelled the operation."""
         offset = self._find_offset(ident, subnet.network)
-        end = await self._ask(
+        outcome = await self._submit(
             lambda request: self._allocator.allocate(
                 request,
                 ident,
@@ -70,7 +70,7 @@ class AllocatorService:
                 offset=offset,
             )
         )
-        return shift(end.cidr, offset) if isinstance(end, Answered) and end.cidr else None
+        return shift(outcome.cidr, offset) if isinstance(outcome, Answered) and outcome.cidr else None
 
     async def claim(
         self,
@@ -81,12 +81,12 @@ class AllocatorService:
         is_container: bool,
         is_local_only: bool = False,
     ) -> bool:
-        """Claim this address; False if we cancelled the operation."""
-        offset = self._find_offset(ident, _only(cidr.address))
+        """Claim this address; False if the router cancelled the operation."""
+        offset = self._find_offset(ident, _single_address(cidr.address))
         allocated = shift(cidr, -offset)
         self.recovery.before_claim(cidr.address, is_in_use=no_error_on_unknown)
         try:
-            end = await self._ask(
+            outcome = await self._submit(
                 lambda request: self._allocator.claim(
                     request,
                     format_address(cidr.address) if offset else ident,
@@ -97,23 +97,24 @@ class AllocatorService:
                     now=self._clock(),
                 )
             )
-        except RouterError as error:
+        except RequestRefused as error:
             if not offset:
                 raise
             text = error.message.replace(str(allocated), str(cidr))
-            raise RouterError(f"{text} (allocated as {format_address(allocated.address)})") from error
-        return isinstance(end, Answered)
+            text += f" (allocated as {format_address(allocated.address)})"
+            raise RequestRefused(text, error.reason, owner=error.owner) from error
+        return isinstance(outcome, Answered)
 
     async def wait_for_ring(self) -> bool:
-        end = await self._ask(lambda request: self._allocator.wait_for_ring(request, self._clock()))
-        return isinstance(end, Answered)
+        outcome = await self._submit(lambda request: self._allocator.wait_for_ring(request, self._clock()))
+        return isinstance(outcome, Answered)
 
     def lookup(self, ident: str, subnet: Cidr) -> Sequence[Cidr]:
         offset = self._find_offset(ident, subnet.network)
         return [shift(cidr, offset) for cidr in self._allocator.lookup(ident, shift(subnet, -offset))]
 
     def free(self, ident: str, address: Address) -> None:
-        offset = self._find_offset(ident, _only(address))
+        offset = self._find_offset(ident, _single_address(address))
         if not self.recovery.intercept_release(owner_name(ident, address), address):
             owner = format_address(address) if offset else ident
             self._allocator.free(owner, address - offset, self._clock())
@@ -127,23 +128,25 @@ class AllocatorService:
         self._pump()
 
     def owned(self) -> Mapping[str, Sequence[Cidr]]:
-        """Without addresses that other hosts do not know of yet: see `networks_changed`."""
+        """Addresses by owner, except those not yet allocated in the range: see `networks_changed`."""
         owned = self._allocator.owned().items()
         return {
-            ident: _as_seen(ident, cidrs)
+            ident: _to_container_addresses(ident, cidrs)
             for ident, cidrs in owned
             if self._find_unallocated(ident, cidrs) is None
         }
 
     def networks_changed(self) -> None:
-        """Also allocates addresses in use of networks that this host has just heard of, after it lost its
-        data, or whose subnet belongs to another part of the range now.
+        """Reload the networks, and claim the counterparts in the range of addresses that are already in use.
+
+        A counterpart is missing if this host has just learned of the network after losing its data, or if the
+        subnet now maps to another part of the range.
         """
         self._read_networks()
         for ident, cidrs in self._allocator.owned().items():
             cidr = self._find_unallocated(ident, cidrs)
             if cidr is not None:
-                request = next(self._numbers)
+                request = next(self._request_numbers)
                 self._late_claims[request] = ident
                 self._allocator.claim(
                     request,
@@ -161,7 +164,7 @@ class AllocatorService:
         return gained
 
     def deliver(self) -> None:
-        """Give the allocator's results to those who wait for them."""
+        """Pass the allocator's outcomes to the pending requests."""
         while event := self._allocator.next_event():
             future = self._waiting.pop(event.request, None)
             late = self._late_claims.pop(event.request, None)
@@ -172,11 +175,11 @@ class AllocatorService:
             match event:
                 case Answered() | Cancelled():
                     future.set_result(event)
-                case Refused(reason=reason):
-                    future.set_exception(RouterError(reason))
+                case Refused(reason=reason, code=code, owner=owner):
+                    future.set_exception(RequestRefused(reason, code, owner=owner))
 
     def cancel_all(self) -> None:
-        """The router ends: tell everybody who waits."""
+        """Cancel all pending requests because the router is stopping."""
         for request, future in self._waiting.items():
             self._allocator.cancel(request, self._clock())
             if not future.done():
@@ -187,50 +190,41 @@ class AllocatorService:
     def _read_networks(self) -> None:
         networks = list(self._list_networks())
         self._offsets = SubnetOffsets.of(networks)
-        self._allocator.reserve(one.reserved.network for one in networks if not one.is_removed)
+        self._allocator.reserve(network.reserved.network for network in networks if not network.is_removed)
 
     def _find_unallocated(self, ident: str, cidrs: Sequence[Cidr]) -> Cidr | None:
-        """What an owner should have in the range, and has not: the counterpart of its anonymous address."""
-        if not _is_address(ident):
+        """Return the counterpart in the range of an anonymous address, if the owner does not have it yet."""
+        if not is_anonymous_owner(ident):
             return None
-        seen = parse_address(ident)
-        offset = self._offsets.find(_only(seen))
-        if not offset or any(cidr.address == seen - offset for cidr in cidrs):
+        address = parse_address(ident)
+        offset = self._offsets.find(_single_address(address))
+        if not offset or any(cidr.address == address - offset for cidr in cidrs):
             return None
-        return Cidr(seen - offset, cidrs[0].prefix_len)
+        return Cidr(address - offset, cidrs[0].prefix_len)
 
     def _find_offset(self, ident: str, part: Range) -> int:
-        """How much higher containers see these addresses than they are allocated."""
-        return self._offsets.find(part) if ident == ANONYMOUS_OWNER or _is_address(ident) else 0
+        """Container address minus allocated address, for these container addresses."""
+        return self._offsets.find(part) if ident == ANONYMOUS_OWNER or is_anonymous_owner(ident) else 0
 
-    async def _ask(self, begin: Callable[[int], None]) -> Answered | Cancelled:
-        request = next(self._numbers)
+    async def _submit(self, start_operation: Callable[[int], None]) -> Answered | Cancelled:
+        request = next(self._request_numbers)
         future: asyncio.Future[Answered | Cancelled] = asyncio.get_running_loop().create_future()
         self._waiting[request] = future
         try:
-            begin(request)
+            start_operation(request)
             self._pump()
             return await future
         except BaseException:
-            # The client is gone, or its request cannot be stored: it must not get an address later.
+            # The client disconnected or the commit failed, so no address may be allocated for it later.
             self._waiting.pop(request, None)
             self._allocator.cancel(request, self._clock())
             raise
 
 
-def _only(address: int) -> Range:
+def _single_address(address: int) -> Range:
     return Range(address, address + 1)
 
 
-def _is_address(ident: str) -> bool:
-    """Is it the owner of an anonymous address, which is the address as text?"""
-    try:
-        parse_address(ident)
-    except UsageError:
-        return False
-    return True
-
-
-def _as_seen(ident: str, cidrs: Sequence[Cidr]) -> Sequence[Cidr]:
-    """Anonymous owners are named after the address that containers see, also when the network is gone."""
-    return [Cidr(parse_address(ident), cidrs[0].prefix_len)] if _is_address(ident) else cidrs
+def _to_container_addresses(ident: str, cidrs: Sequence[Cidr]) -> Sequence[Cidr]:
+    """Anonymous owners are named after the container address, even after the network was removed."""
+    return [Cidr(parse_address(ident), cidrs[0].prefix_len)] if is_anonymous_owner(ident) else cidrs

@@ -1,4 +1,4 @@
-"""The allocator's state for status pages."""
+"""A snapshot of the allocator's state for reports."""
 
 from __future__ import annotations
 
@@ -29,9 +29,7 @@ class RingEntryView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AllocatorView:
-    """active: number of addresses of the range in use here. quorum and known_nodes: of a running election,
-    else 0.
-    """
+    """active: addresses of the range in use here. quorum, known_nodes: 0 unless an election is running."""
 
     whole: Range
     default_subnet: Cidr
@@ -69,10 +67,10 @@ def make_view(
 
 def _entries(ring: Ring, nicknames: Nicknames, directory: PeerDirectory) -> Iterator[RingEntryView]:
     for index, entry in enumerate(ring.entries):
-        for stretch in sorted(ring.ranges_of(index)):
+        for part in sorted(ring.ranges_of(index)):
             yield RingEntryView(
-                token=stretch.start,
-                size=stretch.size,
+                token=part.start,
+                size=part.size,
                 peer=entry.peer,
                 nickname=nicknames.of(entry.peer),
                 is_known=directory.is_known(entry.peer),

@@ -1,1 +1,1 @@
-"""Gossip about shared networks. Go routers relay it without reading it."""
+"""Networks that exist on all hosts (`weave network`). Go routers relay their gossip without reading it."""

@@ -1,7 +1,7 @@
 """The gossip channel `networks` (docs/protocol/overlay.md#isolated-networks).
 
-It tells which peers have which isolated networks. Only these get frames of them by sleeve: a Go router would
-deliver the frames to its one bridge. It also carries the definitions of networks on all hosts.
+It announces which peers have which isolated networks. Sleeve sends a network's frames only to those peers,
+because a Go router would deliver them to its only bridge. The channel also carries the network definitions.
 """
 
 from __future__ import annotations
@@ -22,9 +22,7 @@ CHANNEL: Final = "networks"
 
 
 class NetworkChannel(Gossiper):
-    """`on_change` is called when networks of other peers changed, `on_defined` when a definition did, ours
-    included.
-    """
+    """Holds the network definitions and each peer's isolated networks."""
 
     def __init__(
         self,
@@ -32,40 +30,42 @@ class NetworkChannel(Gossiper):
         directory: PeerDirectory,
         on_change: Callable[[], None] = lambda: None,
         on_defined: Callable[[], None] = lambda: None,
-        is_anybody_away: Callable[[], bool] = lambda: False,
+        is_owner_away: Callable[[], bool] = lambda: False,
     ) -> None:
-        """is_anybody_away: does a host belong to the mesh that is not in it now? It may come back with
-        networks that were removed meanwhile."""
+        """on_change: another peer's isolated networks changed. on_defined: a definition changed, here or
+        elsewhere. is_owner_away: whether a peer that owns addresses is unreachable; it may return with
+        networks that were removed in the meantime.
+        """
         self._on_defined = on_defined
-        self._is_anybody_away = is_anybody_away
+        self._is_owner_away = is_owner_away
         self._networks: dict[str, Definition] = {}
         self._ignored: set[str] = set()
-        """Names of networks that the log has told of."""
+        """Networks for which the clock warning was logged."""
         self._us = us
         self._directory = directory
         self._on_change = on_change
-        self._rows: dict[PeerName, Presence] = {}
+        self._presences: dict[PeerName, Presence] = {}
 
     def set_ours(self, vnis: Iterable[int], now: float) -> None:
         wanted = frozenset(vnis)
-        before = self._rows.get(self._us)
+        before = self._presences.get(self._us)
         if before is None and not wanted:
             return
         if before is None or before.vnis != wanted:
-            self._say_ours(wanted, now)
+            self._announce(wanted, now)
 
     def members(self) -> dict[int, frozenset[PeerName]]:
-        """For each isolated network that others have: which peers."""
-        found: dict[int, set[PeerName]] = {}
-        for name, row in self._rows.items():
+        """The other peers that have each isolated network, by VNI."""
+        members: dict[int, set[PeerName]] = {}
+        for name, presence in self._presences.items():
             if name != self._us:
-                for vni in row.vnis:
-                    found.setdefault(vni, set()).add(name)
-        return {vni: frozenset(names) for vni, names in found.items()}
+                for vni in presence.vnis:
+                    members.setdefault(vni, set()).add(name)
+        return {vni: frozenset(names) for vni, names in members.items()}
 
     def holders(self, vni: int) -> frozenset[PeerName]:
-        """All peers that have this isolated network, including us."""
-        return frozenset(name for name, row in self._rows.items() if vni in row.vnis)
+        """All peers that have this isolated network, including this one."""
+        return frozenset(name for name, presence in self._presences.items() if vni in presence.vnis)
 
     @property
     def networks(self) -> Mapping[str, Definition]:
@@ -76,14 +76,14 @@ class NetworkChannel(Gossiper):
         self._networks = dict(networks)
 
     def has_room(self, name: str, now: float) -> bool:
-        """Can a network of that name be made?"""
+        """Whether a network with this name fits within MAX_NETWORKS."""
         self._expire(now)
         return name in self._networks or len(self._networks) < MAX_NETWORKS
 
     def _expire(self, now: float) -> None:
-        """Forget the names of networks that nobody can bring back."""
-        expired = [name for name, one in self._networks.items() if one.is_expired(now)]
-        if expired and not self._is_anybody_away():
+        """Drop expired tombstones, unless an unreachable peer could restore their networks."""
+        expired = [name for name, definition in self._networks.items() if definition.is_expired(now)]
+        if expired and not self._is_owner_away():
             for name in expired:
                 del self._networks[name]
             self._on_defined()
@@ -97,47 +97,47 @@ class NetworkChannel(Gossiper):
         self.channel.broadcast(NetworkNews({}, {name: self._networks[name]}))
 
     def peers_forgotten(self, names: Iterable[PeerName]) -> None:
-        gone = [name for name in names if self._rows.pop(name, None) is not None]
-        if gone:
+        removed = [name for name in names if self._presences.pop(name, None) is not None]
+        if removed:
             self._on_change()
 
     # Methods of Gossiper
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
-        self._learn(data, now)
+        self._merge(data, now)
 
     def on_broadcast(self, source: PeerName, data: bytes, now: float) -> NetworkNews | None:
-        return self._learn(data, now)
+        return self._merge(data, now)
 
     def on_gossip(self, data: bytes, now: float) -> NetworkNews | None:
-        return self._learn(data, now)
+        return self._merge(data, now)
 
     def complete_state(self, now: float) -> NetworkNews | None:
         self._expire(now)
-        if not self._rows and not self._networks:
+        if not self._presences and not self._networks:
             return None
-        return NetworkNews(dict(self._rows), dict(self._networks))
+        return NetworkNews(dict(self._presences), dict(self._networks))
 
-    def _learn(self, data: bytes, now: float) -> NetworkNews | None:
-        """Returns what was new."""
-        told = decode_news(data)
-        news: dict[PeerName, Presence] = {}
-        for name, row in told.peers.items():
-            known = self._rows.get(name)
-            if known is not None and row.version <= known.version:
+    def _merge(self, data: bytes, now: float) -> NetworkNews | None:
+        """Merge a received update; returns the part that was new."""
+        received = decode_news(data)
+        changed: dict[PeerName, Presence] = {}
+        for name, presence in received.peers.items():
+            known = self._presences.get(name)
+            if known is not None and presence.version <= known.version:
                 continue
             if name == self._us:
-                # From an earlier run of ours whose clock was ahead: our entry has to be the newest.
-                self._say_ours(frozenset() if known is None else known.vnis, now, above=row.version)
+                # From an earlier run of this peer whose clock was ahead. The current entry must override it.
+                self._announce(frozenset() if known is None else known.vnis, now, above=presence.version)
             elif self._directory.is_known(name):
-                news[name] = self._rows[name] = row
-        if news:
+                changed[name] = self._presences[name] = presence
+        if changed:
             self._on_change()
-        defined = self._learn_networks(told.networks, now)
-        return NetworkNews(news, defined) if news or defined else None
+        defined = self._merge_definitions(received.networks, now)
+        return NetworkNews(changed, defined) if changed or defined else None
 
-    def _learn_networks(self, told: Mapping[str, Definition], now: float) -> dict[str, Definition]:
-        for name in [name for name, one in told.items() if one.is_from_the_future(now)]:
+    def _merge_definitions(self, received: Mapping[str, Definition], now: float) -> dict[str, Definition]:
+        for name in [name for name, definition in received.items() if definition.is_from_the_future(now)]:
             if name not in self._ignored and len(self._ignored) < MAX_NETWORKS:
                 self._ignored.add(name)
                 log.warning(
@@ -145,24 +145,27 @@ class NetworkChannel(Gossiper):
                     "check the hosts' clocks",
                     name,
                 )
-        # Others may remember for longer what we have forgotten.
-        told = {
-            name: one
-            for name, one in told.items()
-            if not one.is_from_the_future(now) and (name in self._networks or not one.is_expired(now))
+        # Other peers may keep tombstones that have already expired here.
+        received = {
+            name: definition
+            for name, definition in received.items()
+            if not definition.is_from_the_future(now)
+            and (name in self._networks or not definition.is_expired(now))
         }
-        merged = merge_definitions(self._networks, told)
+        merged = merge_definitions(self._networks, received)
         if len(merged) > MAX_NETWORKS:
-            log.warning("%d networks are known: others are not taken up", len(self._networks))
-            merged = {name: one for name, one in merged.items() if name in self._networks}
-        news = {name: one for name, one in merged.items() if self._networks.get(name) != one}
-        if news:
+            log.warning("ignoring new networks: at most %d are supported", MAX_NETWORKS)
+            merged = {name: definition for name, definition in merged.items() if name in self._networks}
+        changed = {
+            name: definition for name, definition in merged.items() if self._networks.get(name) != definition
+        }
+        if changed:
             self._networks = merged
             self._on_defined()
-        return news
+        return changed
 
-    def _say_ours(self, vnis: frozenset[int], now: float, *, above: int = 0) -> None:
-        before = self._rows.get(self._us)
+    def _announce(self, vnis: frozenset[int], now: float, *, above: int = 0) -> None:
+        before = self._presences.get(self._us)
         version = next_version(now, above if before is None else max(above, before.version))
-        row = self._rows[self._us] = Presence(version, vnis)
-        self.channel.broadcast(NetworkNews({self._us: row}))
+        presence = self._presences[self._us] = Presence(version, vnis)
+        self.channel.broadcast(NetworkNews({self._us: presence}))

@@ -1,16 +1,15 @@
-"""Definitions of networks on all hosts.
+"""Definitions of the networks that exist on all hosts.
 
-In messages, and in the router's database:
+Format in messages and in the router's database:
 
     {"shop": {"version": 17, "subnet": "10.32.8.0/24", "options": {}, "internal": false, "removed": false}}
 
-Of two definitions of one name, the one with the higher version counts. A removed one is kept, so that a host
-which was away does not bring the network back. It expires after a week, once no host is away.
+Of two definitions with the same name, the higher version wins. A removed network is kept as a tombstone, so
+that a returning host does not restore it. Tombstones expire after a week, once all hosts are reachable.
 
-The subnet may lie outside the allocation range. Then `allocatedFrom` is a part of the range of the same
-size: who gets 10.48.8.5 has 10.32.8.5 allocated. Earlier releases would give out such addresses without
-asking other hosts, so they must not see these networks: messages and database have them in a table of their
-own, which earlier releases ignore.
+The subnet may lie outside the allocation range. `allocatedFrom` is then a part of the range with the same
+size: a container with 10.48.8.5 has 10.32.8.5 allocated. weave 0.2.0 and earlier would assign such addresses
+without coordinating with other hosts, so these networks are in a separate table, which those versions ignore.
 """
 
 from __future__ import annotations
@@ -25,19 +24,19 @@ from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_subnet
 
 LARGEST_VERSION: Final = (1 << 63) - 1
-#: Names that a router knows, and names in a message, removed ones included. Earlier releases end the
-#: connection when a message has more.
+#: Limit for known names and for names in a message, including tombstones. weave 0.2.0 and earlier close the
+#: connection if a message has more.
 MAX_NETWORKS: Final = 1024
 #: Limit for received messages; names beyond MAX_NETWORKS are ignored.
-_MAX_TOLD: Final = 16 * MAX_NETWORKS
+_MAX_RECEIVED: Final = 16 * MAX_NETWORKS
 #: Seconds until the name of a removed network expires.
 TOMBSTONE_S: Final = 7 * 86400
-#: By how much clocks may differ. Nobody could change or remove a network whose version is from later.
+#: Tolerated clock skew. A network with a later version could not be changed or removed.
 _CLOCK_MARGIN_S: Final = 30 * 86400
 _MAX_OPTIONS: Final = 8
-_LONGEST_WORD: Final = 64
+_MAX_OPTION_LENGTH: Final = 64
 
-#: Keys of the tables: networks with subnets in the allocation range, and others.
+#: Keys of the tables for subnets inside and outside the allocation range.
 _INSIDE: Final = "networks"
 _OUTSIDE: Final = "networksOutside"
 
@@ -46,13 +45,13 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}", re.ASCII)
 
 @lru_cache(maxsize=4 * MAX_NETWORKS)
 def read_subnet(text: str) -> Cidr:
-    """The subnet of a definition. Each change of one network reads all of them."""
+    """Parse a definition's subnet. Cached, because every change to one network parses all subnets."""
     return parse_subnet(text)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Definition:
-    """What Docker creates on each host; `subnet` as `A/P`."""
+    """A network that Docker creates on each host. `subnet` is in CIDR notation."""
 
     version: int
     subnet: str
@@ -60,7 +59,7 @@ class Definition:
     is_internal: bool = False
     is_removed: bool = False
     allocated_from: str | None = None
-    """The part of the allocation range that belongs to the subnet; None if that lies in the range itself."""
+    """The part of the allocation range that the subnet maps to; None if the subnet is inside the range."""
 
     @property
     def reserved(self) -> Cidr:
@@ -68,11 +67,11 @@ class Definition:
         return read_subnet(self.allocated_from or self.subnet)
 
     def overrides(self, other: Definition) -> bool:
-        """All hosts come to the same result, in whichever order they hear of both."""
+        """A total order, so that all hosts pick the same definition regardless of arrival order."""
         return (self.version, repr(self)) > (other.version, repr(other))
 
     def is_expired(self, now: float) -> bool:
-        """Was it removed so long ago that every host in the mesh knows, or at an impossible time?"""
+        """Whether this is a tombstone that is old enough for all hosts to know it, or is dated far ahead."""
         return self.is_removed and (self.version < (now - TOMBSTONE_S) * 1000 or self.is_from_the_future(now))
 
     def is_from_the_future(self, now: float) -> bool:
@@ -80,9 +79,9 @@ class Definition:
 
 
 def next_version(now: float, above: int) -> int:
-    """A version that overrides `above`, unless that is the highest possible one.
+    """Return a version that overrides `above`, unless that is the highest possible version.
 
-    `now` is in Unix seconds. Versions are milliseconds, as long as clocks are right.
+    `now` is in Unix seconds. Versions are Unix milliseconds as long as clocks are correct.
     """
     return min(max(int(now * 1000), above + 1), LARGEST_VERSION)
 
@@ -91,20 +90,21 @@ def check_name(name: str) -> None:
     """Raises UsageError for an invalid name."""
     if not _NAME.fullmatch(name):
         raise UsageError(
-            f"invalid name of a network: {name!r:.80}", hint="Use up to 63 letters, digits, and . _ - inside."
+            f"invalid network name {name!r:.80}",
+            hint="Use up to 63 letters, digits, '.', '_' and '-', starting with a letter or digit.",
         )
 
 
 def network_key(name: str) -> str:
-    """The key of the isolated network that belongs to it."""
+    """The key of this network's isolated network."""
     return f"name:{name}"
 
 
 def merge_definitions(
-    one: Mapping[str, Definition], other: Mapping[str, Definition]
+    first: Mapping[str, Definition], second: Mapping[str, Definition]
 ) -> dict[str, Definition]:
-    merged = dict(one)
-    for name, definition in other.items():
+    merged = dict(first)
+    for name, definition in second.items():
         if name not in merged or definition.overrides(merged[name]):
             merged[name] = definition
     return merged
@@ -113,21 +113,25 @@ def merge_definitions(
 def encode_definitions(definitions: Mapping[str, Definition]) -> dict[str, Any]:
     return {
         name: {
-            "version": one.version,
-            "subnet": one.subnet,
-            "options": dict(one.options),
-            "internal": one.is_internal,
-            "removed": one.is_removed,
-            **({"allocatedFrom": one.allocated_from} if one.allocated_from else {}),
+            "version": definition.version,
+            "subnet": definition.subnet,
+            "options": dict(definition.options),
+            "internal": definition.is_internal,
+            "removed": definition.is_removed,
+            **({"allocatedFrom": definition.allocated_from} if definition.allocated_from else {}),
         }
-        for name, one in sorted(definitions.items())
+        for name, definition in sorted(definitions.items())
     }
 
 
 def encode_tables(definitions: Mapping[str, Definition]) -> dict[str, Any]:
-    """The tables by key, without empty ones; earlier releases know only the first."""
-    inside = {name: one for name, one in definitions.items() if one.allocated_from is None}
-    outside = {name: one for name, one in definitions.items() if one.allocated_from is not None}
+    """Encode the non-empty tables, by key."""
+    inside = {
+        name: definition for name, definition in definitions.items() if definition.allocated_from is None
+    }
+    outside = {
+        name: definition for name, definition in definitions.items() if definition.allocated_from is not None
+    }
     tables = {_INSIDE: encode_definitions(inside), _OUTSIDE: encode_definitions(outside)}
     return {key: table for key, table in tables.items() if table}
 
@@ -140,14 +144,14 @@ def decode_tables(tables: Mapping[str, Any]) -> dict[str, Definition]:
 
 def decode_definitions(table: Any) -> dict[str, Definition]:
     """Raises UsageError for malformed data."""
-    if not isinstance(table, dict) or len(table) > _MAX_TOLD:
-        raise UsageError("definitions of networks that are no table")
+    if not isinstance(table, dict) or len(table) > _MAX_RECEIVED:
+        raise UsageError("network definitions are not a JSON object, or there are too many")
     for name in table:
         check_name(name)
-    return {name: _read(row) for name, row in table.items()}
+    return {name: _decode_definition(row) for name, row in table.items()}
 
 
-def _read(row: Any) -> Definition:
+def _decode_definition(row: Any) -> Definition:
     match row:
         case {
             "version": int(version),
@@ -155,30 +159,30 @@ def _read(row: Any) -> Definition:
             "options": dict(options),
             "internal": bool(is_internal),
             "removed": bool(is_removed),
-        } if type(version) is int and 0 <= version <= LARGEST_VERSION and _are_words(options):
+        } if type(version) is int and 0 <= version <= LARGEST_VERSION and _are_valid_options(options):
             return Definition(
                 version=version,
                 subnet=str(parse_subnet(subnet)),
                 options=tuple(sorted(options.items())),
                 is_internal=is_internal,
                 is_removed=is_removed,
-                allocated_from=_read_part(row.get("allocatedFrom"), parse_subnet(subnet)),
+                allocated_from=_decode_allocated_from(row.get("allocatedFrom"), parse_subnet(subnet)),
             )
-    raise UsageError(f"a malformed definition of a network: {row!r:.80}")
+    raise UsageError(f"malformed network definition: {row!r:.80}")
 
 
-def _read_part(text: Any, subnet: Cidr) -> str | None:
+def _decode_allocated_from(text: Any, subnet: Cidr) -> str | None:
     if text is None:
         return None
     part = parse_subnet(text) if isinstance(text, str) else None
     if part is None or part.prefix_len != subnet.prefix_len:
-        raise UsageError(f"a network {subnet} whose addresses come from {text!r:.40}")
+        raise UsageError(f"invalid allocatedFrom for subnet {subnet}: {text!r:.40}")
     return str(part)
 
 
-def _are_words(options: dict[Any, Any]) -> bool:
+def _are_valid_options(options: dict[Any, Any]) -> bool:
     return len(options) <= _MAX_OPTIONS and all(
-        isinstance(word, str) and len(word) <= _LONGEST_WORD and word.isprintable()
+        isinstance(text, str) and len(text) <= _MAX_OPTION_LENGTH and text.isprintable()
         for pair in options.items()
-        for word in pair
+        for text in pair
     )

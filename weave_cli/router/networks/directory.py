@@ -1,6 +1,6 @@
-"""Networks on all hosts (`weave network`) behind the API: created, listed, removed and stored.
+"""Creates, lists, removes and stores the networks of `weave network` for the HTTP API.
 
-The plugin of each host asks for the list and has its Docker create them.
+The plugin on each host polls the list and creates the networks in its Docker daemon.
 """
 
 from __future__ import annotations
@@ -34,22 +34,22 @@ from weave_cli.router.networks.placement import (
     SubnetSurvey,
     contains,
     find_free_parts,
-    place_beside,
+    place_outside,
 )
 from weave_cli.router.store.database import Store
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
 
 log = logging.getLogger(__name__)
 
-#: In the store. Earlier releases read only the first.
+#: Keys in the store. weave 0.2.0 and earlier read only the first.
 _KEYS: Final = ("networks", "networksOutside")
-#: How long the answers of other hosts hold.
-_SURVEY_S: Final = 5.0
-#: Prefix length of a subnet that we choose.
+_SURVEY_CACHE_S: Final = 5.0
+#: Prefix length of automatically chosen subnets.
 _CHOSEN_PREFIX_LEN: Final = 24
 
 
 class NetworkDirectory:
-    """The definitions, and which hosts have containers on them."""
+    """The network definitions, and which hosts have containers on each network."""
 
     def __init__(
         self,
@@ -64,9 +64,8 @@ class NetworkDirectory:
         survey: Callable[[], Awaitable[SubnetSurvey]] | None = None,
         find_mtu: Callable[[], int | None] = lambda: None,
     ) -> None:
-        """whole: the allocator's range; default: its default subnet, which the automatic network has; pump:
-        writes what was saved and sends what waits; survey: asks all hosts where there is room beside the
-        range; without it, all subnets are inside; find_mtu: returns this host's MTU for containers, if known.
+        """whole: the allocation range. default: its default subnet, used by the automatic network. survey:
+        asks all hosts which blocks outside the range are free. find_mtu: this host's container MTU, if known.
         """
         self._channel = channel
         self._store = store
@@ -75,21 +74,21 @@ class NetworkDirectory:
         self._nickname_of = nickname_of
         self._clock = clock
         self._pump = pump
-        self._survey = survey
+        self._run_survey = survey
         self._find_mtu = find_mtu
-        self._around: SubnetSurvey | None = None
-        self._asked_at = 0.0
+        self._cached_survey: SubnetSurvey | None = None
+        self._surveyed_at = 0.0
 
-    def recall(self) -> None:
+    def restore(self) -> None:
         texts = {key: self._store.find_text(key) for key in _KEYS}
         try:
             tables = {key: json.loads(text) for key, text in texts.items() if text is not None}
             self._channel.restore(decode_tables(tables))
         except (ValueError, UsageError) as error:
-            log.error("networks of an earlier life are lost: %s", error)
+            log.error("cannot load the stored networks: %s", error)
 
     def save(self) -> None:
-        """Store changed definitions, of ours or of others."""
+        """Store the current definitions."""
         tables = encode_tables(self._channel.networks)
         for key in _KEYS:
             self._store.save_text(key, json.dumps(tables.get(key, {})))
@@ -103,30 +102,30 @@ class NetworkDirectory:
         ]
 
     def subnets(self) -> Sequence[Cidr]:
-        return [read_subnet(one.subnet) for one in self._living()]
+        return [read_subnet(network.subnet) for network in self._active()]
 
     def has_ipv6(self) -> bool:
         """Whether any network gives IPv6 addresses to containers."""
-        return any(IPV6_OPTION in dict(network.options) for network in self._living())
+        return any(IPV6_OPTION in dict(network.options) for network in self._active())
 
     async def create(
         self, name: str, subnet: Cidr | None, options: Mapping[str, str], *, is_internal: bool
     ) -> str:
         """Create a network on all hosts. Raises UsageError if that is not possible.
 
-        Returns what to do if its subnet had to be inside that of the automatic network; else the empty text.
+        Returns advice if the subnet had to overlap the automatic network's; otherwise an empty string.
         """
         whole = self._check_new(name)
         if IPV6_OPTION in options:
             self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
-        around = None
-        if self._survey is not None and not (subnet and contains(whole, subnet)):
-            around = await self._ask_others(self._survey)
-        self._check_new(name)  # another request may have been faster
+        survey = None
+        if self._run_survey is not None and not (subnet and contains(whole, subnet)):
+            survey = await self._get_survey(self._run_survey)
+        self._check_new(name)  # a concurrent request may have created it
         if subnet is None:
-            placement = self._choose(name, whole, around)
+            placement = self._choose(name, whole, survey)
         else:
-            placement = self._place(subnet, whole, around)
+            placement = self._place(subnet, whole, survey)
         if IPV6_OPTION in options:
             options = {**options, IPV6_OPTION: str(self._place6(options[IPV6_OPTION], placement.subnet))}
         definition = Definition(
@@ -141,36 +140,36 @@ class NetworkDirectory:
         self._pump()
         if (
             subnet
-            or around is None
+            or survey is None
             or self._default is None
             or not placement.subnet.network.overlaps(self._default.network)
         ):
             return ""
-        if around.earlier:
-            hosts = ", ".join(around.earlier)
-            return f"Earlier releases of weave need that: upgrade {hosts}, then create {name} again."
+        if survey.outdated_hosts:
+            hosts = ", ".join(survey.outdated_hosts)
+            return f"weave 0.2.0 and earlier require this: upgrade {hosts}, then create {name} again."
         return "No private subnet outside the range is free on all hosts. Choose one with --subnet."
 
-    async def _ask_others(self, survey: Callable[[], Awaitable[SubnetSurvey]]) -> SubnetSurvey:
-        """Once for many networks that are made one after the other."""
-        if self._around is None or not 0 <= self._clock() - self._asked_at < _SURVEY_S:
-            self._around = await survey()
-            self._asked_at = self._clock()
-        return self._around
+    async def _get_survey(self, survey: Callable[[], Awaitable[SubnetSurvey]]) -> SubnetSurvey:
+        """Cache the survey briefly, for networks that are created in a row."""
+        if self._cached_survey is None or not 0 <= self._clock() - self._surveyed_at < _SURVEY_CACHE_S:
+            self._cached_survey = await survey()
+            self._surveyed_at = self._clock()
+        return self._cached_survey
 
     def _check_new(self, name: str) -> Cidr:
-        """Returns the allocation range. Raises UsageError if no network of that name can be made."""
+        """Return the allocation range. Raises UsageError if no network with this name can be created."""
         check_name(name)
         if self._whole is None:
-            raise UsageError("networks of all hosts need the address allocator, which is switched off")
+            raise UsageError("cannot create a network: the address allocator is disabled")
         known = self._channel.networks.get(name)
         if known is not None and not known.is_removed:
-            raise UsageError(f"network {name} exists already, with subnet {known.subnet}")
+            raise UsageError(f"network {name} already exists, with subnet {known.subnet}")
         if not self._channel.has_room(name, self._clock()):
             raise UsageError(
-                f"cannot create network {name}: {MAX_NETWORKS} names are in use, those of removed networks"
-                f" included. These expire after {TOMBSTONE_S // 86400} days, once no host is away; until then"
-                " use the name of a removed network again"
+                f"cannot create network {name}: {MAX_NETWORKS} names are in use, including those of removed"
+                f" networks. These expire after {TOMBSTONE_S // 86400} days if all hosts are reachable; until"
+                " then, reuse the name of a removed network"
             )
         return self._whole
 
@@ -182,14 +181,15 @@ class NetworkDirectory:
             check_ipv6_mtu(mtu, "the MTU on this host", hint)
 
     def remove(self, name: str) -> None:
-        """Remove a network from all hosts. Raises UsageError that names hosts with containers on it."""
+        """Remove a network from all hosts. Fails if it does not exist or any host has containers on it."""
         known = self._channel.networks.get(name)
         if known is None or known.is_removed:
-            raise UsageError(f"there is no network {name}", hint="'weave network ls' lists them.")
+            raise UsageError(f"there is no network {name}", hint="List networks with 'weave network ls'.")
         if hosts := self._hosts(name):
-            raise UsageError(
+            # Clients of weave 0.2.0 and earlier match " has containers on ".
+            raise RequestRefused(
                 f"network {name} has containers on {', '.join(hosts)}",
-                hint="Disconnect or remove them first.",
+                Reason.NETWORK_IN_USE,
             )
         removed = Definition(
             version=0, subnet=known.subnet, is_removed=True, allocated_from=known.allocated_from
@@ -201,16 +201,16 @@ class NetworkDirectory:
         holders = self._channel.holders(derive_isolated_network(network_key(name)).vni)
         return sorted(self._nickname_of(holder) or format_peer_name(holder) for holder in holders)
 
-    def _place(self, subnet: Cidr, whole: Cidr, around: SubnetSurvey | None) -> Placement:
-        """A subnet that the user has chosen. Raises UsageError if it cannot be had."""
+    def _place(self, subnet: Cidr, whole: Cidr, survey: SubnetSurvey | None) -> Placement:
+        """Place a subnet that the user chose. Raises UsageError if it is not available."""
         is_inside = contains(whole, subnet)
-        earlier = around.earlier if around else ()
-        if not is_inside and (around is None or earlier or subnet.network.overlaps(whole.network)):
-            need = f", as earlier releases of weave need (on {', '.join(earlier)})" if earlier else ""
+        outdated = survey.outdated_hosts if survey else ()
+        if not is_inside and (survey is None or outdated or subnet.network.overlaps(whole.network)):
+            reason = f", which weave 0.2.0 and earlier require (on {', '.join(outdated)})" if outdated else ""
             raise UsageError(
-                f"subnet {subnet} is not inside the range {whole} that addresses are given out from{need}"
+                f"subnet {subnet} is not inside the range {whole} for address allocation{reason}"
             )
-        for other in self._living():
+        for other in self._active():
             if subnet.network.overlaps(read_subnet(other.subnet).network):
                 raise UsageError(f"subnet {subnet} overlaps with {other.subnet} of another network")
             if subnet.network.overlaps(other.reserved.network):
@@ -224,28 +224,28 @@ class NetworkDirectory:
         part = next(find_free_parts(whole, subnet.prefix_len, str(subnet), self._reserved()), None)
         if part is None:
             raise UsageError(
-                f"the range {whole} has no free block of {1 << 32 - subnet.prefix_len} addresses for it",
+                f"the range {whole} has no free block of {subnet.network.size} addresses for {subnet}",
                 hint="Choose a smaller subnet.",
             )
         return Placement(subnet, part)
 
     def _place6(self, given: str, subnet: Cidr) -> Cidr:
-        """The IPv6 subnet that the user has chosen, or one that goes with `subnet`. Raises UsageError."""
+        """Return the given IPv6 subnet, or derive one from `subnet`. Raises UsageError if it is in use."""
         subnet6 = parse_subnet6(given) if given else derive_subnet6(subnet)
-        for other in self._living():
+        for other in self._active():
             text = dict(other.options).get(IPV6_OPTION)
             if text and subnet6.network.overlaps(parse_any_cidr(text).network):
                 raise UsageError(f"subnet {subnet6} overlaps with {text} of another network")
         return subnet6
 
-    def _choose(self, name: str, whole: Cidr, around: SubnetSurvey | None) -> Placement:
-        """A free subnet that does not overlap with the automatic network's, if there is one: inside the range
-        where the default subnet leaves room, else beside it.
+    def _choose(self, name: str, whole: Cidr, survey: SubnetSurvey | None) -> Placement:
+        """Choose a free subnet, if possible one that does not overlap the automatic network's.
+
+        Prefers the part of the range outside the default subnet, then a block outside the range.
         """
         if whole.prefix_len >= _CHOSEN_PREFIX_LEN:
-            raise UsageError(f"the range {whole} is too small to choose a subnet", hint="Give --subnet.")
+            raise UsageError(f"the range {whole} is too small to choose a subnet", hint="Specify --subnet.")
         if self._default is not None and not contains(self._default, whole):
-            # Avoid the default subnet.
             taken = [self._default, *self._reserved()]
             inside = next(find_free_parts(whole, _CHOSEN_PREFIX_LEN, name, taken), None)
             if inside is not None:
@@ -253,12 +253,12 @@ class NetworkDirectory:
         parts = partial(find_free_parts, whole, _CHOSEN_PREFIX_LEN, name, self._reserved())
         first = next(parts(), None)
         if first is None:
-            raise UsageError(f"no free subnet is left in {whole}", hint="Give --subnet.")
-        blocks = around.free_blocks if around and not around.earlier else ()
-        return place_beside(whole, blocks, parts(), self.subnets()) or Placement(first)
+            raise UsageError(f"no free subnet is left in {whole}", hint="Specify --subnet.")
+        blocks = survey.free_blocks if survey and not survey.outdated_hosts else ()
+        return place_outside(whole, blocks, parts(), self.subnets()) or Placement(first)
 
-    def _living(self) -> list[Definition]:
-        return [one for one in self._channel.networks.values() if not one.is_removed]
+    def _active(self) -> list[Definition]:
+        return [network for network in self._channel.networks.values() if not network.is_removed]
 
     def _reserved(self) -> list[Cidr]:
-        return [one.reserved for one in self._living()]
+        return [network.reserved for network in self._active()]

@@ -3,8 +3,8 @@
     {"peers": {"7a4200000001": [VERSION, ["b198f4", ...]], ...}, "networks": {as in definitions.py},
      "networksOutside": {the same}}
 
-The entry of a peer has the numbers of its isolated networks; of two entries, the one with the higher version
-counts. Unknown keys are ignored, as later versions may add some.
+A peer's entry lists the VNIs of its isolated networks; of two entries, the higher version wins. Unknown keys
+are ignored, because later versions may add some.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from weave_cli.router.networks.definitions import (
     merge_definitions,
 )
 
-#: A mesh of a thousand hosts with a hundred networks each needs a tenth.
-LARGEST_MESSAGE: Final = 16 << 20
-#: Target size of a message, and the size of an entry and of a number in it.
+#: A mesh of 1,000 hosts with 100 networks each needs a tenth of this.
+_MAX_MESSAGE_BYTES: Final = 16 << 20
+#: Target size of a message, and the encoded sizes of a peer's entry and of one VNI.
 _PART_BYTES: Final = 4 << 20
 _ROW_BYTES: Final = 60
 _VNI_BYTES: Final = 9
 _MAX_PEERS: Final = 65_536
-_MAX_NETWORKS: Final = 65_536
+_MAX_VNIS: Final = 65_536
 
 _PEER = re.compile(r"[0-9a-f]{12}", re.ASCII)
 _VNI = re.compile(r"[0-9a-f]{6}", re.ASCII)
@@ -42,7 +42,7 @@ _VNI = re.compile(r"[0-9a-f]{6}", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class Presence:
-    """The isolated networks of one peer, by number, as of this version."""
+    """The VNIs of one peer's isolated networks, as of this version."""
 
     version: int
     vnis: frozenset[int]
@@ -63,7 +63,7 @@ class NetworkNews:
         return type(self)(merged, merge_definitions(self.networks, other.networks))
 
     def split(self) -> Sequence[Self]:
-        """Itself or parts of it: receivers merge each message on its own."""
+        """Split into messages of limited size, which receivers merge independently."""
         parts: list[dict[PeerName, Presence]] = [{}]
         size = 0
         for name, row in self.peers.items():
@@ -74,11 +74,11 @@ class NetworkNews:
             parts[-1][name] = row
         if len(parts) == 1 and len(self.networks) <= MAX_NETWORKS:
             return (self,)
-        waiting = dict(self.networks)
+        remaining = dict(self.networks)
         portions: list[dict[str, Definition]] = []
-        while waiting:
-            portions.append(dict(islice(waiting.items(), MAX_NETWORKS)))
-            waiting = dict(islice(waiting.items(), MAX_NETWORKS, None))
+        while remaining:
+            portions.append(dict(islice(remaining.items(), MAX_NETWORKS)))
+            remaining = dict(islice(remaining.items(), MAX_NETWORKS, None))
         return [type(self)(part or {}, portion or {}) for part, portion in zip_longest(parts, portions)]
 
     def encode(self, now: float) -> bytes:
@@ -86,40 +86,40 @@ class NetworkNews:
             f"{name:012x}": [row.version, [f"{vni:06x}" for vni in sorted(row.vnis)]]
             for name, row in sorted(self.peers.items())
         }
-        said: dict[str, Any] = {"peers": rows} if rows else {}
-        said.update(encode_tables(self.networks))
-        return json.dumps(said, separators=(",", ":")).encode()
+        message: dict[str, Any] = {"peers": rows} if rows else {}
+        message.update(encode_tables(self.networks))
+        return json.dumps(message, separators=(",", ":")).encode()
 
 
 def decode_news(data: bytes) -> NetworkNews:
     """Raises RemoteProtocolError for malformed messages."""
-    if len(data) > LARGEST_MESSAGE:
-        raise RemoteProtocolError(f"news of networks of {len(data)} bytes")
+    if len(data) > _MAX_MESSAGE_BYTES:
+        raise RemoteProtocolError(f"network update is too large: {len(data)} bytes")
     try:
-        said = json.loads(data)
+        message = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise RemoteProtocolError(f"news of networks are no JSON: {error}") from error
-    rows = said.get("peers", {}) if isinstance(said, dict) else None
+        raise RemoteProtocolError(f"network update is not valid JSON: {error}") from error
+    rows = message.get("peers", {}) if isinstance(message, dict) else None
     if not isinstance(rows, dict) or len(rows) > _MAX_PEERS:
-        raise RemoteProtocolError("news of networks without a table of peers")
+        raise RemoteProtocolError("network update has no valid table of peers")
     try:
-        networks = decode_tables(said)
+        networks = decode_tables(message)
     except UsageError as error:
-        raise RemoteProtocolError(f"news of networks: {error}") from error
+        raise RemoteProtocolError(f"network update: {error}") from error
     return NetworkNews({_read_peer(key): _read_presence(row) for key, row in rows.items()}, networks)
 
 
 def _read_peer(text: str) -> PeerName:
     if not _PEER.fullmatch(text) or int(text, 16) == UNKNOWN_PEER:
-        raise RemoteProtocolError(f"news of networks of no peer: {text!r:.40}")
+        raise RemoteProtocolError(f"network update has an invalid peer name: {text!r:.40}")
     return PeerName(int(text, 16))
 
 
 def _read_presence(row: Any) -> Presence:
     match row:
         case [int(version), list(vnis)] if (
-            type(version) is int and 0 <= version <= LARGEST_VERSION and len(vnis) <= _MAX_NETWORKS
+            type(version) is int and 0 <= version <= LARGEST_VERSION and len(vnis) <= _MAX_VNIS
         ):
             if all(isinstance(vni, str) and _VNI.fullmatch(vni) for vni in vnis):
                 return Presence(version, frozenset(int(vni, 16) for vni in vnis))
-    raise RemoteProtocolError(f"news of networks with a malformed row: {row!r:.80}")
+    raise RemoteProtocolError(f"network update has a malformed peer entry: {row!r:.80}")

@@ -1,21 +1,23 @@
-"""Chooses the subnets of networks on all hosts.
+"""Chooses subnets for `weave network`, and maps those outside the allocation range to parts inside it.
 
-Docker connects no container to two networks whose subnets overlap, and the automatic network has the whole
-allocation range. So subnets come from a block beside the range: 10.48.8.0/24 for what is allocated from
-10.32.8.0/24. Each part of the range belongs to one network, so two subnets in such blocks never overlap.
+Docker does not connect a container to two networks with overlapping subnets, and the automatic network covers
+the whole allocation range. Subnets therefore come from a block outside the range: 10.48.8.0/24 is allocated
+from 10.32.8.0/24. Each part of the range belongs to one network, so subnets in such blocks never overlap.
 """
 
 from __future__ import annotations
 
 import hashlib
+from bisect import bisect, insort
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final
+from typing import Final, Self
 
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
+from weave_cli.router.networks.definitions import Definition, read_subnet
 
-#: Where private networks have most room. Docker takes its own subnets from the other private ranges.
+#: The largest private range. Docker takes its own subnets from the other private ranges.
 _PRIVATE: Final = parse_cidr("10.0.0.0/8")
 _FIRST_BLOCK: Final = parse_cidr("10.48.0.0/12")
 _MAX_BLOCKS: Final = 16
@@ -23,7 +25,7 @@ _MAX_BLOCKS: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """allocated_from: the part of the range that belongs to a subnet outside it."""
+    """allocated_from: the part of the range that a subnet outside the range maps to."""
 
     subnet: Cidr
     allocated_from: Cidr | None = None
@@ -31,46 +33,47 @@ class Placement:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubnetSurvey:
-    """What other hosts say. free_blocks: those of `list_blocks` that overlap with no route of any host;
-    earlier: hosts whose release knows no subnets outside the range.
+    """free_blocks: the blocks of `list_blocks` that overlap no route on any host. outdated_hosts: hosts with
+    weave 0.2.0 or earlier, which do not support subnets outside the range.
     """
 
     free_blocks: tuple[Cidr, ...] = ()
-    earlier: tuple[str, ...] = ()
+    outdated_hosts: tuple[str, ...] = ()
 
 
 def list_blocks(whole: Cidr) -> tuple[Cidr, ...]:
     """Blocks of private addresses, as large as the range and outside it; the same on all hosts."""
     if whole.prefix_len < _PRIVATE.prefix_len:
         return ()
-    size, room = whole.network.size, _PRIVATE.network
-    first = whole.network.end if whole.address in room else _FIRST_BLOCK.address
-    start = first // size * size - room.start
+    size, private = whole.network.size, _PRIVATE.network
+    first = whole.network.end if whole.address in private else _FIRST_BLOCK.address
+    start = first // size * size - private.start
     blocks = (
-        Cidr(room.start + (start + at) % room.size, whole.prefix_len) for at in range(0, room.size, size)
+        Cidr(private.start + (start + offset) % private.size, whole.prefix_len)
+        for offset in range(0, private.size, size)
     )
-    return tuple(islice((one for one in blocks if one != whole), _MAX_BLOCKS))
+    return tuple(islice((block for block in blocks if block != whole), _MAX_BLOCKS))
 
 
 def find_free_parts(whole: Cidr, prefix_len: int, seed: str, taken: Collection[Cidr]) -> Iterator[Cidr]:
-    """Free parts of the range, in an order that depends on the seed: two hosts that choose at the same time
-    hardly choose the same one.
+    """Yield the free parts of the range in an order that depends on the seed, so that two hosts that choose
+    at the same time are unlikely to collide.
     """
     if whole.prefix_len > prefix_len:
         return
     count, size = 1 << (prefix_len - whole.prefix_len), 1 << (32 - prefix_len)
     start = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:4], "big")
-    ranges = [one.network for one in taken]
+    ranges = [cidr.network for cidr in taken]
     for number in range(count):
         part = Cidr(whole.network.start + (start + number) % count * size, prefix_len)
         if not any(part.network.overlaps(other) for other in ranges):
             yield part
 
 
-def place_beside(
+def place_outside(
     whole: Cidr, blocks: Collection[Cidr], parts: Iterable[Cidr], subnets: Collection[Cidr]
 ) -> Placement | None:
-    """The first of the parts with a counterpart in a block that overlaps with no subnet in use."""
+    """Place the first part whose counterpart in one of the blocks overlaps no existing subnet."""
     if not blocks:
         return None
     for part in parts:
@@ -81,10 +84,51 @@ def place_beside(
     return None
 
 
-def overlaps_any(one: Cidr, others: Collection[Cidr]) -> bool:
-    return any(one.network.overlaps(other.network) for other in others)
+def overlaps_any(cidr: Cidr, others: Collection[Cidr]) -> bool:
+    return any(cidr.network.overlaps(other.network) for other in others)
 
 
 def contains(outer: Cidr, inner: Cidr) -> bool:
     part: Range = inner.network
     return outer.network.start <= part.start and part.end <= outer.network.end
+
+
+class SubnetOffsets:
+    """Maps each subnet outside the range to its offset: container address minus allocated address."""
+
+    def __init__(self) -> None:
+        self._offsets: list[tuple[int, int, int]] = []
+        """Start, end and offset of each subnet; ascending, without overlaps."""
+
+    @classmethod
+    def of(cls, definitions: Iterable[Definition]) -> Self:
+        """If concurrently created subnets overlap, only the older one is mapped, because no address may have
+        two counterparts. Removed networks are mapped last; Docker may still have containers on them.
+        """
+        offsets = cls()
+        outside = (network for network in definitions if network.allocated_from is not None)
+        for network in sorted(
+            outside, key=lambda network: (network.is_removed, network.version, network.subnet)
+        ):
+            subnet = read_subnet(network.subnet)
+            offsets._add(subnet.network, subnet.address - network.reserved.address)
+        return offsets
+
+    def find(self, part: Range) -> int:
+        """The offset of these addresses; 0 if they are not translated."""
+        index = bisect(self._offsets, part.start, key=lambda row: row[0])
+        if index:
+            _, end, offset = self._offsets[index - 1]
+            if part.end <= end:
+                return offset
+        return 0
+
+    def _add(self, subnet: Range, offset: int) -> None:
+        index = bisect(self._offsets, subnet.start, key=lambda row: row[0])
+        is_free = not index or self._offsets[index - 1][1] <= subnet.start
+        if is_free and (index == len(self._offsets) or subnet.end <= self._offsets[index][0]):
+            insort(self._offsets, (subnet.start, subnet.end, offset))
+
+
+def shift(cidr: Cidr, offset: int) -> Cidr:
+    return Cidr(cidr.address + offset, cidr.prefix_len)

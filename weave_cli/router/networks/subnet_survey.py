@@ -1,4 +1,4 @@
-"""Asks all hosts where there is room for networks beside the allocation range, as each has its own routes."""
+"""Asks all hosts which blocks outside the allocation range are free, since each host has its own routes."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.router.networks.placement import SubnetSurvey, list_blocks, overlaps_any
 from weave_cli.router.peers.inquiries import InquiryService
 
-#: What is asked. Earlier releases answer that they do not know it, Go routers do not answer.
+#: The inquiry topic. weave 0.2.0 and earlier respond with an error; Go routers do not respond.
 FREE_BLOCKS: Final = "free-blocks"
 
 
-async def tell_free_blocks(whole: Cidr | None) -> Mapping[str, Any]:
-    """This host's answer: blocks without routes."""
+async def report_free_blocks(whole: Cidr | None) -> Mapping[str, Any]:
+    """This host's response: the blocks that overlap none of its routes."""
     blocks = () if whole is None else list_blocks(whole)
     routes = [route for route, _device in await asyncio.to_thread(list_routes)]
     return {"freeBlocks": [str(block) for block in blocks if not overlaps_any(block, routes)]}
@@ -28,15 +28,17 @@ async def survey_blocks(
 ) -> SubnetSurvey:
     if whole is None:
         return SubnetSurvey()
-    answers = await inquiries.ask_all(FREE_BLOCKS)
-    told = {peer: content for peer, content in answers.items() if content is not None}
-    free = [set(_blocks(content)) for content in (await inquiries.tell(FREE_BLOCKS), *told.values())]
+    responses = await inquiries.ask_all(FREE_BLOCKS)
+    received = {peer: content for peer, content in responses.items() if content is not None}
+    free = [set(_blocks(content)) for content in (await inquiries.respond(FREE_BLOCKS), *received.values())]
     return SubnetSurvey(
-        free_blocks=tuple(block for block in list_blocks(whole) if all(str(block) in one for one in free)),
-        earlier=tuple(
+        free_blocks=tuple(
+            block for block in list_blocks(whole) if all(str(block) in blocks for blocks in free)
+        ),
+        outdated_hosts=tuple(
             sorted(
                 nickname_of(peer) or format_peer_name(peer)
-                for peer, content in told.items()
+                for peer, content in received.items()
                 if "freeBlocks" not in content
             )
         ),
@@ -45,4 +47,4 @@ async def survey_blocks(
 
 def _blocks(content: Mapping[str, Any]) -> list[str]:
     blocks = content.get("freeBlocks")
-    return [one for one in blocks if isinstance(one, str)] if isinstance(blocks, list) else []
+    return [block for block in blocks if isinstance(block, str)] if isinstance(blocks, list) else []

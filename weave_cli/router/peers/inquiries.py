@@ -1,4 +1,4 @@
-"""Sends requests to other routers about themselves and their hosts, and answers theirs."""
+"""Inquiries: requests to other routers about themselves and their hosts, and the responses to theirs."""
 
 from __future__ import annotations
 
@@ -15,36 +15,40 @@ from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.devices.bridge_addresses import list_bridge_addresses
+from weave_cli.host.netlink.messages import explained
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.peers.inquiry_messages import Answer, Question, decode_message, encode_message
+from weave_cli.router_api.report.duplicate_addresses import make_key
 
 log = logging.getLogger(__name__)
 
-#: How long peers may take to answer; Go routers never do.
-_PATIENCE_S: Final = 3.0
-#: Requests that are answered at the same time; more are ignored.
-_MAX_AT_A_TIME: Final = 8
-
-#: The year 9999 in Unix seconds: no clock is beyond it, and NaN and infinity fail the comparison.
-_END_OF_TIME: Final = 253_402_300_800
+#: Go routers never respond.
+_RESPONSE_TIMEOUT_S: Final = 3.0
+#: Further requests are ignored.
+_MAX_CONCURRENT_REQUESTS: Final = 8
+#: Maximum number of routes in a response.
+_MAX_ROUTES: Final = 50
+#: The year 9999 in Unix seconds. NaN and infinity also fail a comparison with it.
+_MAX_TIMESTAMP: Final = 253_402_300_800
 
 Handler = Callable[[], Awaitable[Mapping[str, Any]]]
-#: Answers a request that has arguments.
+#: Handles a request that has arguments.
 Lookup = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]
 
 
 @dataclass(slots=True)
 class _Inquiry:
-    waits_for: set[PeerName]
-    asked_at: float
+    pending: set[PeerName]
+    sent_at: float
     done: asyncio.Event = field(default_factory=asyncio.Event)
-    answers: dict[PeerName, dict[str, Any]] = field(default_factory=dict)
+    responses: dict[PeerName, dict[str, Any]] = field(default_factory=dict)
 
 
 class InquiryService(Gossiper):
-    """`handlers` and `lookups` map what is wanted to the function that answers."""
+    """`handlers` and `lookups` map each topic (`want`) to the function that computes the response."""
 
     def __init__(
         self,
@@ -55,7 +59,7 @@ class InquiryService(Gossiper):
         *,
         lookups: Mapping[str, Lookup] | None = None,
     ) -> None:
-        """list_peers: returns the peers that can be asked."""
+        """list_peers: returns the peers to send requests to."""
         self._handlers = handlers
         self._lookups = lookups or {}
         self._list_peers = list_peers
@@ -63,16 +67,16 @@ class InquiryService(Gossiper):
         self._pump = pump
         self._rng = random.SystemRandom()
         self._inquiries: dict[int, _Inquiry] = {}
-        self._tasks = Tasks("cannot answer a peer's question")
-        self._busy = 0
+        self._tasks = Tasks("cannot respond to a peer's inquiry")
+        self._active_requests = 0
 
     async def ask_all(self, want: str, about: Sequence[str] = ()) -> dict[PeerName, dict[str, Any] | None]:
-        """The answer of each peer with `skewS`, its clock minus ours; None from those that do not answer.
+        """Return each peer's response with `skewS` (its clock minus ours), or None if it did not respond.
 
-        Raises UsageError for an unknown request.
+        Raises UsageError for an unknown topic.
         """
         if want not in self._handlers and want not in self._lookups:
-            raise UsageError(f"nobody can be asked for {want!r}")
+            raise UsageError(f"unknown inquiry {want!r}")
         number = self._rng.randrange(1 << 52)
         data = encode_message(Question(number=number, want=want, about=tuple(about)))
         peers = list(self._list_peers())
@@ -82,18 +86,18 @@ class InquiryService(Gossiper):
             self._inquiries[number] = inquiry
             try:
                 self._pump()
-                await asyncio.wait_for(inquiry.done.wait(), _PATIENCE_S)
+                await asyncio.wait_for(inquiry.done.wait(), _RESPONSE_TIMEOUT_S)
             except TimeoutError:
                 pass
             finally:
                 del self._inquiries[number]
-        return {peer: inquiry.answers.get(peer) for peer in peers}
+        return {peer: inquiry.responses.get(peer) for peer in peers}
 
-    async def tell(self, want: str, about: Sequence[str] = ()) -> Mapping[str, Any]:
-        """Our own answer; `problem` if we cannot answer."""
+    async def respond(self, want: str, about: Sequence[str] = ()) -> Mapping[str, Any]:
+        """This host's response. On failure it has only the key `problem`."""
         handler = partial(self._lookups[want], about) if want in self._lookups else self._handlers.get(want)
         if handler is None:
-            return {"problem": f"this router knows nothing of {want!r}"}
+            return {"problem": f"this router does not support the inquiry {want!r}"}
         try:
             return await handler()
         except WeaveError as error:
@@ -102,49 +106,53 @@ class InquiryService(Gossiper):
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
         if isinstance(message, Answer):
-            self._on_answer(source, message, now)
-        elif self._busy >= _MAX_AT_A_TIME:
-            log.info("too many questions at a time: one of %s is not answered", format_peer_name(source))
+            self._on_response(source, message, now)
+        elif self._active_requests >= _MAX_CONCURRENT_REQUESTS:
+            log.info("too many concurrent inquiries: ignoring one from %s", format_peer_name(source))
         else:
-            self._busy += 1
-            self._tasks.begin(self._answer(source, message))
+            self._active_requests += 1
+            self._tasks.begin(self._handle_request(source, message))
 
-    def _on_answer(self, source: PeerName, answer: Answer, now: float) -> None:
-        inquiry = self._inquiries.get(answer.number)
-        if inquiry is None or source not in inquiry.waits_for:
+    def _on_response(self, source: PeerName, response: Answer, now: float) -> None:
+        inquiry = self._inquiries.get(response.number)
+        if inquiry is None or source not in inquiry.pending:
             return
-        content = dict(answer.content)
-        theirs = content.get("time")
+        content = dict(response.content)
+        peer_time = content.get("time")
         content.pop("skewS", None)
-        if isinstance(theirs, int | float) and 0 <= theirs < _END_OF_TIME:
-            # assume that it was read half-way between request and answer
-            content["skewS"] = float(theirs) - (inquiry.asked_at + now) / 2
-        inquiry.answers[source] = content
-        inquiry.waits_for.discard(source)
-        if not inquiry.waits_for:
+        if isinstance(peer_time, int | float) and 0 <= peer_time < _MAX_TIMESTAMP:
+            # Assume that the peer read its clock halfway between request and response.
+            content["skewS"] = float(peer_time) - (inquiry.sent_at + now) / 2
+        inquiry.responses[source] = content
+        inquiry.pending.discard(source)
+        if not inquiry.pending:
             inquiry.done.set()
 
-    async def _answer(self, source: PeerName, question: Question) -> None:
+    async def _handle_request(self, source: PeerName, request: Question) -> None:
         try:
-            content = {**await self.tell(question.want, question.about), "time": self._clock()}
+            content = {**await self.respond(request.want, request.about), "time": self._clock()}
         finally:
-            self._busy -= 1
-        self.channel.unicast(source, encode_message(Answer(number=question.number, content=content)))
+            self._active_requests -= 1
+        self.channel.unicast(source, encode_message(Answer(number=request.number, content=content)))
         self._pump()
 
 
-#: Maximum number of routes.
-_MAX_ROUTES: Final = 50
+async def report_in_use(keys: Sequence[str]) -> dict[str, Any]:
+    """Which of these addresses are in use on this host. Raises HostError."""
+    with explained("list the addresses of containers"):
+        entries = await asyncio.to_thread(list_bridge_addresses)
+    in_use = {make_key(entry.bridge, entry.cidr.address) for entry in entries}
+    return {"inUse": sorted(in_use.intersection(keys))}
 
 
-async def tell_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
-    """Version, MTU, and the host's routes that overlap with one of these."""
-    return await asyncio.to_thread(_read, subnets)
+async def report_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
+    """The version, the MTU, and the host's routes that overlap any of these subnets."""
+    return await asyncio.to_thread(_read_facts, subnets)
 
 
-def _read(subnets: Collection[Cidr]) -> dict[str, Any]:
+def _read_facts(subnets: Collection[Cidr]) -> dict[str, Any]:
     bridge = read_bridge()
-    clashes = [
+    overlapping = [
         {"route": str(route), "device": device}
         for route, device in list_routes()
         if any(route.network.overlaps(subnet.network) for subnet in subnets)
@@ -152,5 +160,5 @@ def _read(subnets: Collection[Cidr]) -> dict[str, Any]:
     return {
         "version": __version__,
         "mtu": None if bridge is None else bridge.mtu,
-        "overlappingRoutes": clashes[:_MAX_ROUTES],
+        "overlappingRoutes": overlapping[:_MAX_ROUTES],
     }

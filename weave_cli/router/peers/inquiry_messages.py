@@ -1,7 +1,7 @@
 """Messages of the gossip channel `weave-inquiry` (docs/protocol/mesh.md#inquiries).
 
 Unicasts of JSON: `{"ask": 7, "want": "facts"}` and `{"answer": 7, "content": {...}}`. Go routers relay them
-but never answer.
+but never respond.
 """
 
 from __future__ import annotations
@@ -16,19 +16,18 @@ from weave_cli.base.errors import RemoteProtocolError
 
 CHANNEL: Final = "weave-inquiry"
 
-#: What can be requested: facts about the host; an endpoint that answers test packets for a minute; and which
-#: packets it has received.
+#: Topics: facts about the host; starting the echo responder for a minute; the packets that it received.
 FACTS: Final = "facts"
 RESPONDER: Final = "responder"
 SEEN: Final = "seen"
 
 _MAX_BYTES: Final = 32_768
-_HIGHEST_NUMBER: Final = 1 << 53
+_NUMBER_LIMIT: Final = 1 << 53
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Question:
-    """number is chosen by the sender and returned in the answer."""
+    """A request. The sender chooses `number`, and the response repeats it."""
 
     number: int
     want: str
@@ -38,7 +37,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """content comes from another host: validate it before use."""
+    """A response. `content` comes from another host: validate it before use."""
 
     number: int
     content: Mapping[str, Any] = field(default_factory=dict)
@@ -51,29 +50,29 @@ def encode_message(message: Question | Answer) -> bytes:
     data = _encode({"answer": message.number, "content": dict(message.content)})
     if len(data) <= _MAX_BYTES:
         return data
-    return _encode({"answer": message.number, "content": {"problem": "the answer is too long"}})
+    return _encode({"answer": message.number, "content": {"problem": "the response is too large"}})
 
 
 def decode_message(data: bytes) -> Question | Answer:
-    """Raises RemoteProtocolError for anything else. An unknown `want` is a valid question."""
+    """Raises RemoteProtocolError for a malformed message. A request with an unknown topic is valid."""
     if len(data) > _MAX_BYTES:
-        raise RemoteProtocolError(f"inquiry of {len(data)} bytes")
+        raise RemoteProtocolError(f"inquiry is too large: {len(data)} bytes")
     try:
         message = json.loads(data, parse_constant=_read_number, parse_float=_read_number)
     except (ValueError, RecursionError):
-        raise RemoteProtocolError("inquiry that is no JSON") from None
+        raise RemoteProtocolError("inquiry is not valid JSON") from None
     match message:
-        case {"ask": int(number), "want": str(want)} if 0 <= number < _HIGHEST_NUMBER:
+        case {"ask": int(number), "want": str(want)} if 0 <= number < _NUMBER_LIMIT:
             about = message.get("about", [])
             if isinstance(about, list) and all(isinstance(argument, str) for argument in about):
                 return Question(number=number, want=want, about=tuple(about))
-        case {"answer": int(number), "content": dict(content)} if 0 <= number < _HIGHEST_NUMBER:
+        case {"answer": int(number), "content": dict(content)} if 0 <= number < _NUMBER_LIMIT:
             return Answer(number=number, content=content)
-    raise RemoteProtocolError("inquiry that is neither question nor answer")
+    raise RemoteProtocolError("inquiry is neither a request nor a response")
 
 
 def _read_number(text: str) -> float:
-    """Refuse NaN and infinity, which Python reads but JSON does not have."""
+    """Reject NaN and infinity, which Python accepts although they are not valid JSON."""
     number = float(text)
     if not math.isfinite(number):
         raise ValueError(text)

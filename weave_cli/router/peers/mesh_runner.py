@@ -1,7 +1,7 @@
-"""Connects TCP links, mesh node and data path: events of one become calls of the others.
+"""Connects TCP links, the mesh node and the data path by turning the events of each into calls.
 
-Everything runs in the event loop's thread. After each event the pump settles the rest: journal first, then
-answers and messages.
+Everything runs in the event loop's thread. After each event the pump commits the journal, then sends
+responses and messages.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Final
 
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.rate_limited_log import RateLimitedLog, kind_of
@@ -24,39 +25,48 @@ from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology import sends_to_all
 from weave_cli.router.peers.name_guard import NameGuard
-from weave_cli.router.peers.transport import PeerLink, Transport
+from weave_cli.router.peers.peer_contacts import PeerContacts
+from weave_cli.router.peers.peer_link import Introduction, PeerLink
+from weave_cli.router.peers.transport import Transport
 from weave_cli.router.wire.connection import Introduced
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
 
 log = logging.getLogger(__name__)
 
-#: How long a peer that is refused has to read our introduction.
+#: Time for a refused peer to read our introduction.
 _REFUSAL_DELAY_S: Final = 0.3
-#: From 2.6 on they accept such connections, but their overlays have IPv4 only.
-_GO_WITHOUT_IPV6: Final = "the peer runs Weave Net, which has no IPv6 overlay: connect to its IPv4 address"
+#: Weave Net 2.6 and later accept IPv6 connections, but their overlays support only IPv4.
+_GO_WITHOUT_IPV6: Final = Failure(
+    "the peer runs Weave Net, which has no IPv6 overlay: connect to its IPv4 address"
+)
 
 
 class MeshRunner:
-    """Owns the links, and alone tells the mesh node about connections."""
+    """Owns the links, and is the only caller of the mesh node's connection methods."""
 
     def __init__(
         self,
         node: MeshNode,
         overlays: OverlayConnections,
+        *,
+        introduction: Introduction,
+        port: int,
+        guard: NameGuard,
+        contacts: PeerContacts,
         clock: Callable[[], float],
+        monotonic: Callable[[], float],
         pump: Callable[[], None],
+        trusts: Callable[[str], bool],
         on_forgotten: Callable[[Iterable[PeerName]], None],
-        trusts: Callable[[str], bool] = lambda ip: False,
-        guard: NameGuard | None = None,
-        on_ipv6: Callable[[], None] = lambda: None,
+        on_ipv6: Callable[[], None],
     ) -> None:
-        """trusts: whether frames may travel in clear to a remote address.
-
-        on_ipv6: called for each connection by IPv6.
+        """monotonic: the clock for the links' timeouts. trusts: whether frames to a remote address may be
+        unencrypted. on_ipv6: called for each IPv6 connection.
         """
         self._on_ipv6 = on_ipv6
         self._guard = guard
+        self._contacts = contacts
         self._node = node
         self._overlays = overlays
         self._clock = clock
@@ -64,16 +74,16 @@ class MeshRunner:
         self._on_forgotten = on_forgotten
         self._trusts = trusts
         self._links: dict[int, PeerLink] = {}
-        #: Links with something to send, in order: an answer leaves before the broadcast that follows it.
+        #: Links with data to send, in order, so that a response is sent before the broadcast after it.
         self._pending: dict[int, None] = {}
-        self.transport: Transport | None = None
+        self.transport = Transport(self, introduction, monotonic, port)
         self.terminations = 0
-        self._will_pump = False
+        self._is_pump_scheduled = False
         self._refusals = RateLimitedLog(log, logging.INFO)
 
-    # Events of links
+    # Link events
 
-    def link_answered(self, link: PeerLink) -> None:
+    def link_connected(self, link: PeerLink) -> None:
         self._node.dial_answered(link.address, (link.round_trip_us() or 0) / 1e6)
 
     def link_features(self, link: PeerLink) -> Mapping[str, str]:
@@ -83,28 +93,28 @@ class MeshRunner:
         now = self._clock()
         features = introduced.features
         try:
-            if self._guard is not None:
-                self._guard.check(
-                    features,
-                    address=link.address,
-                    remote_ip=link.remote_ip,
-                    is_outbound=link.outbound,
-                    earlier=self._find_earlier(features),
-                    own_nickname=self._node.local_peer.nickname,
-                )
+            self._guard.check(
+                features,
+                address=link.address,
+                remote_ip=link.remote_ip,
+                is_outbound=link.outbound,
+                earlier=self._find_earlier(features),
+                own_nickname=self._node.local_peer.nickname,
+            )
         except RemoteProtocolError as error:
-            self._refuse(link, str(error))
+            self._refuse(link, Failure.from_error(error))
             return
         try:
             self._node.check_introduction(features, link.address, link.outbound)
         except RemoteProtocolError as error:
             if features.name == self._node.local_peer.name:
-                self._refuse(link, str(error))
+                self._refuse(link, Failure.from_error(error))
             else:
-                # At once: it may be in another mesh, whose other hosts would soon dial us.
-                link.close(str(error))
+                # Close at once: the peer may be in another mesh, whose other hosts would soon dial us.
+                link.close(Failure.from_error(error))
             return
-        if is_ipv6(link.remote_ip) and not sends_to_all(features.extra):  # which all routers of ours do
+        # Only Go routers lack the handshake feature that sends_to_all checks.
+        if is_ipv6(link.remote_ip) and not sends_to_all(features.extra):
             link.close(_GO_WITHOUT_IPV6)
             return
         earlier = (old.silence() for old in self._links.values() if old.peer == features.name)
@@ -142,21 +152,28 @@ class MeshRunner:
                 session_key=link.session_key,
             )
 
-    def _refuse(self, link: PeerLink, reason: str) -> None:
-        """Not at once: the peer shall get our introduction, which may tell it why."""
-        asyncio.get_running_loop().call_later(_REFUSAL_DELAY_S, link.close, reason)
+        if link.number in self._links:  # refused peers are not recorded
+            self._contacts.introduced(link.peer, features.nickname, link.remote_ip)
+
+    def _refuse(self, link: PeerLink, failure: Failure) -> None:
+        """Close after a delay, so that the peer receives our introduction, which may explain the refusal."""
+        asyncio.get_running_loop().call_later(_REFUSAL_DELAY_S, link.close, failure)
 
     def _find_earlier(self, features: Features) -> EarlierConnection | None:
-        """An earlier connection to a peer of that name, whose router had another uid."""
-        for one in self._node.connections():
-            link = self._links.get(one.conn_id)
-            if link is not None and one.remote == features.name and one.remote_uid != features.uid:
+        """Find an existing connection to a peer with the same name but another UID."""
+        for connection in self._node.connections():
+            link = self._links.get(connection.conn_id)
+            if (
+                link is not None
+                and connection.remote == features.name
+                and connection.remote_uid != features.uid
+            ):
                 link.watch_closely()
                 return EarlierConnection(
                     address=link.remote_ip,
-                    nickname=self._node.nickname_of(one.remote),
-                    uid=one.remote_uid,
-                    since=one.name_since,
+                    nickname=self._node.nickname_of(connection.remote),
+                    uid=connection.remote_uid,
+                    since=connection.name_since,
                     silence=link.silence(),
                 )
         return None
@@ -172,34 +189,33 @@ class MeshRunner:
                 try:
                     self._overlays.receive_control(link.number, tag, payload)
                 except RemoteProtocolError as error:
-                    link.close(str(error))
+                    link.close(Failure.from_error(error))
             case _:
-                log.info("->[%s]: ignoring a message with the unknown tag %d", link.address, tag)
+                log.info("->[%s]: ignoring a message with unknown tag %d", link.address, tag)
 
     def link_writable(self, link: PeerLink) -> None:
-        # Sent by the pump, not at once: gossip is encoded when it is sent, and must not contain what is not
-        # committed.
+        # Left to the pump: gossip is encoded at send time and must not contain uncommitted changes.
         self._pending[link.number] = None
         self._pump_soon()
 
-    def link_closed(self, link: PeerLink, reason: str) -> None:
-        assert self.transport is not None
+    def link_closed(self, link: PeerLink, failure: Failure) -> None:
         self.transport.forget(link)
-        if link.outbound and not link.has_password:
-            # Not if it dialled us: any host behind the same NAT has that address.
-            self._overlays.expel_host(link.remote_ip)
+        if not link.has_password:
+            self._contacts.refused(link.remote_ip, failure)
+            if link.outbound:  # an inbound address may be shared with other hosts behind a NAT
+                self._overlays.expel_host(link.remote_ip)
         if self._links.pop(link.number, None):
             self.terminations += 1
-            log.info("->[%s]: connection shutting down: %s", link.label, reason)
+            log.info("->[%s]: connection shutting down: %s", link.label, failure)
             self._overlays.end_connection(link.number)
-            self._node.connection_ended(link.number, reason, self._clock())
+            self._node.connection_ended(link.number, failure, self._clock())
         else:
-            said = f"->[{link.address}]: connection refused or lost before introduction: {reason}"
+            message = f"->[{link.address}]: connection refused or lost before introduction: {failure}"
             if link.outbound:
-                log.info("%s", said)
-                self._node.dial_failed(link.address, reason, self._clock())
+                log.info("%s", message)
+                self._node.dial_failed(link.address, failure, self._clock())
             else:
-                self._refusals.tell(kind_of(link.remote_ip, reason), said)
+                self._refusals.tell(kind_of(link.remote_ip, failure.message), message)
         self._pump()
 
     def is_encrypted(self, conn_id: int) -> bool:
@@ -210,28 +226,28 @@ class MeshRunner:
         link = self._links.get(conn_id)
         return None if link is None else link.round_trip_us()
 
-    def silences(self, left_out: Container[PeerName] = ()) -> Iterator[tuple[PeerName, float, int]]:
-        """Neighbours, seconds since their last packet, and how many of ours they have not answered.
+    def silences(self, excluded: Container[PeerName] = ()) -> Iterator[tuple[PeerName, float, int]]:
+        """Yield each neighbour, the seconds since its last packet, and the number of unanswered packets.
 
-        The seconds are less those by which the first probe is put off.
+        The seconds exclude the extra delay of the first keepalive probe.
         """
         idle_s = choose_idle_s(len(self._links))
         for link in self._links.values():
-            if link.peer in left_out:
+            if link.peer in excluded:
                 continue
             delay_s = link.probe_after(idle_s) - 1
             if (silence := link.silence()) is not None:
                 yield link.peer, silence.seconds - delay_s, silence.unanswered
 
     def end_lost_connections(self, silent: frozenset[PeerName]) -> None:
-        """Of neighbours that do not respond: those that cannot work again are dialled anew at once."""
+        """Close connections to silent neighbours that cannot recover, so that they are redialled at once."""
         for link in [link for link in self._links.values() if link.peer in silent]:
             if link.has_lost_address():
-                link.close("this host has another address now")
+                link.close(Failure("this host's address has changed"))
             elif self._node.has_closed(link.number):
-                link.close("the peer has closed the connection, according to other peers")
+                link.close(Failure("the peer has closed the connection, according to other peers"))
 
-    # Events of the data path
+    # Data path events
 
     def overlay_established(self, conn_id: int) -> None:
         if link := self._links.get(conn_id):
@@ -242,17 +258,18 @@ class MeshRunner:
 
     def overlay_failed(self, conn_id: int, reason: str) -> None:
         if link := self._links.get(conn_id):
-            link.close(reason)
+            link.close(Failure(reason, FailureCode.NO_OVERLAY))
 
     def send_control(self, conn_id: int, tag: int, payload: bytes) -> None:
         if link := self._links.get(conn_id):
             link.send((tag, payload))
 
-    # Events of the mesh node
+    # Mesh node events
 
     def settle(self) -> None:
-        """Do what the mesh node asks for, except sending, which waits for the commit."""
-        refusal = None if self._guard is None else self._guard.refusal()
+        """Process the mesh node's events, except for sending, which waits for the commit."""
+        reason = self._guard.refusal()
+        refusal = None if reason is None else Failure(reason, FailureCode.NAME_CONFLICT)
         if refusal is not None:
             for refused in list(self._links.values()):
                 refused.close(refusal)
@@ -261,41 +278,40 @@ class MeshRunner:
                 case DataPending(conn_id=conn_id):
                     self._pending[conn_id] = None
                 case Dial(address=address):
-                    assert self.transport is not None
                     if refusal is None:
                         self.transport.dial(address, self._dial_failed)
                     else:
                         self._node.dial_failed(address, refusal, self._clock())
-                case CloseConnection(conn_id=conn_id, reason=reason):
+                case CloseConnection(conn_id=conn_id, failure=failure):
                     if link := self._links.get(conn_id):
-                        link.close(reason)
+                        link.close(failure)
                 case PeersForgotten(names=names):
                     self._on_forgotten(names)
                 case RoutesChanged():
                     self._overlays.set_routes(self._node.frame_routes, self._node.frame_broadcast)
 
     def send_all(self) -> None:
-        """Send what waits, on every connection that can take more."""
+        """Send pending messages on every writable link."""
         pending, self._pending = self._pending, {}
         for number in pending:
             link = self._links.get(number)
             if link is None:
                 continue
             if not link.writable:
-                continue  # link_writable continues with it
+                continue  # link_writable queues it again
             link.send(*self._node.send_pending(number, self._clock()))
 
     def _pump_soon(self) -> None:
-        """Answer everything that arrived by now together."""
-        if not self._will_pump:
-            self._will_pump = True
+        """Run the pump once for all messages received in this iteration of the event loop."""
+        if not self._is_pump_scheduled:
+            self._is_pump_scheduled = True
             asyncio.get_running_loop().call_soon(self._pump_now)
 
     def _pump_now(self) -> None:
-        self._will_pump = False
+        self._is_pump_scheduled = False
         self._pump()
 
-    def _dial_failed(self, address: str, reason: str) -> None:
-        log.info("->[%s]: %s", address, reason)
-        self._node.dial_failed(address, reason, self._clock())
+    def _dial_failed(self, address: str, failure: Failure) -> None:
+        log.info("->[%s]: %s", address, failure)
+        self._node.dial_failed(address, failure, self._clock())
         self._pump()

@@ -1,8 +1,8 @@
-"""Keeps a copy of a host out of the mesh while the original is in it (docs/protocol/mesh.md#name-conflicts).
+"""Keeps a copy of a host out of the mesh while the original is in it.
 
-Peers own addresses by name, so two hosts with one name would give out the same ones. A copy finds out in two
-ways: it asks at the address that its disk remembers, before it joins; and its neighbours notice that another
-host with that name is connected, and alive.
+Peers own addresses by name, so two hosts with the same peer name would allocate the same addresses. A copy is
+detected in two ways: before it joins, it dials the address stored on its disk; and its neighbours notice that
+another live host with that name is connected. See docs/protocol/mesh.md#name-conflicts.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
+from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
 from weave_cli.host.system.own_addresses import find_source, is_own_address, list_outer_addresses
-from weave_cli.net.addresses import join_host_port
 from weave_cli.router.mesh.name_conflicts import (
     DuplicateNameDetector,
     EarlierConnection,
@@ -32,16 +33,16 @@ from weave_cli.router.wire.intro import Features
 
 log = logging.getLogger(__name__)
 
-#: How long a former address may take to answer before this host joins the mesh.
-_PATIENCE_S: Final = 2.0
-#: How often a copy shows itself to the original, and sees whether that is still there.
-_REPEAT_S: Final = 10.0
+#: How long to wait for a former address to respond before joining the mesh.
+_PROBE_TIMEOUT_S: Final = 2.0
+#: How often a copy dials the original, to announce itself and to check that the original still runs.
+_PROBE_INTERVAL_S: Final = 10.0
 
-Dial = Callable[[str, Callable[[str, str], None]], None]
+Dial = Callable[[str, Callable[[str, Failure], None]], None]
 
 
 class NameGuard:
-    """Asked for each new connection, and before addresses are given out."""
+    """Consulted for each new connection and before each address allocation."""
 
     def __init__(self, name: PeerName, uid: int, store: Store, clock: Callable[[], float]) -> None:
         self._name = name
@@ -50,15 +51,15 @@ class NameGuard:
         self._history = NameHistory(store, list_outer_addresses(), clock())
         self.conflicts = NameConflicts(name, uid, self._history.since)
         self._duplicates = DuplicateNameDetector()
-        #: `ip:port` of hosts that may know whether the original is still there.
+        #: `ip:port` of hosts that may know whether the original still runs.
         self._informed_hosts: set[str] = set()
-        self._asked: set[str] = set()
-        #: Set when all whom we asked have answered, or cannot.
-        self._answered = asyncio.Event()
+        self._pending_probes: set[str] = set()
+        #: Set when all probes have succeeded or failed.
+        self._probes_done = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     def features(self) -> Mapping[str, str]:
-        """What Go routers ignore of our introduction."""
+        """Our extra handshake features, which Go routers ignore."""
         return self.conflicts.features(self._clock())
 
     def refusal(self) -> str | None:
@@ -67,21 +68,21 @@ class NameGuard:
         return None if conflict is None else _describe_to_copy(conflict)
 
     def find_original(self) -> str | None:
-        """The address of the host that this one is a copy of; None if it is none."""
+        """The address of the host that this one is a copy of; None if it is not a copy."""
         conflict = self.conflicts.against_us(self._clock())
         return None if conflict is None else conflict.original
 
-    async def begin(self, dial: Dial, port: int) -> None:
-        """Ask at our former addresses whether a router there has our name; then repeat it while one does."""
+    async def start(self, dial: Dial, port: int) -> None:
+        """Probe our former addresses for a router with our name, and keep probing while there is one."""
         former = [join_host_port(ip, port) for ip in self._history.former if not is_own_address(ip)]
         self._informed_hosts.update(former)
-        self._ask(former, dial)
-        if self._asked:
+        self._probe(former, dial)
+        if self._pending_probes:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._answered.wait(), _PATIENCE_S)
+                await asyncio.wait_for(self._probes_done.wait(), _PROBE_TIMEOUT_S)
         if self.refusal() is None:
             self._history.forget_former()
-        self._task = asyncio.create_task(self._repeat(dial))
+        self._task = asyncio.create_task(self._probe_periodically(dial))
 
     def stop(self) -> None:
         if self._task:
@@ -97,10 +98,10 @@ class NameGuard:
         earlier: EarlierConnection | None,
         own_nickname: str,
     ) -> None:
-        """Raise RemoteProtocolError if a connection has to be refused for its name.
+        """Raise RemoteProtocolError if the connection must be refused because of a name conflict.
 
-        address: `ip:port`, as the connection is listed. earlier: an earlier connection to that name, from a
-        router with another uid.
+        address: `ip:port`, as the connection is listed. earlier: an existing connection to a router with the
+        same name but another UID.
         """
         now = self._clock()
         was_refused = self.refusal() is not None
@@ -111,34 +112,36 @@ class NameGuard:
         if is_outbound and self.refusal() is not None:
             self._informed_hosts.add(address)
         if features.name == self._name and features.uid != self._uid:
-            self._note_same_name(features, remote_ip, own_nickname, now)
-        self._heard_of(address)
+            self._handle_own_name(features, remote_ip, own_nickname, now)
+        self._finish_probe(address)
         if refusal := self.refusal():
             if not was_refused:
                 log.warning("%s", refusal)
-            raise RemoteProtocolError(refusal)
+            raise PeerRejectedError(Failure(refusal, FailureCode.NAME_CONFLICT))
         if earlier is not None:
-            self._compare(features, remote_ip, earlier, now)
+            self._check_duplicate(features, remote_ip, earlier, now)
 
-    def _note_same_name(self, features: Features, remote_ip: str, own_nickname: str, now: float) -> None:
-        """The router at the other end has our name."""
+    def _handle_own_name(self, features: Features, remote_ip: str, own_nickname: str, now: float) -> None:
+        """Decide which host is the copy when the remote router has our name."""
         ours, theirs = self.conflicts.since, read_since(features.extra)
         own_ip = find_source(remote_ip) or remote_ip
-        keeps = has_had_name_longer(ours, theirs)
-        if keeps is None:
-            keeps = not self._history.former and own_ip < remote_ip
-        self._note(
+        is_original = has_had_name_longer(ours, theirs)
+        if is_original is None:
+            is_original = not self._history.former and own_ip < remote_ip
+        self._record_conflict(
             features.name,
-            own_nickname if keeps else features.nickname,
-            original=own_ip if keeps else remote_ip,
-            copy=remote_ip if keeps else own_ip,
-            since=ours if keeps else theirs,
-            copy_uid=features.uid if keeps else self._uid,
+            own_nickname if is_original else features.nickname,
+            original=own_ip if is_original else remote_ip,
+            copy=remote_ip if is_original else own_ip,
+            since=ours if is_original else theirs,
+            copy_uid=features.uid if is_original else self._uid,
             now=now,
         )
 
-    def _compare(self, features: Features, remote_ip: str, earlier: EarlierConnection, now: float) -> None:
-        """Two routers introduced themselves by one name: is it one that restarted?"""
+    def _check_duplicate(
+        self, features: Features, remote_ip: str, earlier: EarlierConnection, now: float
+    ) -> None:
+        """Two routers have introduced themselves with the same name: tell a restart from a copy."""
         are_alive = self._duplicates.are_both_alive(features.name, features.uid, earlier.silence, now)
         if are_alive is None:
             raise RemoteProtocolError(f"an earlier connection to {earlier.address} still responds")
@@ -147,7 +150,7 @@ class NameGuard:
         since = read_since(features.extra)
         is_original = since is not None and has_had_name_longer(since, earlier.since) is True
         original, copy = (remote_ip, earlier.address) if is_original else (earlier.address, remote_ip)
-        self._note(
+        self._record_conflict(
             features.name,
             features.nickname if is_original else earlier.nickname,
             original=original,
@@ -157,9 +160,9 @@ class NameGuard:
             now=now,
         )
         if not is_original:
-            raise RemoteProtocolError(f"{original} has the same peer name")
+            raise PeerRejectedError(Failure(f"{original} has the same peer name", FailureCode.NAME_CONFLICT))
 
-    def _note(
+    def _record_conflict(
         self,
         name: PeerName,
         nickname: str,
@@ -187,21 +190,21 @@ class NameGuard:
             )
         self.conflicts.note(conflict, now)
 
-    def _ask(self, addresses: Iterable[str], dial: Dial) -> None:
+    def _probe(self, addresses: Iterable[str], dial: Dial) -> None:
         for address in addresses:
-            self._asked.add(address)
-            dial(address, lambda target, _reason: self._heard_of(target))
+            self._pending_probes.add(address)
+            dial(address, lambda target, _failure: self._finish_probe(target))
 
-    def _heard_of(self, address: str) -> None:
-        self._asked.discard(address)
-        if not self._asked:
-            self._answered.set()
+    def _finish_probe(self, address: str) -> None:
+        self._pending_probes.discard(address)
+        if not self._pending_probes:
+            self._probes_done.set()
 
-    async def _repeat(self, dial: Dial) -> None:
+    async def _probe_periodically(self, dial: Dial) -> None:
         while True:
-            await asyncio.sleep(_REPEAT_S)
+            await asyncio.sleep(_PROBE_INTERVAL_S)
             if self.refusal() is not None:
-                self._ask(tuple(self._informed_hosts), dial)
+                self._probe(tuple(self._informed_hosts), dial)
 
 
 def _describe_to_copy(conflict: NameConflict) -> str:

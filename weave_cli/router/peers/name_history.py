@@ -1,6 +1,7 @@
-"""Since when this host has its peer name at its address, kept in the router's database.
+"""Records in the database since when this host has had its peer name at its current addresses.
 
-A copy of the host's disk says the same, but boots with another address. So it can tell that it may be one.
+A copy of the host's disk has the same record but boots with another address, which shows that it may be a
+copy.
 """
 
 from __future__ import annotations
@@ -20,31 +21,31 @@ _REPLACED_KEY: Final = "replaced_name"
 
 
 class NameHistory:
-    """`since` in Unix seconds; `former`: the addresses before the host got others."""
+    """`since` is in Unix seconds. `former` lists the addresses that the host had before they changed."""
 
     def __init__(self, store: Store, addresses: Sequence[str], now: float) -> None:
-        """addresses: at which others may know this host now; none while its network is not up."""
+        """addresses: the host's current external addresses; empty while its network is not up."""
         self._store = store
         saved = json.loads(store.find_text(_KEY) or "{}")
         self.since: int = saved.get("since", int(now))
         self.former: tuple[str, ...] = tuple(saved.get("former", ()))
-        before = self._addresses = saved.get("addresses", [])
-        # IPv6 is often up before DHCP has answered.
-        if before and (not addresses or (is_ipv6(addresses[0]) and not is_ipv6(before[0]))):
+        previous = self._addresses = saved.get("addresses", [])
+        # IPv6 is often up before DHCP has finished.
+        if previous and (not addresses or (is_ipv6(addresses[0]) and not is_ipv6(previous[0]))):
             return
-        known = {*before, *self.former}
-        if gone := tuple(one for one in before if one not in addresses):
-            self.former = gone
-        # An address that only disappeared makes no copy: a device may be late, or was taken away. Some
-        # addresses may be the same on all hosts, as those behind a NAT of each virtual machine.
+        known = {*previous, *self.former}
+        if lost := tuple(address for address in previous if address not in addresses):
+            self.former = lost
+        # A lost address alone does not indicate a copy: a device may be late, or was removed. Some addresses
+        # may be the same on all hosts, such as those behind each virtual machine's NAT.
         if self.former and not known.issuperset(addresses):
-            # later than before, whatever the clock says
+            # Must increase even if the clock is behind.
             self.since = max(int(now), self.since + 1)
         self._addresses = list(addresses)
         self._save()
 
     def forget_former(self) -> None:
-        """No router with our name answers there."""
+        """Call this once no router with our name has responded at the former addresses."""
         if self.former:
             self.former = ()
             self._save()
@@ -55,7 +56,7 @@ class NameHistory:
 
 
 def replace_name(store: Store, name: PeerName, rng: random.Random) -> None:
-    """Choose another name for the next start. Also if this one comes from the options or the machine's ID."""
+    """Choose a new name for the next start. It overrides a name from the options or the machine ID."""
     new = derive_peer_name(rng.randbytes(32))
     store.save_text(f"{_REPLACED_KEY} {format_peer_name(name)}", format_peer_name(new))
     store.save_text(_REPLACED_KEY, "yes")
@@ -63,12 +64,12 @@ def replace_name(store: Store, name: PeerName, rng: random.Random) -> None:
 
 
 def find_replacement(store: Store, name: PeerName) -> PeerName:
-    """The name that was chosen in place of this one, or this one."""
+    """The name that replaced this one, or this name if it was not replaced."""
     while new := store.find_text(f"{_REPLACED_KEY} {format_peer_name(name)}"):
         name = parse_peer_name(new)
     return name
 
 
 def joins_existing_mesh(store: Store) -> bool:
-    """Whether this host had another name: then there is a mesh, whose range must not be divided again."""
+    """Whether this host was renamed. If so, a mesh exists whose range must not be divided again."""
     return store.find_text(_REPLACED_KEY) is not None

@@ -1,6 +1,6 @@
-"""Checks about once a second which neighbours respond, and tells other parts of the router.
+"""Checks about once a second which neighbours respond, and notifies other parts of the router.
 
-One timer serves all connections; without connections there is none.
+One timer serves all connections, and it runs only while there are any.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 class NeighbourMonitor:
-    """Call `watch` when there may be a new connection."""
+    """Call `watch` whenever there may be a new connection."""
 
     def __init__(
         self,
@@ -27,10 +27,10 @@ class NeighbourMonitor:
         on_change: Callable[[frozenset[PeerName]], None],
         while_silent: Callable[[frozenset[PeerName]], None],
     ) -> None:
-        """silences: what FailureDetector needs to know, except about the given neighbours.
-        on_silent: gets those that just stopped responding.
-        on_change: gets all that do not respond, whenever that changes.
-        while_silent: gets them about once a second.
+        """silences: returns the input for FailureDetector, excluding the given neighbours.
+        on_silent: called with the neighbours that have just stopped responding.
+        on_change: called with all silent neighbours whenever that set changes.
+        while_silent: called with all silent neighbours about once a second.
         """
         self._silences = silences
         self._nickname_of = nickname_of
@@ -42,7 +42,7 @@ class NeighbourMonitor:
         self._is_stopped = False
 
     def watch(self) -> None:
-        """Check now and from time to time, unless that goes on already."""
+        """Start the periodic check unless it is already running."""
         if self._timer is None and not self._is_stopped:
             self._check()
 
@@ -53,18 +53,18 @@ class NeighbourMonitor:
 
     def _check(self) -> None:
         loop = asyncio.get_running_loop()
-        before = self._detector.silent
-        began = loop.time()
-        delay_s = self._detector.check(self._silences(self._detector.list_recent(began)), began)
+        previous = self._detector.silent
+        now = loop.time()
+        delay_s = self._detector.check(self._silences(self._detector.list_recent(now)), now)
         self._timer = None if delay_s is None else loop.call_later(delay_s, self._check)
-        now = self._detector.silent
-        if now != before:
-            self._on_change(now)
-        if found := now - before:
+        silent = self._detector.silent
+        if silent != previous:
+            self._on_change(silent)
+        if newly_silent := silent - previous:
             hosts = ", ".join(
-                f"{format_peer_name(name)}({self._nickname_of(name)})" for name in sorted(found)
+                f"{format_peer_name(name)}({self._nickname_of(name)})" for name in sorted(newly_silent)
             )
             log.info("no response for 2 s: forgetting the MAC addresses of containers on %s", hosts)
-            self._on_silent(found)
-        if now:
-            self._while_silent(now)
+            self._on_silent(newly_silent)
+        if silent:
+            self._while_silent(silent)

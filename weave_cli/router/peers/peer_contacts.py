@@ -1,7 +1,7 @@
-"""Remembers where other hosts were, since when they cannot be reached, and why they were refused.
+"""Records the addresses of other hosts, since when they have been unreachable, and why they were refused.
 
-Addresses and times are stored, so that a restart of this router does not make a host that restarts, too, look
-as if it were gone for good.
+Addresses and times are stored, so that after a restart of this router, a host that is also restarting does
+not appear to be gone for good.
 """
 
 from __future__ import annotations
@@ -12,40 +12,46 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.base.connection_failures import Failure
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.rejections import Rejection
 from weave_cli.router.store.database import Store
-from weave_cli.router_api.report.other_hosts import RefusedHost, SilentPeer
+from weave_cli.router_api.report.connections import format_failure
+from weave_cli.router_api.report.reports import RefusedHost, SilentPeer
 
 _KEY: Final = "peer_contacts"
-#: Seconds that a refusal counts: hosts try again every minute or so.
-_REFUSAL_S: Final = 180.0
-#: Only for so many IP addresses, as anybody may connect.
+#: Refused hosts retry about once a minute.
+_REFUSAL_LIFETIME_S: Final = 180.0
+#: Limited because any client can connect.
 _MAX_REFUSALS: Final = 200
-#: Seconds for which a host that fell silent is listed. Later it is missed only if it owns addresses.
-_SILENCE_S: Final = 3600.0
-#: Seconds by which a clock is set, not adjusted.
-_SET_S: Final = 2.0
-#: While a mesh forms, new contacts are written together, as each write waits for the disk.
+#: How long a silent host is listed. After that, it is reported only if it owns addresses.
+_SILENCE_LIFETIME_S: Final = 3600.0
+#: A larger change of the clock is a step, not a gradual adjustment.
+_CLOCK_STEP_S: Final = 2.0
+#: While a mesh forms, new contacts are written in batches, because each write waits for the disk.
 _SAVE_GAP_PER_HOST_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnreachablePeer:
-    """A peer that owns addresses, but is not in the mesh.
+    """A peer that owns addresses but is not in the mesh.
 
-    nickname, and address of its host: empty if unknown. seconds: for how long. refusal: why it cannot connect
-    although it runs, or an empty string.
+    nickname and address are empty if unknown. seconds: how long it has been unreachable. failure: why it
+    cannot connect although it is running.
     """
 
     name: PeerName
     nickname: str
     address: str
     seconds: int
-    refusal: str
+    failure: Failure | None
+
+    @property
+    def refusal(self) -> str:
+        return self.failure.message if self.failure else ""
 
 
 @dataclass(slots=True)
@@ -53,7 +59,7 @@ class _Contact:
     nickname: str = ""
     address: str = ""
     since: float | None = None
-    #: Whether `since` was read from the clock in this run of the router.
+    #: Whether `since` was set during this run of the router.
     is_recent: bool = False
 
 
@@ -66,49 +72,49 @@ class _Silence:
 
 @dataclass(frozen=True, slots=True)
 class _Refusal:
-    reason: str
+    failure: Failure
     first_at: float
     last_at: float
 
 
 @dataclass(slots=True)
 class PeerContacts:
-    """is_known: whether a peer is in the mesh; owners: the peers that own addresses."""
+    """is_known: whether a peer is in the mesh. owners: the peers that own addresses."""
 
     store: Store
     clock: Callable[[], float]
     is_known: Callable[[PeerName], bool]
     owners: Callable[[], Iterable[PeerName]]
+    rejections: Callable[[float], Mapping[PeerName, Rejection]]
+    """Peers that this or another host rejected after their introduction."""
     monotonic: Callable[[], float] = time.monotonic
-    rejections: Callable[[float], Mapping[PeerName, Rejection]] = lambda now: {}
-    """Peers that were rejected after their introduction, here or by other hosts."""
     _contacts: dict[PeerName, _Contact] = field(default_factory=dict)
-    _away: set[PeerName] = field(default_factory=set)
+    _unreachable: set[PeerName] = field(default_factory=set)
     _refusals: dict[str, _Refusal] = field(default_factory=dict)
     _silent_neighbours: frozenset[PeerName] = frozenset()
     _silences: dict[PeerName, _Silence] = field(default_factory=dict)
-    """Of these, and of those that have left the mesh since."""
+    """The silent neighbours, including those that have since left the mesh."""
     _clock_lead_s: float = 0.0
     _saves: RateLimiter = field(default_factory=lambda: RateLimiter(0))
 
-    def recall(self) -> None:
-        """At the start, when nobody is connected yet."""
+    def restore(self) -> None:
+        """Load the stored contacts. Call this at startup, before any peer is connected."""
         self._clock_lead_s = self.clock() - self.monotonic()
         for name, (nickname, address, since) in json.loads(self.store.find_text(_KEY) or "{}").items():
             self._contacts[parse_peer_name(name)] = _Contact(nickname, address, since)
         self.forgotten({*self._contacts, *self.owners()})
 
     def nicknames(self) -> dict[PeerName, str]:
-        return {name: one.nickname for name, one in self._contacts.items() if one.nickname}
+        return {name: contact.nickname for name, contact in self._contacts.items() if contact.nickname}
 
     def introduced(self, name: PeerName, nickname: str, ip: str) -> None:
-        """A connection with this peer has begun, and was not refused."""
+        """Record an accepted connection with this peer."""
         self._refusals.pop(ip, None)
-        # Also under another name: a host that was installed anew.
+        # A reinstalled host returns under another name.
         self._silences = {
-            other: one
-            for other, one in self._silences.items()
-            if other != name and (one.contact.nickname, one.contact.address) != (nickname, ip)
+            other: silence
+            for other, silence in self._silences.items()
+            if other != name and (silence.contact.nickname, silence.contact.address) != (nickname, ip)
         }
         contact = self._contacts.setdefault(name, _Contact())
         if (contact.nickname, contact.address) != (nickname, ip):
@@ -117,16 +123,16 @@ class PeerContacts:
             self._saves.request(self.clock())
             self.on_wake(self.clock())
 
-    def refused(self, ip: str, reason: str) -> None:
-        """A router runs at this address, but does not have our password."""
-        now, before = self.monotonic(), self._find_recent_refusal(ip)
+    def refused(self, ip: str, failure: Failure) -> None:
+        """Record that the router at this address does not have our password."""
+        now, previous = self.monotonic(), self._find_recent_refusal(ip)
         self._refusals.pop(ip, None)
-        self._refusals[ip] = _Refusal(reason, before.first_at if before else now, now)
+        self._refusals[ip] = _Refusal(failure, previous.first_at if previous else now, now)
         if len(self._refusals) > _MAX_REFUSALS:
             del self._refusals[next(iter(self._refusals))]
 
     def set_silent(self, names: frozenset[PeerName]) -> None:
-        """Exactly these neighbours do not respond."""
+        """Replace the set of neighbours that do not respond."""
         owners, since = set(self.owners()), self.monotonic() - SILENCE_LIMIT_S
         for name in names - self._silent_neighbours:
             self._silences[name] = _Silence(self._contacts.get(name, _Contact()), since, name in owners)
@@ -134,29 +140,29 @@ class PeerContacts:
         self._end_silences()
 
     def forgotten(self, names: Iterable[PeerName]) -> None:
-        """These peers are not in the mesh any more."""
+        """Record that these peers have left the mesh."""
         owners = set(self.owners())
         for name in names:
             if name not in owners:
-                # Nothing of it is missed.
+                # Only peers that own addresses are reported as unreachable.
                 self._contacts.pop(name, None)
-                self._away.discard(name)
+                self._unreachable.discard(name)
                 continue
             contact = self._contacts.setdefault(name, _Contact())
             if contact.since is None:
                 contact.since, contact.is_recent = self.clock(), True
-            self._away.add(name)
+            self._unreachable.add(name)
         self._save()
 
     def settle(self) -> None:
-        """To be called after each event: notices peers that are back."""
+        """Call this after each event to detect peers that have returned."""
         self._follow_clock()
         self._end_silences()
-        back = [name for name in self._away if self.is_known(name)]
-        for name in back:
-            self._away.discard(name)
+        returned = [name for name in self._unreachable if self.is_known(name)]
+        for name in returned:
+            self._unreachable.discard(name)
             self._contacts[name].since = None
-        if back:
+        if returned:
             self._save()
 
     def next_wake(self) -> float | None:
@@ -170,29 +176,31 @@ class PeerContacts:
         self._saves.set_back(by_s)
 
     def find_refusal(self, name: PeerName) -> str:
-        """Why a connection with the peer's host was refused in the last minutes; empty if none was."""
-        contact = self._contacts.get(name)
-        refusal = self._find_recent_refusal(contact.address if contact else "") or self.rejections(
-            self.clock()
-        ).get(name)
-        return refusal.reason if refusal else ""
+        """Why the peer's host was refused in the last few minutes; empty if it was not."""
+        failure = self._find_failure(name)
+        return failure.message if failure else ""
 
     def list_refused(self) -> list[RefusedHost]:
         now = self.clock()
         refused = {
-            rejection.ip: (rejection.reason, now - rejection.first_at)
+            rejection.ip: (rejection.failure, now - rejection.first_at)
             for rejection in self.rejections(now).values()
             if rejection.ip
         }
         for name, contact in self._contacts.items():
-            if self.is_known(name):  # the host may have been reset, and have joined under another name
+            if self.is_known(name):  # the host may have been reset and rejoined under another name
                 refused.pop(contact.address, None)
         for ip in self._refusals:
             if refusal := self._find_recent_refusal(ip):
-                refused[ip] = (refusal.reason, self.monotonic() - refusal.first_at)
+                refused[ip] = (refusal.failure, self.monotonic() - refusal.first_at)
         return [
-            {"Address": ip, "Refusal": escape_line(reason), "Seconds": int(seconds)}
-            for ip, (reason, seconds) in refused.items()
+            {
+                "Address": ip,
+                "Refusal": escape_line(failure.message),
+                "Seconds": int(seconds),
+                **format_failure(failure),
+            }
+            for ip, (failure, seconds) in refused.items()
         ]
 
     def list_silent(self) -> list[SilentPeer]:
@@ -200,59 +208,67 @@ class PeerContacts:
         return [
             {
                 "Name": format_peer_name(name),
-                "NickName": escape_line(one.contact.nickname),
-                "Address": one.contact.address,
-                "Seconds": int(self.monotonic() - one.since),
+                "NickName": escape_line(silence.contact.nickname),
+                "Address": silence.contact.address,
+                "Seconds": int(self.monotonic() - silence.since),
             }
-            for name, one in self._silences.items()
-            if name in owners or not one.was_owner or self.is_known(name)  # else: `weave rmpeer`
+            for name, silence in self._silences.items()
+            # An owner that no longer owns anything was removed with `weave rmpeer`.
+            if name in owners or not silence.was_owner or self.is_known(name)
         ]
 
     def unreachable(self) -> list[UnreachablePeer]:
         now = self.clock()
         rejections = self.rejections(now)
-        found = []
+        peers = []
         for name in sorted(set(self.owners())):
             if self.is_known(name):
                 continue
             contact = self._contacts.get(name, _Contact())
             since = now if contact.since is None else contact.since
-            if name in rejections:  # each of its attempts counts as a return
+            if name in rejections:  # each of its attempts resets `since`
                 since = min(since, rejections[name].first_at)
-            found.append(
+            peers.append(
                 UnreachablePeer(
                     name=name,
                     nickname=contact.nickname,
                     address=contact.address,
                     seconds=max(0, int(now - since)),
-                    refusal=self.find_refusal(name),
+                    failure=self._find_failure(name),
                 )
             )
-        return found
+        return peers
+
+    def _find_failure(self, name: PeerName) -> Failure | None:
+        contact = self._contacts.get(name)
+        if refusal := self._find_recent_refusal(contact.address if contact else ""):
+            return refusal.failure
+        rejection = self.rejections(self.clock()).get(name)
+        return rejection.failure if rejection else None
 
     def _find_recent_refusal(self, ip: str) -> _Refusal | None:
-        found = self._refusals.get(ip)
-        return found if found and self.monotonic() - found.last_at < _REFUSAL_S else None
+        refusal = self._refusals.get(ip)
+        return refusal if refusal and self.monotonic() - refusal.last_at < _REFUSAL_LIFETIME_S else None
 
     def _end_silences(self) -> None:
         for name in self._silences.keys() - self._silent_neighbours:
-            if self.is_known(name) or self.monotonic() - self._silences[name].since > _SILENCE_S:
+            if self.is_known(name) or self.monotonic() - self._silences[name].since > _SILENCE_LIFETIME_S:
                 del self._silences[name]
 
     def _follow_clock(self) -> None:
-        """A host may learn the time only after its start: that must not make others look long gone."""
+        """A clock that is set after the router has started must not change the reported durations."""
         lead_s = self.clock() - self.monotonic()
-        set_by_s, self._clock_lead_s = lead_s - self._clock_lead_s, lead_s
-        if abs(set_by_s) < _SET_S:
+        step_s, self._clock_lead_s = lead_s - self._clock_lead_s, lead_s
+        if abs(step_s) < _CLOCK_STEP_S:
             return
         for contact in self._contacts.values():
             if contact.since is not None and contact.is_recent:
-                contact.since += set_by_s
+                contact.since += step_s
         self._save()
 
     def _save(self) -> None:
         contacts = {
-            format_peer_name(name): (one.nickname, one.address, one.since)
-            for name, one in self._contacts.items()
+            format_peer_name(name): (contact.nickname, contact.address, contact.since)
+            for name, contact in self._contacts.items()
         }
         self.store.save_text(_KEY, json.dumps(contacts))

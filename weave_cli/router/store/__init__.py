@@ -1,1 +1,1 @@
-"""What the router keeps on disk."""
+"""The router's persistent state."""

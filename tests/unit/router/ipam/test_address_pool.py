@@ -15,7 +15,7 @@ MIDDLE = WHOLE.start + 128
 
 
 def halves(**changes: PeerName) -> Ring:
-    """The lower half is ours, the upper the other's, unless said otherwise."""
+    """By default we own the lower half and the other peer owns the upper half."""
     lower, upper = changes.get("lower", US), changes.get("upper", OTHER)
     return Ring(
         WHOLE, [Entry(token=WHOLE.start, peer=lower, free=128), Entry(token=MIDDLE, peer=upper, free=128)]
@@ -30,7 +30,7 @@ def load(saved: SavedState, journal: FakeJournal | None = None, whole: Range = W
     return AddressPool(US, whole, journal or FakeJournal(), saved)
 
 
-def test_nothing_is_kept_of_another_range() -> None:
+def test_state_of_another_range_is_discarded() -> None:
     journal = FakeJournal(owned={cidr(1).address: ("c", cidr(1), True)})
     saved = SavedState(halves(), {"c": OwnedAddresses(True, [cidr(1), parse_cidr("192.168.0.1/24")])})
     pool = load(saved, journal, parse_cidr("10.1.0.0/24").network)
@@ -67,8 +67,8 @@ def test_addresses_outside_the_range_leave_the_ring_alone() -> None:
     assert pool.ring.entries == before
 
 
-def test_what_is_in_use_behind_a_loss_is_no_quarrel() -> None:
-    """An old journal has no token behind what was given away; Go routers look up to the next they have."""
+def test_address_in_use_after_a_lost_range_is_not_a_conflict() -> None:
+    """An old journal has no token after the granted range; Go routers check up to their next token."""
     pool = load(SavedState(halves(), {"c": OwnedAddresses(True, [cidr(100)])}))
     theirs = halves()
     theirs.entries[0] = Entry(token=WHOLE.start, peer=OTHER, version=9, free=32)
@@ -80,8 +80,8 @@ def test_what_is_in_use_behind_a_loss_is_no_quarrel() -> None:
     assert pool.owner_of(WHOLE.start + 100) == US
 
 
-def test_loss_that_the_walk_does_not_see_is_a_quarrel_too() -> None:
-    """A token before our first one takes what our last entry owns around the end of the range."""
+def test_loss_of_a_wrapped_range_is_a_conflict() -> None:
+    """A token before our first one takes addresses that our last entry owns by wrapping around."""
     wrapped = Ring(WHOLE, [Entry(token=WHOLE.start + 64, peer=US, free=256)])
     pool = load(SavedState(wrapped, {"c": OwnedAddresses(True, [cidr(1)])}))
     theirs = Ring(
@@ -92,7 +92,7 @@ def test_loss_that_the_walk_does_not_see_is_a_quarrel_too() -> None:
         pool.merge(theirs)
 
 
-def test_leaving_without_an_heir_is_not_remembered() -> None:
+def test_leaving_without_an_heir_is_not_saved() -> None:
     journal = FakeJournal()
     pool = load(SavedState(halves(upper=US)), journal)
     journal.commit()
@@ -104,7 +104,7 @@ def test_leaving_without_an_heir_is_not_remembered() -> None:
     assert journal.committed == before
 
 
-def test_space_of_nobody_can_be_taken_over() -> None:
+def test_ranges_without_an_owner_can_be_taken_over() -> None:
     pool = load(SavedState(halves(upper=UNKNOWN_PEER)))
     assert pool.take_over(UNKNOWN_PEER) == 128
     assert pool.is_free(WHOLE.end - 1)

@@ -1,4 +1,4 @@
-"""What an election promises: whatever is lost, late or said twice, all who decide decide the same."""
+"""All peers that decide reach the same decision, whichever messages are lost, delayed or duplicated."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from weave_cli.router.ipam.ring import Entry, Ring
 VOTERS = 5
 QUORUM = VOTERS // 2 + 1
 
-#: Who acts, and whom it hears: itself means that it proposes; and how long ago what it hears was said.
+#: Receiver, sender and age of a message. If receiver and sender are the same, that node proposes.
 STEPS = st.lists(
     st.tuples(st.integers(0, VOTERS - 1), st.integers(0, VOTERS - 1), st.integers(0, 3)), max_size=80
 )
@@ -31,45 +31,45 @@ RINGS = st.builds(Ring, RANGES, st.lists(ENTRIES, max_size=5), st.lists(NAMES, m
 
 
 class Election:
-    """Voters, and all that each has ever said."""
+    """The voters, and every state that each has had."""
 
-    def __init__(self, hushed: int) -> None:
-        """hushed: how many of them propose nothing, and so decide nothing."""
+    def __init__(self, passive: int) -> None:
+        """passive: how many voters never propose, and therefore never decide."""
         self.voters = [
-            Consensus(NodeId(PeerName(number + 1), 7), 0 if number < hushed else QUORUM)
+            Consensus(NodeId(PeerName(number + 1), 7), 0 if number < passive else QUORUM)
             for number in range(VOTERS)
         ]
-        self.said: list[list[dict[NodeId, Claims]]] = [[{}] for _ in self.voters]
+        self.history: list[list[dict[NodeId, Claims]]] = [[{}] for _ in self.voters]
         self.decisions: set[tuple[PeerName, ...]] = set()
 
-    def step(self, who: int, whom: int, age: int) -> None:
-        voter = self.voters[who]
-        if who == whom:
+    def step(self, receiver: int, sender: int, age: int) -> None:
+        voter = self.voters[receiver]
+        if receiver == sender:
             if voter.quorum:
                 voter.propose()
-        elif voter.update(self.said[whom][-1 - min(age, len(self.said[whom]) - 1)]):
+        elif voter.update(self.history[sender][-1 - min(age, len(self.history[sender]) - 1)]):
             voter.think()
-        self.said[who].append(dict(voter.knows))
+        self.history[receiver].append(dict(voter.knows))
         decided = voter.decision()
         if decided is not None:
             self.decisions.add(decided)
 
 
 @settings(max_examples=300)
-@given(steps=STEPS, hushed=st.integers(0, 2))
-def test_nobody_decides_what_another_did_not(steps: list[tuple[int, int, int]], hushed: int) -> None:
-    election = Election(hushed)
+@given(steps=STEPS, passive=st.integers(0, 2))
+def test_all_decisions_are_equal(steps: list[tuple[int, int, int]], passive: int) -> None:
+    election = Election(passive)
     for step in steps:
         election.step(*step)
     assert len(election.decisions) <= 1
-    # Once everybody hears everybody and one alone proposes, there is a decision, and it is that one.
+    # With full connectivity and a single proposer there is a decision, and it equals any earlier one.
     for _ in range(VOTERS + 1):
         election.step(VOTERS - 1, VOTERS - 1, 0)
         for _ in range(3):
-            for who in range(VOTERS):
-                for whom in range(VOTERS):
-                    if who != whom:
-                        election.step(who, whom, 0)
+            for receiver in range(VOTERS):
+                for sender in range(VOTERS):
+                    if receiver != sender:
+                        election.step(receiver, sender, 0)
     assert len(election.decisions) == 1
     (names,) = election.decisions
     assert QUORUM <= len(names) <= VOTERS
@@ -77,11 +77,11 @@ def test_nobody_decides_what_another_did_not(steps: list[tuple[int, int, int]], 
 
 @settings(max_examples=200)
 @given(steps=STEPS)
-def test_what_was_heard_twice_or_in_another_order_is_known_alike(steps: list[tuple[int, int, int]]) -> None:
+def test_update_is_idempotent_and_independent_of_order(steps: list[tuple[int, int, int]]) -> None:
     election = Election(0)
     for step in steps:
         election.step(*step)
-    states = [state for said in election.said for state in said]
+    states = [state for history in election.history for state in history]
     forwards, backwards = Consensus(NodeId(PeerName(99), 1)), Consensus(NodeId(PeerName(99), 1))
     for state in states:
         forwards.update(state)
@@ -102,7 +102,7 @@ def test_what_was_heard_twice_or_in_another_order_is_known_alike(steps: list[tup
         ring=st.none() | RINGS,
     )
 )
-def test_states_come_through_as_they_were_said(state: State) -> None:
+def test_state_round_trip(state: State) -> None:
     received = decode_state(encode_state(state))
     assert (received.now, received.nicknames) == (state.now, state.nicknames)
     assert received.paxos == state.paxos, "absent and empty are kept apart"

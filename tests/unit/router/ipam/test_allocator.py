@@ -15,16 +15,16 @@ def one_peer(whole: str = "10.32.0.0/12") -> tuple[FakeAllocatorMesh, FakePeer]:
 
 
 def two_peers(whole: str = "10.32.0.0/26") -> tuple[FakeAllocatorMesh, FakePeer, FakePeer]:
-    """The first peer owns the whole range, the second knows of it."""
+    """The first peer owns the whole range, and the second has its ring."""
     mesh = FakeAllocatorMesh(1, whole=whole)
-    one = mesh.add(1)
-    one.wait_for_ring()
-    two = mesh.add(2)
+    host1 = mesh.add(1)
+    host1.wait_for_ring()
+    host2 = mesh.add(2)
     mesh.gossip()
-    return mesh, one, two
+    return mesh, host1, host2
 
 
-def test_lowest_free_address_is_given_with_the_prefix_of_the_subnet() -> None:
+def test_lowest_free_address_is_allocated_with_the_prefix_of_the_subnet() -> None:
     mesh, peer = one_peer()
     first, second = peer.allocate("c1"), peer.allocate("c2")
     mesh.deliver()
@@ -39,7 +39,7 @@ def test_same_owner_gets_the_same_address_again() -> None:
     assert peer.answers[first] == peer.answers[second]
 
 
-def test_anonymous_owners_are_filed_under_their_addresses() -> None:
+def test_anonymous_owners_are_recorded_under_their_addresses() -> None:
     _, peer = one_peer()
     peer.allocate("_")
     peer.allocate("_")
@@ -54,7 +54,7 @@ def test_subnet_outside_the_range_is_refused() -> None:
     assert peer.answers[number] == "range 192.168.0.0/24 out of bounds: 10.32.0.0/12"
 
 
-def test_first_and_last_address_of_a_subnet_are_never_given() -> None:
+def test_first_and_last_address_of_a_subnet_are_never_allocated() -> None:
     mesh, peer = one_peer("10.32.0.0/30")
     numbers = [peer.allocate(f"c{count}") for count in range(3)]
     mesh.deliver()
@@ -66,7 +66,7 @@ def test_first_and_last_address_of_a_subnet_are_never_given() -> None:
     assert len(peer.allocator.view().pending_allocations) == 1
 
 
-def test_freed_address_goes_to_who_waits() -> None:
+def test_released_address_goes_to_a_pending_request() -> None:
     mesh, peer = one_peer("10.32.0.0/30")
     peer.allocate("a")
     peer.allocate("b")
@@ -99,7 +99,7 @@ def test_errors_name_address_and_owner() -> None:
         peer.allocator.delete("c1", mesh.now)
 
 
-def test_claims_answer_as_the_specification_says() -> None:
+def test_claim_responses_match_those_of_go_routers() -> None:
     mesh, peer = one_peer()
     cases = [
         ("c3", "10.32.0.77/12", parse_cidr("10.32.0.77/12")),
@@ -127,72 +127,72 @@ def test_lookup_finds_the_addresses_of_an_owner_in_a_subnet() -> None:
     assert peer.allocator.lookup("c2", mesh.range) == []
 
 
-def test_half_the_range_comes_over_when_a_peer_asks() -> None:
-    mesh, one, two = two_peers()
-    number = two.allocate("c1")
+def test_space_request_is_granted_half_the_range() -> None:
+    mesh, host1, host2 = two_peers()
+    number = host2.allocate("c1")
     mesh.deliver()
-    assert two.answers[number] == Cidr(parse_address("10.32.0.32"), 26)
-    sizes = {entry.peer: entry.size for entry in one.allocator.view().entries}
-    assert sizes == {one.name: 32, two.name: 32}
+    assert host2.answers[number] == Cidr(parse_address("10.32.0.32"), 26)
+    sizes = {entry.peer: entry.size for entry in host1.allocator.view().entries}
+    assert sizes == {host1.name: 32, host2.name: 32}
     assert mesh.problems == []
 
 
-def test_claim_of_an_address_that_another_peer_has_free_brings_it_over() -> None:
-    mesh, _, two = two_peers()
-    number = two.claim("c", "10.32.0.7/26")
+def test_claim_of_another_peers_free_address_succeeds() -> None:
+    mesh, _, host2 = two_peers()
+    number = host2.claim("c", "10.32.0.7/26")
     mesh.deliver()
-    assert two.answers[number] == parse_cidr("10.32.0.7/26")
+    assert host2.answers[number] == parse_cidr("10.32.0.7/26")
 
 
 def test_claim_of_an_address_in_use_elsewhere_is_denied() -> None:
-    mesh, one, two = two_peers()
-    one.allocate("a")
-    number = two.claim("b", "10.32.0.1/26")
+    mesh, host1, host2 = two_peers()
+    host1.allocate("a")
+    number = host2.claim("b", "10.32.0.1/26")
     mesh.deliver()
-    assert two.answers[number] == (
+    assert host2.answers[number] == (
         "Unable to claim: address 10.32.0.1/26 is owned by other peer 7a:00:00:00:00:01 (host1)"
     )
 
 
-def test_claim_at_an_unreachable_owner_fails_in_the_end_and_early_callers_hear_yes() -> None:
-    mesh, one, two = two_peers()
-    del mesh.peers[one.name]
-    patient = two.claim("a", "10.32.0.1/26")
-    early = two.claim("b", "10.32.0.2/26", early=True)
+def test_claim_fails_if_the_owner_stays_unreachable_but_non_blocking_claim_succeeds() -> None:
+    mesh, host1, host2 = two_peers()
+    del mesh.peers[host1.name]
+    blocking = host2.claim("a", "10.32.0.1/26")
+    early = host2.claim("b", "10.32.0.2/26", early=True)
     mesh.deliver()
-    assert two.answers.get(early) == parse_cidr("10.32.0.2/26")
-    assert patient not in two.answers
+    assert host2.answers.get(early) == parse_cidr("10.32.0.2/26")
+    assert blocking not in host2.answers
     for _ in range(6):
         mesh.wait(5)
-    assert "is owned by other peer" in str(two.answers[patient])
+    assert "is owned by other peer" in str(host2.answers[blocking])
 
 
 def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
-    mesh, one, two = two_peers()
+    mesh, host1, host2 = two_peers()
     with pytest.raises(RouterError, match=r"^7a:00:00:00:00:01 \(host1\) is in the mesh, and its addresses"):
-        two.take_over("host1")
-    assert {entry.peer for entry in two.allocator.view().entries} == {one.name}
-    # Whoever owns nothing loses nothing.
-    assert one.take_over("host2") == 0
-    mesh.cut([one], [two])
+        host2.take_over("host1")
+    assert {entry.peer for entry in host2.allocator.view().entries} == {host1.name}
+    # A peer without ranges has nothing to lose.
+    assert host1.take_over("host2") == 0
+    mesh.cut([host1], [host2])
     with pytest.raises(RouterError, match="runs, and its addresses may be in use"):
-        two.allocator.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
-    assert two.take_over("host1") == 64
+        host2.allocator.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
+    assert host2.take_over("host1") == 64
 
 
 def test_two_expected_peers_wait_for_each_other() -> None:
     mesh = FakeAllocatorMesh(1)
-    one = mesh.add(1, InitialRing(peer_count=2))
-    number = one.allocate("a")
+    host1 = mesh.add(1, InitialRing(peer_count=2))
+    number = host1.allocate("a")
     mesh.deliver()
-    assert number not in one.answers
-    view = one.allocator.view()
+    assert number not in host1.answers
+    view = host1.allocator.view()
     assert (view.is_electing, view.quorum, view.known_nodes) == (True, 2, 1)
-    two = mesh.add(2, InitialRing(peer_count=2))
+    host2 = mesh.add(2, InitialRing(peer_count=2))
     mesh.gossip()
     mesh.wait(5)
-    assert one.answers[number] == parse_cidr("10.32.0.1/26")
-    assert {entry.peer for entry in two.allocator.view().entries} == {one.name, two.name}
+    assert host1.answers[number] == parse_cidr("10.32.0.1/26")
+    assert {entry.peer for entry in host2.allocator.view().entries} == {host1.name, host2.name}
 
 
 @pytest.mark.parametrize("data", [b"", b"\x07", b"\x00", b"\x01garbage", b"\x02\xff"])
@@ -202,33 +202,48 @@ def test_bad_message_is_refused(data: bytes) -> None:
         peer.allocator.on_unicast(PeerName(9), data, mesh.now)
 
 
-def test_everything_is_there_after_a_restart() -> None:
-    mesh, one, two = two_peers()
-    one.allocate("a")
-    number = two.allocate("b")
+def test_state_survives_a_restart() -> None:
+    mesh, host1, host2 = two_peers()
+    host1.allocate("a")
+    number = host2.allocate("b")
     mesh.deliver()
-    before = two.answers[number]
-    two.start()
-    assert two.allocator.owned() == {"b": [before]}
-    fresh = two.allocate("c")
+    before = host2.answers[number]
+    host2.start()
+    assert host2.allocator.owned() == {"b": [before]}
+    fresh = host2.allocate("c")
     mesh.deliver()
-    assert isinstance(two.answers[fresh], Cidr)
-    assert two.answers[fresh] != before
+    assert isinstance(host2.answers[fresh], Cidr)
+    assert host2.answers[fresh] != before
     mesh.check()
 
 
-def test_claim_of_what_is_ours_holds_though_the_journal_is_lost() -> None:
-    """With the list of seeds alone we believe that another owns the address, and are denied it first."""
+def test_claim_of_our_own_address_succeeds_after_losing_the_journal() -> None:
+    """From the seeds alone the address appears to be another peer's, which first denies the request."""
     mesh = FakeAllocatorMesh(1)
     names = (PeerName(0x7A0000000001), PeerName(0x7A0000000002))
-    one, two = mesh.add(1, InitialRing(seeds=names)), mesh.add(2, InitialRing(seeds=names))
-    number = two.claim("c", "10.32.0.7/26")
+    host1, host2 = mesh.add(1, InitialRing(seeds=names)), mesh.add(2, InitialRing(seeds=names))
+    number = host2.claim("c", "10.32.0.7/26")
     mesh.deliver()
-    assert two.answers[number] == parse_cidr("10.32.0.7/26")
-    two.journal.committed = SavedState()
-    two.start()
-    again = two.claim("c", "10.32.0.7/26")
+    assert host2.answers[number] == parse_cidr("10.32.0.7/26")
+    host2.journal.committed = SavedState()
+    host2.start()
+    again = host2.claim("c", "10.32.0.7/26")
     mesh.deliver()
-    assert two.answers[again] == parse_cidr("10.32.0.7/26")
-    assert one.allocator.owned() == {}
+    assert host2.answers[again] == parse_cidr("10.32.0.7/26")
+    assert host1.allocator.owned() == {}
     mesh.check()
+
+
+def test_waiting_requests_are_refused_when_the_host_turns_out_to_be_a_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    mesh = FakeAllocatorMesh(1, whole="10.32.0.0/30")
+    peer = mesh.add(1)
+    peer.allocate("a")
+    peer.allocate("b")
+    waiting = peer.allocate("c")
+    mesh.deliver()
+    monkeypatch.setattr(peer.allocator, "_refusal", lambda: "this host is a copy")
+    peer.delete("a")
+    mesh.deliver()
+    assert peer.answers[waiting] == "this host is a copy"

@@ -1,4 +1,4 @@
-"""The election, step by step, against Go routers."""
+"""The election, compared step by step with recordings of Go routers."""
 
 from __future__ import annotations
 
@@ -28,42 +28,42 @@ def claims(raw: dict[str, Any]) -> Claims:
     )
 
 
-@pytest.mark.parametrize("vector", load("paxos")["vectors"], ids=lambda one: one["name"])
-def test_election_takes_the_go_routers_steps(vector: dict[str, Any]) -> None:
+@pytest.mark.parametrize("vector", load("paxos")["vectors"], ids=lambda vector: vector["name"])
+def test_election_matches_go_routers(vector: dict[str, Any]) -> None:
     nodes: dict[int, Consensus] = {}
     for number, quorum in enumerate(vector["quorums"], 1):
         mine = next(
-            node(one["NodeID"])
+            node(known["NodeID"])
             for step in vector["steps"]
-            for one in step["knows"]
-            if one["NodeID"]["Name"].endswith(f"{number:02x}")
+            for known in step["knows"]
+            if known["NodeID"]["Name"].endswith(f"{number:02x}")
         )
         nodes[number] = Consensus(mine, quorum)
     for step in vector["steps"]:
-        one = nodes[step["node"]]
+        consensus = nodes[step["node"]]
         if step["op"] == "propose":
-            one.propose()
+            consensus.propose()
         elif step["op"] == "deliver":
-            changed = one.update(nodes[step["from"]].knows)
+            changed = consensus.update(nodes[step["from"]].knows)
             assert changed == step["update_changed"]
-            thought = one.think() if changed else False
-            assert thought == step.get("think_changed", False)
+            changed_by_think = consensus.think() if changed else False
+            assert changed_by_think == step.get("think_changed", False)
         else:
             pytest.fail(f"unknown step {step['op']}")
-        assert one.knows == {node(raw["NodeID"]): claims(raw) for raw in step["knows"]}
-        decided = one.decision()
+        assert consensus.knows == {node(raw["NodeID"]): claims(raw) for raw in step["knows"]}
+        decided = consensus.decision()
         assert (decided is not None) == step["consensus"]
         if decided is not None:
             assert list(decided) == [parse_peer_name(name) for name in step["consensus_value_sorted_unique"]]
 
 
 @pytest.mark.parametrize(
-    "vector", load("consensus-normalize")["vectors"], ids=lambda one: str(len(one["in"]))
+    "vector", load("consensus-normalize")["vectors"], ids=lambda vector: str(len(vector["in"]))
 )
 def test_agreed_names_are_ascending_and_unique(vector: dict[str, Any]) -> None:
     us = NodeId(PeerName(1), 1)
     agreed = ProposalId(1, us)
-    one = Consensus(us, 1)
-    one.knows[us] = Claims(agreed, agreed, frozenset(map(parse_peer_name, vector["in"])), agreed)
-    # Nobody agrees on nobody: the empty list is no decision, since a ring of it could not be made.
-    assert one.decision() == (tuple(map(parse_peer_name, vector["out"])) or None)
+    consensus = Consensus(us, 1)
+    consensus.knows[us] = Claims(agreed, agreed, frozenset(map(parse_peer_name, vector["in"])), agreed)
+    # An empty list is not a decision, because no ring can be built from it.
+    assert consensus.decision() == (tuple(map(parse_peer_name, vector["out"])) or None)

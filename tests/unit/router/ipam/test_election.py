@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
@@ -12,29 +14,39 @@ from weave_cli.router.ipam.nicknames import Nicknames
 US, OTHER, THIRD = PeerName(1), PeerName(2), PeerName(3)
 
 
+def make_election(
+    setup: InitialRing,
+    list_targets: Callable[[], Sequence[str]] = tuple,
+    count_hosts: Callable[[Sequence[str]], int] = len,
+    name: PeerName = US,
+) -> Election:
+    return Election(NodeId(name, name), setup, list_targets, count_hosts)
+
+
 @pytest.mark.parametrize(
     ("peer_count", "targets", "quorum"), [(1, 9, 1), (2, 0, 2), (3, 0, 2), (0, 0, 1), (0, 3, 3)]
 )
 def test_quorum_is_more_than_half(peer_count: int, targets: int, quorum: int) -> None:
-    assert InitialRing(peer_count=peer_count).quorum(["host"] * targets) == quorum
+    election = make_election(InitialRing(peer_count=peer_count), lambda: ["host"] * targets)
+    election.propose()
+    assert election.quorum == quorum
 
 
 def test_targets_are_counted_when_the_election_begins() -> None:
     targets: list[str] = []
-    election = Election(NodeId(US, 1), InitialRing(list_targets=lambda: tuple(targets)))
+    election = make_election(InitialRing(), lambda: tuple(targets))
     targets += ["a", "b", "c", "d"]
     election.propose()
     assert election.quorum == 3
     assert election.decision() is None
     targets.clear()
     election.propose()
-    assert election.quorum == 3, "those who must agree stay the same"
+    assert election.quorum == 3, "the targets are fixed when the election starts"
 
 
-def test_a_target_that_turns_out_to_be_ourselves_is_not_waited_for() -> None:
+def test_target_that_is_this_host_does_not_count_towards_the_quorum() -> None:
     ours: set[str] = set()
-    setup = InitialRing(list_targets=lambda: ("a", "b"), count_hosts=lambda targets: len(set(targets) - ours))
-    election = Election(NodeId(US, 1), setup)
+    election = make_election(InitialRing(), lambda: ("a", "b"), lambda targets: len(set(targets) - ours))
     election.propose()
     assert (election.quorum, election.decision()) == (2, None)
     ours |= {"a", "b"}
@@ -42,10 +54,10 @@ def test_a_target_that_turns_out_to_be_ourselves_is_not_waited_for() -> None:
     assert (election.quorum, election.decision()) == (1, (US,))
 
 
-def test_observer_shows_no_claims_and_hears_none() -> None:
-    election = Election(NodeId(US, 1), InitialRing(is_observer=True))
+def test_observer_sends_and_accepts_no_claims() -> None:
+    election = make_election(InitialRing(is_observer=True))
     election.propose()
-    voter = Election(NodeId(OTHER, 2), InitialRing(peer_count=1))
+    voter = make_election(InitialRing(peer_count=1), name=OTHER)
     voter.propose()
     assert election.claims_to_send() is None
     assert not election.follow(voter.claims_to_send() or {})
@@ -53,7 +65,7 @@ def test_observer_shows_no_claims_and_hears_none() -> None:
 
 
 def broadcasts_of(mesh: FakeAllocatorMesh, peer: FakePeer) -> list[bytes]:
-    """What a peer sends to all from now on; nothing of it arrives."""
+    """Intercept a peer's broadcasts from now on; they are not delivered."""
     sent: list[bytes] = []
     original = mesh.post
 
@@ -67,7 +79,7 @@ def broadcasts_of(mesh: FakeAllocatorMesh, peer: FakePeer) -> list[bytes]:
     return sent
 
 
-def test_allocators_that_nobody_asks_stay_silent() -> None:
+def test_idle_allocator_sends_nothing() -> None:
     mesh = FakeAllocatorMesh(1)
     peer = mesh.add(1)
     sent = broadcasts_of(mesh, peer)
@@ -76,19 +88,21 @@ def test_allocators_that_nobody_asks_stay_silent() -> None:
     assert not peer.allocator.view().is_electing
 
 
-def test_waiting_allocator_proposes_again_after_five_seconds_and_then_ever_more_rarely() -> None:
+def test_proposals_repeat_after_five_seconds_and_then_back_off() -> None:
     mesh = FakeAllocatorMesh(1)
     peer = mesh.add(1, InitialRing(peer_count=3))
     sent = broadcasts_of(mesh, peer)
     peer.allocate("c")
     mesh.wait(6)
-    rounds = [max(one.promise.round for one in (decode_state(data).paxos or {}).values()) for data in sent]
+    rounds = [
+        max(claims.promise.round for claims in (decode_state(data).paxos or {}).values()) for data in sent
+    ]
     assert rounds == [1, 2]
     mesh.wait(1000)
     assert 20 < len(sent) < 60
 
 
-def test_observer_that_asks_again_and_again_begins_one_election() -> None:
+def test_repeated_requests_from_an_observer_start_one_election() -> None:
     mesh = FakeAllocatorMesh(1)
     elector = mesh.add(1, InitialRing(peer_count=3))
     observer = mesh.add(2, InitialRing(is_observer=True))
@@ -102,35 +116,35 @@ def test_observer_that_asks_again_and_again_begins_one_election() -> None:
     assert elector.allocator.view().is_electing
 
 
-def test_voter_with_a_request_of_its_own_proposes_at_once() -> None:
+def test_voter_with_its_own_request_proposes_at_once() -> None:
     mesh = FakeAllocatorMesh(1)
-    one, two = mesh.add(1, InitialRing(peer_count=5)), mesh.add(2, InitialRing(peer_count=5))
-    one.allocate("c")
+    host1, host2 = mesh.add(1, InitialRing(peer_count=5)), mesh.add(2, InitialRing(peer_count=5))
+    host1.allocate("c")
     mesh.deliver()
-    assert not two.allocator.view().is_electing
-    sent = broadcasts_of(mesh, two)
-    two.allocate("d")
+    assert not host2.allocator.view().is_electing
+    sent = broadcasts_of(mesh, host2)
+    host2.allocate("d")
     assert len(sent) == 1
-    assert two.allocator.view().is_electing
+    assert host2.allocator.view().is_electing
 
 
-def test_state_without_a_ring_is_answered_with_the_ring_but_only_to_somebody() -> None:
+def test_state_without_a_ring_gets_the_ring_only_if_the_sender_is_known() -> None:
     mesh = FakeAllocatorMesh(1)
-    one, newcomer = mesh.add(1), mesh.add(2)
-    one.wait_for_ring()
+    host1, newcomer = mesh.add(1), mesh.add(2)
+    host1.wait_for_ring()
     empty = newcomer.allocator.encode_state(mesh.now)
-    mesh.cut([one], [newcomer])
+    mesh.cut([host1], [newcomer])
     mesh.deliver()
     mesh.cut()
-    one.do(lambda allocator: allocator.on_gossip(empty, mesh.now))
+    host1.do(lambda allocator: allocator.on_gossip(empty, mesh.now))
     mesh.deliver()
     assert newcomer.allocator.view().entries == ()
-    one.do(lambda allocator: allocator.on_unicast(newcomer.name, b"\x01" + empty, mesh.now))
+    host1.do(lambda allocator: allocator.on_unicast(newcomer.name, b"\x01" + empty, mesh.now))
     mesh.deliver()
-    assert newcomer.allocator.view().entries == one.allocator.view().entries
+    assert newcomer.allocator.view().entries == host1.allocator.view().entries
 
 
-def test_nickname_of_a_dead_predecessor_means_the_dead_one() -> None:
+def test_shared_nickname_resolves_to_the_dead_peer() -> None:
     nicknames = Nicknames(US, "host1")
     nicknames.learn({OTHER: "host1", THIRD: "host1", US: "liar"})
     assert nicknames.of(US) == "host1"
@@ -139,15 +153,15 @@ def test_nickname_of_a_dead_predecessor_means_the_dead_one() -> None:
     assert nicknames.find("nobody", lambda name: True) is None
 
 
-def test_nicknames_of_owners_and_of_ourselves_are_kept() -> None:
+def test_nicknames_of_owners_and_of_this_peer_are_kept() -> None:
     nicknames = Nicknames(US, "host1")
     nicknames.learn({OTHER: "host2", THIRD: "host3"})
-    nicknames.forget([US, OTHER, THIRD], but=[OTHER])
+    nicknames.forget([US, OTHER, THIRD], keep=[OTHER])
     assert nicknames.as_dict() == {US: "host1", OTHER: "host2"}
     assert nicknames.label(THIRD) == "00:00:00:00:00:03"
 
 
-def test_messages_of_an_election_grow_like_the_number_of_peers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_election_messages_grow_linearly_with_the_number_of_peers(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = FakeAllocatorMesh(1, whole="10.32.0.0/12")
     peers = [mesh.add(number, InitialRing(peer_count=40)) for number in range(1, 41)]
     post, received = mesh.post, []

@@ -25,7 +25,7 @@ ONE, TWO = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
         ("observer", IpamInit(is_observer=True), "observer"),
     ],
 )
-def test_words_mean_what_they_mean_to_go_routers(text: str, meaning: IpamInit, canonical: str) -> None:
+def test_values_are_parsed_like_go_routers_do(text: str, meaning: IpamInit, canonical: str) -> None:
     assert parse_ipam_init(text) == meaning
     assert str(meaning) == canonical
     assert parse_ipam_init(canonical) == meaning
@@ -47,14 +47,14 @@ def test_words_mean_what_they_mean_to_go_routers(text: str, meaning: IpamInit, c
         ("observer=", "observer mode takes no parameter"),
     ],
 )
-def test_other_words_are_refused_with_the_reason(text: str, reason: str) -> None:
+def test_invalid_values_are_rejected_with_a_reason(text: str, reason: str) -> None:
     with pytest.raises(UsageError) as caught:
         parse_ipam_init(text)
     assert caught.value.message.startswith(f"Unable to parse --ipalloc-init: {reason}")
     assert caught.value.hint
 
 
-def test_both_spellings_say_the_same_but_not_at_once() -> None:
+def test_both_options_are_equivalent_and_mutually_exclusive() -> None:
     assert choose_ipam_init(None, None) == IpamInit()
     assert choose_ipam_init(None, 5) == choose_ipam_init("consensus=5", None) == IpamInit(peer_count=5)
     with pytest.raises(UsageError, match="exclude each other"):

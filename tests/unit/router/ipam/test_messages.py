@@ -1,4 +1,4 @@
-"""The allocator's messages, and what the Go router stores: read as they were written, refused when broken."""
+"""Decoding and encoding of the allocator's messages, including malformed ones."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ def ring_as_recorded(ring: Ring, sender: PeerName) -> dict[str, Any]:
         "Peer": format_peer_name(sender),
         "Entries": [
             {
-                "Token": format_address(one.token),
-                "Peer": format_peer_name(one.peer),
-                "Version": one.version,
-                "Free": one.free,
+                "Token": format_address(entry.token),
+                "Peer": format_peer_name(entry.peer),
+                "Version": entry.version,
+                "Free": entry.free,
             }
-            for one in ring.entries
+            for entry in ring.entries
         ],
         "Seeds": [format_peer_name(seed) for seed in ring.seeds],
     }
@@ -65,7 +65,7 @@ def proposal_as_recorded(proposal: ProposalId) -> dict[str, Any]:
 
 
 def as_recorded(state: State) -> dict[str, Any]:
-    """In the words of the vectors; lists whose order means nothing are sorted."""
+    """The state in the format of the vectors, with unordered lists sorted."""
     paxos = None
     if state.paxos is not None:
         paxos = [
@@ -88,8 +88,8 @@ def as_recorded(state: State) -> dict[str, Any]:
     }
 
 
-@pytest.mark.parametrize("vector", STATES, ids=lambda one: one["name"][:40])
-def test_states_read_as_the_go_routers_wrote_them(vector: dict[str, Any]) -> None:
+@pytest.mark.parametrize("vector", STATES, ids=lambda vector: vector["name"][:40])
+def test_states_from_go_routers_are_decoded(vector: dict[str, Any]) -> None:
     state = decode_state(state_bytes(vector))
     expected = vector["decoded"]
     if expected["Paxos"]:
@@ -100,8 +100,8 @@ def test_states_read_as_the_go_routers_wrote_them(vector: dict[str, Any]) -> Non
     assert decode_state(encode_state(state)) == state
 
 
-@pytest.mark.parametrize("vector", REQUESTS, ids=lambda one: one["name"][:40])
-def test_space_requests_read_as_the_go_routers_wrote_them(vector: dict[str, Any]) -> None:
+@pytest.mark.parametrize("vector", REQUESTS, ids=lambda vector: vector["name"][:40])
+def test_space_requests_from_go_routers_are_decoded(vector: dict[str, Any]) -> None:
     data, decoded = bytes.fromhex(vector["hex"]), vector["decoded"]
     assert data[0] == decoded["type"]
     part = decode_range(data[1:])
@@ -109,7 +109,7 @@ def test_space_requests_read_as_the_go_routers_wrote_them(vector: dict[str, Any]
     assert decode_range(encode_range(part)) == part
 
 
-def test_election_without_a_next_round_is_refused() -> None:
+def test_highest_election_round_is_rejected() -> None:
     state = decode_state(bytes.fromhex(MESSAGES[3]["hex"]))
     (voter,) = state.paxos or {}
     last = Claims(ProposalId((1 << 64) - 1, voter))
@@ -118,7 +118,7 @@ def test_election_without_a_next_round_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("start", "end"), [(5, 5), (6, 5), (0, 1 << 33)])
-def test_ranges_that_are_none_are_refused(start: int, end: int) -> None:
+def test_invalid_ranges_are_rejected(start: int, end: int) -> None:
     with pytest.raises(RemoteProtocolError):
         decode_range(encode_range(Range(start, end)))
 
@@ -136,37 +136,37 @@ def test_garbage_is_refused_with_a_reason(data: bytes, number: int, bit: int) ->
                 assert str(error)
 
 
-def talking_peers() -> tuple[FakeAllocatorMesh, list[FakePeer], list[tuple[bool, bytes]]]:
-    """Three peers, one of which is still electing, and what was said among them."""
+def record_messages() -> tuple[FakeAllocatorMesh, list[FakePeer], list[tuple[bool, bytes]]]:
+    """Three peers, one of them still electing, and the messages that they have exchanged."""
     mesh = FakeAllocatorMesh(1)
-    said: list[tuple[bool, bytes]] = []
+    messages: list[tuple[bool, bytes]] = []
     original = mesh.post
 
     def post(source: PeerName, to: PeerName | None, data: bytes) -> None:
-        said.append((to is None, data))
+        messages.append((to is None, data))
         original(source, to, data)
 
     mesh.post = post  # type: ignore[method-assign]
-    one = mesh.add(1)
-    one.wait_for_ring()
-    two = mesh.add(2)
+    host1 = mesh.add(1)
+    host1.wait_for_ring()
+    host2 = mesh.add(2)
     mesh.gossip()
-    two.allocate("a")
-    two.claim("b", "10.32.0.9/26")
-    one.allocate("c")
+    host2.allocate("a")
+    host2.claim("b", "10.32.0.9/26")
+    host1.allocate("c")
     mesh.deliver()
-    lonely = mesh.add(3, InitialRing(peer_count=3))
-    mesh.cut([one, two], [lonely])
-    lonely.allocate("d")
-    return mesh, [one, two, lonely], said
+    isolated = mesh.add(3, InitialRing(peer_count=3))
+    mesh.cut([host1, host2], [isolated])
+    isolated.allocate("d")
+    return mesh, [host1, host2, isolated], messages
 
 
 @settings(max_examples=150, deadline=None)
 @given(changes=st.lists(st.tuples(st.integers(0, 1 << 16), st.integers(0, 1 << 16)), min_size=1, max_size=4))
-def test_no_message_of_a_peer_ends_us_or_makes_us_mute(changes: list[tuple[int, int]]) -> None:
-    mesh, peers, said = talking_peers()
-    for which, bit in changes:
-        is_broadcast, data = said[which % len(said)]
+def test_corrupt_messages_neither_crash_nor_block_the_allocator(changes: list[tuple[int, int]]) -> None:
+    mesh, peers, messages = record_messages()
+    for index, bit in changes:
+        is_broadcast, data = messages[index % len(messages)]
         broken = bytearray(data)
         broken[bit // 8 % len(broken)] ^= 1 << bit % 8
         for peer in peers:

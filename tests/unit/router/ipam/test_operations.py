@@ -1,85 +1,15 @@
 from __future__ import annotations
 
-import random
-from dataclasses import dataclass, field
-from typing import Any, cast
+import pytest
 
-from tests.fakes.allocators import FakeJournal
-from weave_cli.base.names import PeerName
-from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
-from weave_cli.router.ipam.address_pool import AddressPool, SavedState
-from weave_cli.router.ipam.operations import (
-    MAX_CLAIM_ATTEMPTS,
-    Answered,
-    Operations,
-    PendingAllocation,
-    PendingClaim,
-    Refused,
-)
+from tests.unit.router.ipam.builders import BIG, SMALL, US, WHOLE, Host, others_own_all
+from weave_cli.net.addresses import Range, parse_address, parse_cidr
+from weave_cli.router.ipam.operations import MAX_CLAIM_ATTEMPTS, Answered, PendingClaim, Refused
 from weave_cli.router.ipam.ring import Entry, Ring
-
-US, BIG, SMALL = PeerName(1), PeerName(2), PeerName(3)
-SUBNET = parse_cidr("10.0.0.0/24")
-WHOLE = SUBNET.network
+from weave_cli.router_api.error_reasons import Reason
 
 
-@dataclass
-class FakeSpeaker:
-    """Notes what was asked of others."""
-
-    unreachable: set[PeerName] = field(default_factory=set)
-    asked: list[tuple[PeerName, Range]] = field(default_factory=list)
-    elections: int = 0
-
-    def begin_election(self, now: float) -> None:
-        self.elections += 1
-
-    def ask_for_space(self, owner: PeerName, wanted: Range) -> bool:
-        if owner in self.unreachable:
-            return False
-        self.asked.append((owner, wanted))
-        return True
-
-    def label(self, peer: PeerName | None) -> str:
-        return f"peer {peer}"
-
-
-def others_own_all(*, big: int = 192, small: int = 64) -> Ring:
-    return Ring(
-        WHOLE,
-        [
-            Entry(token=WHOLE.start, peer=BIG, free=big),
-            Entry(token=WHOLE.start + 192, peer=SMALL, free=small),
-        ],
-    )
-
-
-class Host:
-    """Operations over a ring, with a counter of requests."""
-
-    def __init__(self, ring: Ring | None) -> None:
-        self.pool = AddressPool(US, WHOLE, FakeJournal(), SavedState(ring))
-        self.messenger = FakeSpeaker()
-        self.operations = Operations(US, self.pool, cast(Any, self.messenger), random.Random(1))
-        self.count = 0
-
-    def allocate(self, subnet: Cidr = SUBNET) -> int:
-        self.count += 1
-        pending = PendingAllocation(self.count, f"c{self.count}", subnet, False)
-        self.operations.allocate(pending, 0.0)
-        return self.count
-
-    def claim(self, text: str, *, early: bool = False) -> int:
-        self.count += 1
-        pending = PendingClaim(self.count, f"c{self.count}", parse_cidr(text), False, early)
-        self.operations.claim(pending, 0.0)
-        return self.count
-
-    def events(self) -> list[object]:
-        return list(iter(self.operations.next_event, None))
-
-
-def test_one_question_for_space_serves_all_that_wait_for_a_subnet() -> None:
+def test_one_space_request_serves_all_pending_allocations_in_a_subnet() -> None:
     host = Host(others_own_all())
     for _ in range(5):
         host.allocate()
@@ -88,7 +18,7 @@ def test_one_question_for_space_serves_all_that_wait_for_a_subnet() -> None:
     assert host.messenger.asked[0][1] == WHOLE
 
 
-def test_denied_question_goes_to_the_next_peer_and_then_waits_for_the_tick() -> None:
+def test_denied_request_goes_to_the_next_peer_and_then_waits_for_the_tick() -> None:
     host = Host(others_own_all())
     host.allocate()
     (first, _) = host.messenger.asked[0]
@@ -108,7 +38,7 @@ def test_peers_without_free_space_in_the_subnet_are_not_asked() -> None:
     assert host.messenger.asked == [(SMALL, parse_cidr("10.0.0.128/25").network)]
 
 
-def test_unreachable_peers_are_passed_over() -> None:
+def test_unreachable_peers_are_skipped() -> None:
     host = Host(others_own_all())
     host.messenger.unreachable = {BIG}
     host.allocate()
@@ -125,7 +55,7 @@ def test_peers_with_more_space_are_asked_more_often() -> None:
     assert asked.count(BIG) > 3 * asked.count(SMALL) > 0
 
 
-def test_denied_subnet_fails_no_claim_inside_it() -> None:
+def test_denial_for_a_subnet_does_not_fail_a_claim_inside_it() -> None:
     host = Host(others_own_all())
     host.allocate()
     claim = host.claim("10.0.0.200/24")
@@ -134,15 +64,19 @@ def test_denied_subnet_fails_no_claim_inside_it() -> None:
     address = parse_address("10.0.0.200")
     host.operations.on_denied(Range(address, address + 1), SMALL)
     assert host.events() == []
-    host.operations.on_told(BIG)
+    host.operations.on_ring_update(BIG)
     assert host.events() == []
-    host.operations.on_told(SMALL)
+    host.operations.on_ring_update(SMALL)
     assert host.events() == [
-        Refused(claim, "Unable to claim: address 10.0.0.200/24 is owned by other peer peer 3")
+        Refused(
+            claim,
+            "Unable to claim: address 10.0.0.200/24 is owned by other peer peer 3",
+            Reason.OWNED_BY_PEER,
+        )
     ]
 
 
-def test_claim_asks_once_until_the_tick_and_counts_one_failure_for_each() -> None:
+def test_claim_makes_one_attempt_per_tick() -> None:
     host = Host(others_own_all())
     host.messenger.unreachable = {BIG}
     claim = host.claim("10.0.0.9/24")
@@ -157,11 +91,12 @@ def test_claim_asks_once_until_the_tick_and_counts_one_failure_for_each() -> Non
             claim,
             "Unable to claim: address 10.0.0.9/24 is owned by other peer peer 2"
             " - unknown relay destination: 00:00:00:00:00:02",
+            Reason.OWNED_BY_PEER,
         )
     ]
 
 
-def test_claim_that_was_sent_has_not_failed() -> None:
+def test_claim_does_not_fail_while_the_owner_is_reachable() -> None:
     host = Host(others_own_all())
     host.claim("10.0.0.9/24")
     for _ in range(2 * MAX_CLAIM_ATTEMPTS):
@@ -170,17 +105,17 @@ def test_claim_that_was_sent_has_not_failed() -> None:
     assert len(host.messenger.asked) == 1 + 2 * MAX_CLAIM_ATTEMPTS
 
 
-def test_hasty_claim_that_fails_later_is_only_logged() -> None:
+def test_non_blocking_claim_that_fails_later_is_only_logged() -> None:
     host = Host(None)
-    hasty = host.claim("10.0.0.10/24", early=True)
+    non_blocking = host.claim("10.0.0.10/24", early=True)
     host.pool.divide([US])
     host.pool.use("first", parse_cidr("10.0.0.10/24"), is_container=False)
     host.operations.on_gained(0.0)
-    assert host.events() == [Answered(hasty, parse_cidr("10.0.0.10/24"))]
+    assert host.events() == [Answered(non_blocking, parse_cidr("10.0.0.10/24"))]
     assert not host.operations.is_waiting
 
 
-def test_repeated_hasty_claims_wait_as_one() -> None:
+def test_repeated_non_blocking_claims_are_merged() -> None:
     host = Host(others_own_all())
     host.messenger.unreachable = {BIG}
     for number in range(3):
@@ -204,7 +139,7 @@ def test_waits_end_in_the_order_ring_claims_allocations() -> None:
     ]
 
 
-def test_address_of_a_stopped_container_goes_to_a_request_for_this_very_one() -> None:
+def test_address_of_a_stopped_container_is_released_for_an_exact_request() -> None:
     host = Host(Ring(WHOLE, [Entry(token=WHOLE.start, peer=US, free=256)]))
     address = parse_address("10.0.0.7")
     only = Range(address, address + 1)
@@ -221,7 +156,7 @@ def test_address_of_a_stopped_container_goes_to_a_request_for_this_very_one() ->
         assert claim("another") is Refused
         assert claim("10.0.0.7", has_stopped=True) is Answered
     host.operations.release_spare(WHOLE)
-    assert not host.pool.is_free(address), "others may have any other address"
+    assert not host.pool.is_free(address), "any other address can be granted instead"
     host.operations.release_spare(only)
     assert host.pool.is_free(address)
     assert claim("10.0.0.7", has_stopped=True) is Answered
@@ -230,7 +165,7 @@ def test_address_of_a_stopped_container_goes_to_a_request_for_this_very_one() ->
     assert host.pool.allocations.owner_of(address) == "another"
 
 
-def test_removed_container_leaves_no_trace_on_its_address() -> None:
+def test_released_address_is_no_longer_spare() -> None:
     host = Host(Ring(WHOLE, [Entry(token=WHOLE.start, peer=US, free=256)]))
     cidr = parse_cidr("10.0.0.7/24")
 
@@ -244,3 +179,20 @@ def test_removed_container_leaves_no_trace_on_its_address() -> None:
     assert claim("another") is Refused
     host.operations.release_spare(Range(cidr.address, cidr.address + 1))
     assert host.pool.allocations.owner_of(cidr.address) == "attached"
+
+
+@pytest.mark.parametrize(
+    ("holder", "address", "code", "owner"),
+    [
+        ("web", "10.0.0.7/24", Reason.ADDRESS_IN_USE, "web"),
+        ("_", "10.0.0.7/24", Reason.ADDRESS_IN_USE, ""),
+        ("web", "192.168.0.7/24", Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, "web"),
+    ],
+)
+def test_refusal_of_an_address_in_use_has_a_code(holder: str, address: str, code: Reason, owner: str) -> None:
+    host = Host(Ring(WHOLE, [Entry(token=WHOLE.start, peer=US, free=256)]))
+    host.pool.use(holder, parse_cidr(address), is_container=False)
+    host.claim(address)
+    host.allocate(parse_cidr("192.168.0.0/24"))
+    refusals = [(event.code, event.owner) for event in host.events() if isinstance(event, Refused)]
+    assert refusals == [(code, owner), (Reason.SUBNET_OUT_OF_RANGE, "")]

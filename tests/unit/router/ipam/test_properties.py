@@ -13,7 +13,7 @@ from weave_cli.router.ipam.ring import Entry, Ring, join_ranges, merge_rings
 WHOLE = Range(0x0A200000, 0x0A200040)
 PEERS = [PeerName(0x7A0000000001 + number) for number in range(4)]
 ADDRESSES = st.integers(WHOLE.start, WHOLE.end - 1)
-#: What a peer does next: who, what, and a number that chooses the details.
+#: A step: the peer, its action, and a number that selects the details.
 STEPS = st.lists(
     st.tuples(st.sampled_from(PEERS), st.sampled_from("adgmx"), st.integers(0, 1 << 20)), max_size=60
 )
@@ -33,7 +33,7 @@ def copy_of(ring: Ring) -> Ring:
 
 @dataclass
 class Owner:
-    """A peer's ring and space, as the allocator keeps them in step."""
+    """A peer's ring and free space, kept consistent as the allocator does."""
 
     name: PeerName
     ring: Ring
@@ -43,13 +43,13 @@ class Owner:
     def has_allocations(self, part: Range) -> bool:
         return self.space.count_free(part) < part.size
 
-    def hear(self, ring: Ring) -> None:
+    def merge(self, ring: Ring) -> None:
         merged = merge_rings(self.ring, ring, self.name, self.has_allocations).ring
         before, after = self.ring.owned_by(self.name), merged.owned_by(self.name)
         assert subtract_ranges(before, after) == [], "only we give our space away"
         self.ring = merged
-        for stretch in subtract_ranges(after, before):
-            self.space.give_back(stretch)
+        for part in subtract_ranges(after, before):
+            self.space.give_back(part)
         self.report()
 
     def report(self) -> None:
@@ -58,7 +58,7 @@ class Owner:
 
 
 class History:
-    """Peers that divided one range; each only changes what is its own, and hears of the others' rings."""
+    """Peers that share a range. Each changes only its own entries and merges the others' rings."""
 
     def __init__(self) -> None:
         self.owners: dict[PeerName, Owner] = {}
@@ -68,15 +68,15 @@ class History:
             self.owners[name] = Owner(name, ring, FreeSpace(ring.owned_by(name)))
         self.rings: list[Ring] = [copy_of(ring) for ring in [self.owners[PEERS[0]].ring]]
 
-    def do(self, name: PeerName, act: str, number: int) -> None:
+    def do(self, name: PeerName, action: str, number: int) -> None:
         owner = self.owners[name]
         other = self.owners[PEERS[number % len(PEERS)]]
-        match act:
+        match action:
             case "a":
                 address = owner.space.next_free(WHOLE)
                 if address is not None:
                     owner.space.take(Range(address, address + 1))
-                    assert not any(address in one.used for one in self.owners.values())
+                    assert not any(address in peer.used for peer in self.owners.values())
                     owner.used.add(address)
             case "d" if owner.used:
                 address = sorted(owner.used)[number % len(owner.used)]
@@ -88,9 +88,9 @@ class History:
                     owner.space.take(donation)
                     owner.ring.grant(donation, other.name)
             case "m":
-                owner.hear(copy_of(other.ring))
-            case "x":  # news that was long under way
-                owner.hear(copy_of(self.rings[number % len(self.rings)]))
+                owner.merge(copy_of(other.ring))
+            case "x":  # a long-delayed message
+                owner.merge(copy_of(self.rings[number % len(self.rings)]))
         owner.report()
         self.rings.append(copy_of(owner.ring))
 
@@ -104,63 +104,65 @@ def run(steps: list[tuple[PeerName, str, int]]) -> History:
 
 @settings(max_examples=120, deadline=None)
 @given(steps=STEPS)
-def test_nobody_loses_space_and_nothing_is_owned_twice(steps: list[tuple[PeerName, str, int]]) -> None:
+def test_no_space_is_lost_or_owned_twice(steps: list[tuple[PeerName, str, int]]) -> None:
     history = run(steps)
     for _ in PEERS:
-        for one in history.owners.values():
-            for other in history.owners.values():
-                one.hear(copy_of(other.ring))
+        for receiver in history.owners.values():
+            for sender in history.owners.values():
+                receiver.merge(copy_of(sender.ring))
     rings = [owner.ring for owner in history.owners.values()]
-    assert [[(one.token, one.peer) for one in ring.entries] for ring in rings] == [
-        [(one.token, one.peer) for one in rings[0].entries]
+    assert [[(entry.token, entry.peer) for entry in ring.entries] for ring in rings] == [
+        [(entry.token, entry.peer) for entry in rings[0].entries]
     ] * len(PEERS)
     everything = [
-        stretch
+        part
         for owner in history.owners.values()
-        for stretch in (*owner.space.free_in(WHOLE), *(Range(one, one + 1) for one in owner.used))
+        for part in (*owner.space.free_in(WHOLE), *(Range(address, address + 1) for address in owner.used))
     ]
-    assert sum(stretch.size for stretch in everything) == WHOLE.size
+    assert sum(part.size for part in everything) == WHOLE.size
     assert join_ranges(sorted(everything)) == [WHOLE]
 
 
 @settings(max_examples=120, deadline=None)
 @given(steps=STEPS, first=st.integers(0, 1 << 20), second=st.integers(0, 1 << 20))
-def test_merge_does_not_depend_on_the_order_and_is_done_once(
+def test_merge_is_commutative_and_idempotent(
     steps: list[tuple[PeerName, str, int]], first: int, second: int
 ) -> None:
     rings = run(steps).rings
-    one, other = rings[first % len(rings)], rings[second % len(rings)]
-    onlooker = PeerName(0x7A00000000FF)
+    left, right = rings[first % len(rings)], rings[second % len(rings)]
+    observer = PeerName(0x7A00000000FF)
 
     def merge(ours: Ring, theirs: Ring) -> Ring:
-        return merge_rings(ours, theirs, onlooker, lambda part: False).ring
+        return merge_rings(ours, theirs, observer, lambda part: False).ring
 
-    both = merge(one, other)
-    assert both == merge(other, one)
-    assert merge(both, one) == merge(both, other) == both
-    assert not merge_rings(both, one, onlooker, lambda part: False).updated
-    assert one == copy_of(one), "merging changes neither"
+    both = merge(left, right)
+    assert both == merge(right, left)
+    assert merge(both, left) == merge(both, right) == both
+    assert not merge_rings(both, left, observer, lambda part: False).updated
+    assert left == copy_of(left), "merging changes neither"
 
 
 @settings(max_examples=120, deadline=None)
 @given(steps=STEPS, chosen=st.lists(st.integers(0, 1 << 20), min_size=3, max_size=3))
-def test_onlookers_see_the_same_whatever_they_hear_first(
-    steps: list[tuple[PeerName, str, int]], chosen: list[int]
-) -> None:
+def test_merge_is_associative(steps: list[tuple[PeerName, str, int]], chosen: list[int]) -> None:
     rings = run(steps).rings
-    one, two, three = (rings[number % len(rings)] for number in chosen)
+    first, second, third = (rings[number % len(rings)] for number in chosen)
 
     def merge(ours: Ring, theirs: Ring) -> Ring:
         return merge_rings(ours, theirs, PeerName(0x7A00000000FF), lambda part: False).ring
 
-    assert merge(merge(one, two), three) == merge(one, merge(two, three)) == merge(merge(three, one), two)
+    assert (
+        merge(merge(first, second), third)
+        == merge(first, merge(second, third))
+        == merge(merge(third, first), second)
+    )
 
 
 @settings(max_examples=200, deadline=None)
 @given(free=st.lists(PARTS, max_size=6), taken=st.lists(ADDRESSES, max_size=20), wanted=PARTS)
 def test_space_agrees_with_a_plain_set(free: list[Range], taken: list[int], wanted: Range) -> None:
     space = FreeSpace(free)
-    model = {address for stretch in free for address in range(stretch.start, stretch.end)}
+    model = {address for part in free for address in range(part.start, part.end)}
     for address in taken:
         assert space.is_free(address) == (address in model)
         if address in model:
@@ -179,18 +181,18 @@ def test_space_agrees_with_a_plain_set(free: list[Range], taken: list[int], want
                 released.append(address)
     for address in (
         *(address for address in sorted(model) if address in wanted and address not in released),
-        *(one for one in released if one in wanted),
+        *(address for address in released if address in wanted),
     ):
         assert space.next_free(wanted) == address
         space.take(Range(address, address + 1))
         model.remove(address)
     assert space.next_free(wanted) is None
-    assert list(space.free_in(WHOLE)) == join_ranges(Range(one, one + 1) for one in sorted(model))
+    assert list(space.free_in(WHOLE)) == join_ranges(Range(address, address + 1) for address in sorted(model))
 
 
 @settings(max_examples=200, deadline=None)
 @given(free=st.lists(PARTS, max_size=6), wanted=PARTS)
-def test_donation_is_free_wanted_and_never_more_than_half_of_much(free: list[Range], wanted: Range) -> None:
+def test_donation_is_free_within_the_request_and_at_most_half(free: list[Range], wanted: Range) -> None:
     space = FreeSpace(free)
     donation = space.choose_donation(wanted)
     available = space.count_free(wanted)
@@ -214,16 +216,16 @@ def test_biggest_block_is_aligned_and_no_bigger_one_fits(part: Range) -> None:
 
 @settings(max_examples=200, deadline=None)
 @given(whole=st.lists(PARTS, max_size=5), cut=st.lists(PARTS, max_size=5))
-def test_difference_of_ranges_is_that_of_sets(whole: list[Range], cut: list[Range]) -> None:
+def test_subtract_ranges_matches_set_difference(whole: list[Range], cut: list[Range]) -> None:
     left = subtract_ranges(join_ranges(sorted(whole)), join_ranges(sorted(cut)))
 
     def members(ranges: list[Range]) -> set[int]:
-        return {address for one in ranges for address in range(one.start, one.end)}
+        return {address for part in ranges for address in range(part.start, part.end)}
 
     assert members(left) == members(whole) - members(cut)
 
 
-def test_a_million_addresses_are_a_handful_of_stretches() -> None:
+def test_free_space_is_stored_as_ranges() -> None:
     whole = Range(0x0A200000, 0x0A300000)
     space = FreeSpace([whole])
     for _ in range(100):
@@ -241,6 +243,6 @@ def test_a_million_addresses_are_a_handful_of_stretches() -> None:
 def test_every_address_of_a_ring_has_one_owner(entries: list[tuple[int, PeerName]]) -> None:
     ring = Ring(WHOLE, [Entry(token=token, peer=peer) for token, peer in sorted(entries)])
     for address in range(WHOLE.start, WHOLE.end):
-        owners = [peer for peer in ring.owners() if any(address in one for one in ring.owned_by(peer))]
+        owners = [peer for peer in ring.owners() if any(address in part for part in ring.owned_by(peer))]
         assert owners == [ring.owner_of(address)]
     assert sum(ring.size_of(index) for index in range(len(ring.entries))) == WHOLE.size

@@ -1,4 +1,4 @@
-"""Networks whose subnet is outside the allocation range, at the allocator's API."""
+"""The allocator's service with networks whose subnet is outside the allocation range."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from tests.fakes.api_router import US as ROUTER
 from tests.fakes.api_router import ApiRouter
-from tests.unit.router.ipam.test_operations import BIG, US, WHOLE, Host
+from tests.unit.router.ipam.builders import BIG, US, WHOLE, Host
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.router.ipam.allocator import InitialRing
@@ -19,8 +19,8 @@ from weave_cli.router.ipam.operations import Answered
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
-from weave_cli.router.networks.placement import list_blocks
-from weave_cli.router.networks.translation import SubnetOffsets
+from weave_cli.router.networks.placement import SubnetOffsets, list_blocks
+from weave_cli.router_api.error_reasons import Reason, RequestRefused
 
 SHOP = Definition(version=5, subnet="10.48.8.0/24", allocated_from="10.32.8.0/24")
 INSIDE = Definition(version=4, subnet="10.32.9.0/24")
@@ -33,7 +33,11 @@ class Addresses:
         self.networks = [SHOP, INSIDE]
         self.router = ApiRouter(path, setup=InitialRing(seeds=(ROUTER,)))
         self.service = AllocatorService(
-            self.router.allocator, self.router.clock, self.router.pump, lambda: self.networks
+            self.router.allocator,
+            self.router.clock,
+            self.router.pump,
+            list_networks=lambda: self.networks,
+            find_refusal=lambda _: "",
         )
         self.router.addresses = self.service
 
@@ -46,19 +50,19 @@ class Addresses:
         assert asyncio.run(claim)
 
     def owned(self) -> dict[str, list[str]]:
-        """As the API tells."""
+        """The addresses as the API reports them."""
         return {ident: list(map(str, cidrs)) for ident, cidrs in self.service.owned().items()}
 
     def allocated(self) -> set[str]:
-        """As the allocator shares them with other hosts."""
+        """The addresses as the allocator records them."""
         return {str(cidr) for cidrs in self.router.allocator.owned().values() for cidr in cidrs}
 
 
 @pytest.fixture
 def addresses(tmp_path: Path) -> Iterator[Addresses]:
-    found = Addresses(tmp_path / "weave.db")
-    yield found
-    found.router.store.close()
+    addresses = Addresses(tmp_path / "weave.db")
+    yield addresses
+    addresses.router.store.close()
 
 
 def test_addresses_are_allocated_inside_the_range(addresses: Addresses) -> None:
@@ -67,7 +71,7 @@ def test_addresses_are_allocated_inside_the_range(addresses: Addresses) -> None:
     addresses.claim("10.48.8.78/24", ident="10.48.8.78")
     assert addresses.allocated() == {"10.32.8.1/24", "10.32.8.77/24", "10.32.8.78/24"}
     seen = {"10.48.8.1", "10.48.8.77", "10.48.8.78"}
-    assert addresses.owned() == {one: [f"{one}/24"] for one in seen}
+    assert addresses.owned() == {address: [f"{address}/24"] for address in seen}
     part = parse_cidr("10.48.8.0/24")
     assert addresses.service.lookup("10.48.8.1", part) == [parse_cidr("10.48.8.1/24")]
     addresses.service.delete("10.48.8.1")
@@ -75,7 +79,7 @@ def test_addresses_are_allocated_inside_the_range(addresses: Addresses) -> None:
     assert addresses.allocated() == {"10.32.8.78/24"}
 
 
-def test_others_are_allocated_as_they_are(addresses: Addresses) -> None:
+def test_other_subnets_are_not_translated(addresses: Addresses) -> None:
     assert addresses.allocate("10.32.9.0/24") == "10.32.9.1/24"
     addresses.claim("10.99.1.1/16")
     assert addresses.allocated() == {"10.32.9.1/24", "10.99.1.1/16"}
@@ -92,16 +96,19 @@ def test_an_address_outlives_its_network(addresses: Addresses) -> None:
     assert addresses.allocated() == set()
 
 
-def test_an_address_that_another_container_has_is_refused_by_name(addresses: Addresses) -> None:
+def test_error_for_an_address_in_use_names_both_addresses(addresses: Addresses) -> None:
     addresses.claim("10.32.8.7/12")
-    with pytest.raises(RouterError) as refused:
+    with pytest.raises(RequestRefused) as refused:
         addresses.claim("10.48.8.7/24")
     assert refused.value.message == (
         "Unable to claim: address 10.48.8.7/24 already in use (allocated as 10.32.8.7)"
     )
+    assert (refused.value.reason, refused.value.owner) == (Reason.ADDRESS_IN_USE, "")
 
 
-def test_a_host_without_its_data_allocates_when_it_hears_of_the_network(addresses: Addresses) -> None:
+def test_host_that_lost_its_data_claims_counterparts_when_it_learns_of_the_network(
+    addresses: Addresses,
+) -> None:
     addresses.networks = []
     addresses.service.networks_changed()
     addresses.claim("10.48.8.7/24", ident="10.48.8.7")
@@ -115,16 +122,16 @@ def test_a_host_without_its_data_allocates_when_it_hears_of_the_network(addresse
     assert addresses.allocated() == set()
 
 
-def test_the_automatic_network_leaves_the_parts_of_others_alone(addresses: Addresses) -> None:
-    """Or '--ip' would be refused there for an address that nobody seems to have."""
+def test_automatic_network_avoids_parts_reserved_for_other_networks(addresses: Addresses) -> None:
+    """Otherwise `--ip` would be refused there for an address that appears to be unused."""
     assert addresses.allocate("10.32.8.0/22") == "10.32.10.0/22"
-    # Unless nobody has others.
+    # Unless no other address is free.
     assert addresses.allocate("10.32.8.0/23") == "10.32.8.1/23"
 
 
 @pytest.mark.parametrize("is_reachable", [True, False])
-def test_reserved_addresses_are_used_when_nobody_gives_others(is_reachable: bool) -> None:
-    """This host got its only addresses for a network of their own."""
+def test_reserved_addresses_are_used_if_no_peer_donates_others(is_reachable: bool) -> None:
+    """This host's only range is reserved for another network."""
     part = Range(WHOLE.start + 64, WHOLE.start + 128)
     entries = [(WHOLE.start, BIG, 64), (part.start, US, 64), (part.end, BIG, 128)]
     host = Host(Ring(WHOLE, [Entry(token=token, peer=peer, free=free) for token, peer, free in entries]))
@@ -139,10 +146,10 @@ def test_reserved_addresses_are_used_when_nobody_gives_others(is_reachable: bool
 
 
 def test_no_address_has_two_counterparts() -> None:
-    """Two hosts made networks at the same moment."""
-    younger = Definition(version=6, subnet="10.48.0.0/16", allocated_from="10.33.0.0/16")
+    """Two hosts created networks concurrently."""
+    newer = Definition(version=6, subnet="10.48.0.0/16", allocated_from="10.33.0.0/16")
     removed = Definition(version=1, subnet="10.48.8.0/25", allocated_from="10.34.0.0/25", is_removed=True)
-    offsets = SubnetOffsets.of([younger, removed, SHOP])
+    offsets = SubnetOffsets.of([newer, removed, SHOP])
     assert offsets.find(parse_cidr("10.48.8.7/32").network) == 16 << 16
     assert offsets.find(parse_cidr("10.48.0.0/16").network) == 0
 
@@ -158,7 +165,7 @@ def test_no_address_has_two_counterparts() -> None:
         ("0.0.0.0/4", None, 0),
     ],
 )
-def test_blocks_are_beside_the_range(whole: str, first: str | None, count: int) -> None:
+def test_blocks_are_outside_the_range(whole: str, first: str | None, count: int) -> None:
     blocks = list_blocks(parse_cidr(whole))
     assert len(set(blocks)) == len(blocks) == count
     assert [str(block) for block in blocks[:1]] == ([first] if first else [])
@@ -168,7 +175,7 @@ def test_blocks_are_beside_the_range(whole: str, first: str | None, count: int) 
 
 
 def test_addresses_follow_when_another_network_gets_the_subnet(addresses: Addresses) -> None:
-    """A stopped container may have such an address, or one on a host that was away."""
+    """A stopped container may have such an address, or a container on a host that was unreachable."""
     addresses.allocate("10.48.8.0/24")
     removed = replace(SHOP, version=6, is_removed=True)
     addresses.networks = [removed, replace(SHOP, version=7, allocated_from="10.32.77.0/24")]
@@ -179,9 +186,7 @@ def test_addresses_follow_when_another_network_gets_the_subnet(addresses: Addres
     assert addresses.allocated() == {"10.32.77.2/24"}
 
 
-def test_an_address_that_turns_out_to_be_in_use_twice_is_in_the_log(
-    addresses: Addresses, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_duplicate_address_is_logged(addresses: Addresses, caplog: pytest.LogCaptureFixture) -> None:
     addresses.networks = []
     addresses.service.networks_changed()
     addresses.claim("10.48.8.7/24", ident="10.48.8.7")
@@ -189,5 +194,5 @@ def test_an_address_that_turns_out_to_be_in_use_twice_is_in_the_log(
     addresses.networks = [SHOP]
     addresses.service.networks_changed()
     addresses.service.deliver()
-    assert addresses.owned() == {"10.32.8.7": ["10.32.8.7/12"]}, "so that doctor names it"
+    assert addresses.owned() == {"10.32.8.7": ["10.32.8.7/12"]}, "so that doctor reports it"
     assert "two containers may have address 10.48.8.7: Unable to claim: address 10.32.8.7/24" in caplog.text

@@ -1,4 +1,4 @@
-"""Hosts whose addresses others have: after `weave rmpeer`, or restored from an old backup."""
+"""Hosts whose addresses belong to other peers: after `weave rmpeer`, or after restoring an old backup."""
 
 from __future__ import annotations
 
@@ -27,95 +27,99 @@ def hosts(mesh: FakeAllocatorMesh) -> tuple[FakePeer, FakePeer]:
     return mesh.add(8, seeds), mesh.add(9, seeds)
 
 
-def remove_and_return(mesh: FakeAllocatorMesh, one: FakePeer, two: FakePeer) -> None:
-    """Host two is away, is removed, and comes back."""
+def remove_and_return(mesh: FakeAllocatorMesh, host1: FakePeer, host2: FakePeer) -> None:
+    """The second host becomes unreachable, is removed, and returns."""
     mesh.gossip()
-    mesh.cut([one], [two])
-    assert one.take_over("host9") == 32
+    mesh.cut([host1], [host2])
+    assert host1.take_over("host9") == 32
     mesh.cut()
     mesh.gossip()
 
 
-def test_removed_host_gives_out_nothing_until_it_rejoins(
+def test_removed_host_allocates_nothing_until_it_rejoins(
     mesh: FakeAllocatorMesh, hosts: tuple[FakePeer, FakePeer]
 ) -> None:
-    one, two = hosts
-    first, second = (address_of(two, two.allocate(ident)) for ident in ("first", "second"))
-    remove_and_return(mesh, one, two)
+    host1, host2 = hosts
+    first, second = (address_of(host2, host2.allocate(ident)) for ident in ("first", "second"))
+    remove_and_return(mesh, host1, host2)
     reason = "7a:00:00:00:00:08 (host8) has taken over addresses of this host: run 'weave rejoin' here"
-    assert two.answers[two.allocate("third")] == two.answers[two.claim("third", "10.32.0.60/26")] == reason
-    assert address_of(two, two.allocate("first")) == first, "it has that one"
-    # Meanwhile the other host gives one of them to somebody else.
-    one.claim("elsewhere", str(first))
-    two.promised.clear()
-    assert two.allocator.rejoin(mesh.now)
-    assert two.allocator.why_not() is None and two.allocator.owned() == {}
+    assert (
+        host2.answers[host2.allocate("third")]
+        == host2.answers[host2.claim("third", "10.32.0.60/26")]
+        == reason
+    )
+    assert address_of(host2, host2.allocate("first")) == first, "existing addresses are still returned"
+    # Meanwhile the other host assigns one of them to another container.
+    host1.claim("elsewhere", str(first))
+    host2.promised.clear()
+    assert host2.allocator.rejoin(mesh.now)
+    assert host2.allocator.why_not() is None and host2.allocator.owned() == {}
     mesh.gossip()
-    lost, kept = two.claim("first", str(first)), two.claim("second", str(second))
+    lost, kept = host2.claim("first", str(first)), host2.claim("second", str(second))
     mesh.deliver()
-    assert "is owned by other peer" in str(two.answers[lost])
-    assert address_of(two, kept) == second
-    third = two.allocate("third")
+    assert "is owned by other peer" in str(host2.answers[lost])
+    assert address_of(host2, kept) == second
+    third = host2.allocate("third")
     mesh.wait(10)
-    assert address_of(two, third) not in (first, second)
-    assert not two.allocator.rejoin(mesh.now), "nothing is wrong any more"
+    assert address_of(host2, third) not in (first, second)
+    assert not host2.allocator.rejoin(mesh.now), "the takeover is resolved"
     mesh.check()
 
 
-def test_removed_host_without_containers_needs_nobody(
+def test_removed_host_without_containers_needs_no_rejoin(
     mesh: FakeAllocatorMesh, hosts: tuple[FakePeer, FakePeer]
 ) -> None:
-    one, two = hosts
-    two.allocate("only")
-    remove_and_return(mesh, one, two)
-    assert two.allocator.why_not() is not None
-    two.delete("only")
-    assert two.allocator.why_not() is None
+    host1, host2 = hosts
+    host2.allocate("only")
+    remove_and_return(mesh, host1, host2)
+    assert host2.allocator.why_not() is not None
+    host2.delete("only")
+    assert host2.allocator.why_not() is None
     mesh.gossip()
-    new = two.allocate("new")
+    new = host2.allocate("new")
     mesh.wait(10)
-    assert address_of(two, new)
+    assert address_of(host2, new)
     mesh.check()
 
 
-def test_removed_host_that_leaves_takes_nothing_along(
+def test_removed_host_that_leaves_hands_over_nothing(
     mesh: FakeAllocatorMesh, hosts: tuple[FakePeer, FakePeer]
 ) -> None:
-    one, two = hosts
-    used = address_of(two, two.allocate("old"))
-    remove_and_return(mesh, one, two)
-    one.claim("new", str(used))
-    two.promised.clear()
+    host1, host2 = hosts
+    used = address_of(host2, host2.allocate("old"))
+    remove_and_return(mesh, host1, host2)
+    host1.claim("new", str(used))
+    host2.promised.clear()
     mesh.problems.clear()
-    two.leave()
+    host2.leave()
     mesh.deliver()
     mesh.gossip()
-    assert not [problem for problem in mesh.problems if problem.startswith("8 ")]
-    assert address_of(one, one.claim("new", str(used))) == used
+    assert not [error for error in mesh.problems if error.startswith("8 ")]
+    assert address_of(host1, host1.claim("new", str(used))) == used
 
 
 def test_old_backup_does_not_take_back_what_was_given_away(
     mesh: FakeAllocatorMesh, hosts: tuple[FakePeer, FakePeer]
 ) -> None:
-    one, two = hosts
-    old = address_of(two, two.claim("old", "10.32.0.60/26") or two.allocate("old"))
-    backup = copy_of(two.journal.committed)
-    two.delete("old")
+    host1, host2 = hosts
+    old = address_of(host2, host2.claim("old", "10.32.0.60/26") or host2.allocate("old"))
+    backup = copy_of(host2.journal.committed)
+    host2.delete("old")
     mesh.deliver()
-    one.claim("new", str(old))
+    host1.claim("new", str(old))
     mesh.deliver()
-    two.journal = FakeJournal(
+    host2.journal = FakeJournal(
         committed=backup,
         owned={cidr.address: ("old", cidr, False) for cidr in backup.holdings["old"].cidrs},
     )
-    two.promised.clear()
-    two.gone.clear()
-    two.start()
+    host2.promised.clear()
+    host2.gone.clear()
+    host2.start()
     mesh.gossip()
-    assert "weave rejoin" in str(two.allocator.why_not())
-    two.allocator.rejoin(mesh.now)
+    assert "weave rejoin" in str(host2.allocator.why_not())
+    host2.allocator.rejoin(mesh.now)
     mesh.gossip()
-    again = two.claim("old", str(old))
+    again = host2.claim("old", str(old))
     mesh.deliver()
-    assert "is owned by other peer" in str(two.answers[again])
+    assert "is owned by other peer" in str(host2.answers[again])
     mesh.check()

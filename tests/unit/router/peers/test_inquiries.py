@@ -1,4 +1,4 @@
-"""Two services that ask each other, without a mesh between."""
+"""Two inquiry services, connected without a mesh."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from weave_cli.router.peers.inquiry_messages import Answer, Question, encode_mes
 _US, _THEM, _GO, _GONE = PeerName(1), PeerName(2), PeerName(3), PeerName(4)
 
 
-class Line:
-    """The channel of one service; the messages of both are carried when somebody pumps."""
+class FakeChannel:
+    """Delivers unicasts to the other service in the event loop's next iteration."""
 
     def __init__(self, us: PeerName, services: dict[PeerName, InquiryService]) -> None:
         self._us, self._services = us, services
@@ -46,79 +46,79 @@ async def _refusal() -> Mapping[str, Any]:
     raise HostError("no bridge")
 
 
-def make_desks(
+def make_services(
     *peers: PeerName, clock: float = 1000.0, ahead_s: float = 0.0
 ) -> tuple[InquiryService, InquiryService]:
     handlers = {"facts": _facts, "responder": _refusal}
     services: dict[PeerName, InquiryService] = {}
     for name, lead_s in ((_US, 0.0), (_THEM, ahead_s)):
         service = InquiryService(handlers, lambda: peers, lambda lead_s=lead_s: clock + lead_s, lambda: None)  # type: ignore[misc]
-        service.channel = Line(name, services)
+        service.channel = FakeChannel(name, services)
         services[name] = service
     return services[_US], services[_THEM]
 
 
-def test_a_peer_tells_what_it_is_asked_for_and_how_its_clock_differs() -> None:
-    us, _ = make_desks(_THEM, ahead_s=30)
+def test_response_includes_the_clock_skew() -> None:
+    us, _ = make_services(_THEM, ahead_s=30)
     assert asyncio.run(us.ask_all("facts")) == {_THEM: {"mtu": 1450, "time": 1030.0, "skewS": 30.0}}
 
 
-def test_what_a_peer_cannot_do_is_said_in_its_words() -> None:
-    us, _ = make_desks(_THEM)
-    answers = asyncio.run(us.ask_all("responder"))
-    assert (answers[_THEM] or {})["problem"] == "no bridge"
+def test_failure_of_a_handler_is_returned() -> None:
+    us, _ = make_services(_THEM)
+    responses = asyncio.run(us.ask_all("responder"))
+    assert (responses[_THEM] or {})["problem"] == "no bridge"
 
 
-def test_those_that_are_silent_or_cannot_be_reached_are_listed_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inquiries, "_PATIENCE_S", 0.05)
-    us, _ = make_desks(_THEM, _GO, _GONE)
-    answers = asyncio.run(us.ask_all("facts"))
-    assert [(name, answer is None) for name, answer in answers.items()] == [
+def test_silent_and_unreachable_peers_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(inquiries, "_RESPONSE_TIMEOUT_S", 0.05)
+    us, _ = make_services(_THEM, _GO, _GONE)
+    responses = asyncio.run(us.ask_all("facts"))
+    assert [(name, response is None) for name, response in responses.items()] == [
         (_THEM, False),
         (_GO, True),
         (_GONE, True),
     ]
 
 
-def test_nobody_can_be_asked_for_just_anything() -> None:
-    us, _ = make_desks(_THEM)
+def test_unknown_topic_is_rejected() -> None:
+    us, _ = make_services(_THEM)
     with pytest.raises(UsageError, match="password"):
         asyncio.run(us.ask_all("password"))
-    told = asyncio.run(us.tell("password"))
-    assert told == {"problem": "this router knows nothing of 'password'"}
+    response = asyncio.run(us.respond("password"))
+    assert response == {"problem": "this router does not support the inquiry 'password'"}
 
 
-def test_answers_that_nobody_asked_for_are_ignored() -> None:
-    us, _ = make_desks(_THEM)
+def test_unsolicited_responses_are_ignored() -> None:
+    us, _ = make_services(_THEM)
     us.on_unicast(_THEM, encode_message(Answer(number=7, content={"mtu": 1})), 1000.0)
     with pytest.raises(RemoteProtocolError):
         us.on_unicast(_THEM, b"garbage", 1000.0)
 
 
 @pytest.mark.parametrize("time", [10**400, -1, 1e300, "noon", None])
-def test_a_clock_that_none_can_be_is_not_reckoned_with(time: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    us, them = make_desks(_THEM)
+def test_invalid_timestamp_yields_no_skew(time: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    us, them = make_services(_THEM)
 
-    async def answer(source: PeerName, question: Any) -> None:
-        reply = Answer(number=question.number, content={"time": time})
+    async def handle_request(source: PeerName, request: Any) -> None:
+        reply = Answer(number=request.number, content={"time": time})
         us.on_unicast(_THEM, encode_message(reply), 1000.0)
 
-    monkeypatch.setattr(them, "_answer", answer)
+    monkeypatch.setattr(them, "_handle_request", handle_request)
     assert asyncio.run(us.ask_all("facts")) == {_THEM: {"time": time}}
 
 
-def test_a_flood_of_questions_is_not_answered() -> None:
+def test_concurrent_requests_are_limited() -> None:
     async def flood() -> int:
-        us, _ = make_desks(_THEM)
-        line = Line(_US, {})
-        us.channel = line
+        us, _ = make_services(_THEM)
+        channel = FakeChannel(_US, {})
+        us.channel = channel
         for number in range(100):
             us.on_unicast(_THEM, encode_message(Question(number=number, want="facts")), 1000.0)
         await asyncio.sleep(0.01)
-        first = line.sent
+        first = channel.sent
         us.on_unicast(_THEM, encode_message(Question(number=1, want="facts")), 1000.0)
         await asyncio.sleep(0.01)
-        assert line.sent == first + 1
+        assert channel.sent == first + 1
         return first
 
     assert asyncio.run(flood()) == 8

@@ -12,17 +12,17 @@ from weave_cli.router.peers.inquiry_messages import Answer, Question, decode_mes
     "message",
     [
         Question(number=7, want="facts"),
-        Question(number=0, want="something of the future"),
+        Question(number=0, want="a future topic"),
         Answer(number=(1 << 53) - 1, content={"time": 1.5, "routes": [{"route": "10.0.0.0/8"}], "name": "ü"}),
     ],
 )
-def test_message_survives_the_wire(message: Question | Answer) -> None:
+def test_message_round_trip(message: Question | Answer) -> None:
     assert decode_message(encode_message(message)) == message
 
 
-def test_answer_that_is_too_long_says_so_instead() -> None:
+def test_oversized_response_is_replaced_by_an_error() -> None:
     data = encode_message(Answer(number=7, content={"text": "x" * 40_000}))
-    assert decode_message(data) == Answer(number=7, content={"problem": "the answer is too long"})
+    assert decode_message(data) == Answer(number=7, content={"problem": "the response is too large"})
 
 
 @pytest.mark.parametrize(
@@ -44,13 +44,13 @@ def test_answer_that_is_too_long_says_so_instead() -> None:
         b" " * 32_769,
     ],
 )
-def test_anything_else_ends_the_connection(data: bytes) -> None:
+def test_malformed_message_is_a_protocol_error(data: bytes) -> None:
     with pytest.raises(RemoteProtocolError, match="inquiry"):
         decode_message(data)
 
 
 @given(st.binary(max_size=200) | st.text(max_size=200).map(str.encode))
-def test_no_bytes_do_worse_than_end_the_connection(data: bytes) -> None:
+def test_arbitrary_bytes_raise_only_protocol_errors(data: bytes) -> None:
     try:
         decode_message(data)
     except RemoteProtocolError:

@@ -27,20 +27,20 @@ class Clock:
 
 
 class Host:
-    """A router's guard at an address."""
+    """A NameGuard on a host with this address."""
 
     def __init__(self, directory: Path, clock: Clock, name: PeerName, uid: int, address: str) -> None:
         self.address = address
         self.store = Store(directory / "weave.db")
         self.guard = NameGuard(name, uid, self.store, clock)
-        self.guard.conflicts.channel = _Silent()
+        self.guard.conflicts.channel = _NullChannel()
         self.name, self.uid = name, uid
 
     def features(self) -> Features:
         return features_of(self.name, self.uid, nickname="host", extra=self.guard.features())
 
 
-class _Silent:
+class _NullChannel:
     def broadcast(self, data: object) -> None: ...
     def gossip(self, data: object) -> None: ...
     def unicast(self, destination: PeerName, data: bytes) -> bool:
@@ -57,30 +57,30 @@ def clock() -> Clock:
 
 @pytest.fixture
 def make_host(tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[MakeHost]:
-    made: list[Host] = []
+    hosts: list[Host] = []
 
     def make(name: PeerName, uid: int, address: str) -> Host:
         monkeypatch.setattr(name_guard, "list_outer_addresses", lambda: [address])
-        directory = tmp_path / str(len(made))
-        made.append(Host(directory, clock, name, uid, address))
-        return made[-1]
+        directory = tmp_path / str(len(hosts))
+        hosts.append(Host(directory, clock, name, uid, address))
+        return hosts[-1]
 
     yield make
-    for host in made:
+    for host in hosts:
         host.store.close()
 
 
 @pytest.fixture
-def meet(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str | None]:
-    """What the first host says to a connection from the second."""
+def connect(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str | None]:
+    """Returns why the first host refuses a connection from the second, or None."""
 
-    def check(one: Host, other: Host, earlier: EarlierConnection | None = None) -> str | None:
-        monkeypatch.setattr(name_guard, "find_source", lambda _: one.address)
+    def check(local: Host, remote: Host, earlier: EarlierConnection | None = None) -> str | None:
+        monkeypatch.setattr(name_guard, "find_source", lambda _: local.address)
         try:
-            one.guard.check(
-                other.features(),
+            local.guard.check(
+                remote.features(),
                 address="",
-                remote_ip=other.address,
+                remote_ip=remote.address,
                 is_outbound=False,
                 earlier=earlier,
                 own_nickname="host",
@@ -92,7 +92,7 @@ def meet(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str | None]:
     return check
 
 
-def rival_of(host: Host, silence: tuple[float, int] = ALIVE) -> EarlierConnection:
+def connection_to(host: Host, silence: tuple[float, int] = ALIVE) -> EarlierConnection:
     return EarlierConnection(
         address=host.address,
         nickname="rival",
@@ -102,69 +102,69 @@ def rival_of(host: Host, silence: tuple[float, int] = ALIVE) -> EarlierConnectio
     )
 
 
-def test_later_one_of_two_hosts_with_one_name_is_the_copy(
-    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+def test_newer_of_two_hosts_with_the_same_name_is_the_copy(
+    make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:
     original = make_host(NAME, 1, "10.0.0.2")
     clock.now += 100
     copy = make_host(NAME, 2, "10.0.0.4")
-    assert meet(original, copy) is None, "the mesh node refuses its own name by itself"
+    assert connect(original, copy) is None, "the mesh node refuses its own name by itself"
     assert original.guard.refusal() is None
-    refusal = meet(copy, original)
+    refusal = connect(copy, original)
     assert refusal == "this host (10.0.0.4) is a copy of host (10.0.0.2): run 'weave rejoin' here"
     assert copy.guard.refusal() == refusal and copy.guard.find_original() == "10.0.0.2"
     third = make_host(THIRD, 3, "10.0.0.1")
-    assert meet(copy, third) == refusal
+    assert connect(copy, third) == refusal
     clock.now += 60
-    assert meet(copy, third) is None, "the original is gone"
+    assert connect(copy, third) is None, "the original is gone"
 
 
-def test_neighbour_tells_a_copy_from_a_restart(
-    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+def test_neighbour_distinguishes_a_copy_from_a_restart(
+    make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:
     third, original = make_host(THIRD, 3, "10.0.0.1"), make_host(NAME, 1, "10.0.0.2")
     clock.now += 100
     restarted = make_host(NAME, 2, "10.0.0.2")
-    assert meet(third, restarted, rival_of(original, (4.0, 3))) is None, "after a power cut"
+    assert connect(third, restarted, connection_to(original, (4.0, 3))) is None, "after a power cut"
     copy = make_host(NAME, 4, "10.0.0.4")
-    assert meet(third, copy, rival_of(original)) == "an earlier connection to 10.0.0.2 still responds"
+    assert connect(third, copy, connection_to(original)) == "an earlier connection to 10.0.0.2 still responds"
     clock.now += 3
-    assert meet(third, copy, rival_of(original)) == "10.0.0.2 has the same peer name"
-    refusal = meet(copy, third)
+    assert connect(third, copy, connection_to(original)) == "10.0.0.2 has the same peer name"
+    refusal = connect(copy, third)
     assert refusal == "this host (10.0.0.4) is a copy of rival (10.0.0.2): run 'weave rejoin' here"
-    assert meet(original, third) is None
+    assert connect(original, third) is None
 
 
 def test_original_wins_if_the_copy_was_connected_first(
-    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+    make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:
     third, original = make_host(THIRD, 3, "10.0.0.1"), make_host(NAME, 1, "10.0.0.2")
     clock.now += 100
     copy = make_host(NAME, 2, "10.0.0.4")
-    meet(third, original, rival_of(copy))
+    connect(third, original, connection_to(copy))
     clock.now += 3
-    assert meet(third, original, rival_of(copy)) is None
-    assert meet(copy, third) is not None
+    assert connect(third, original, connection_to(copy)) is None
+    assert connect(copy, third) is not None
 
 
-def test_copy_that_took_another_name_is_none_any_more(
-    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+def test_conflict_ends_when_the_copy_is_renamed(
+    make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:
     original = make_host(NAME, 1, "10.0.0.2")
     clock.now += 100
     copy = make_host(NAME, 2, "10.0.0.4")
-    meet(original, copy)
+    connect(original, copy)
     renamed = make_host(PeerName(9), 5, "10.0.0.4")
-    assert meet(renamed, original) is None and renamed.guard.conflicts.current(clock.now) == ()
-    assert meet(original, renamed) is None and original.guard.conflicts.current(clock.now) == ()
+    assert connect(renamed, original) is None and renamed.guard.conflicts.current(clock.now) == ()
+    assert connect(original, renamed) is None and original.guard.conflicts.current(clock.now) == ()
 
 
-def test_copy_with_the_same_address_behind_a_nat_is_told_by_others(
-    make_host: MakeHost, clock: Clock, meet: Callable[..., str | None]
+def test_copy_with_the_same_address_behind_a_nat_is_detected_by_others(
+    make_host: MakeHost, clock: Clock, connect: Callable[..., str | None]
 ) -> None:
     third, original = make_host(THIRD, 3, "192.0.2.1"), make_host(NAME, 1, "10.0.2.15")
     copy = make_host(NAME, 2, "10.0.2.15")
-    meet(third, copy, rival_of(original))
+    connect(third, copy, connection_to(original))
     clock.now += 3
-    assert meet(third, copy, rival_of(original)) is not None
-    assert meet(copy, third) is not None and meet(original, third) is None
+    assert connect(third, copy, connection_to(original)) is not None
+    assert connect(copy, third) is not None and connect(original, third) is None

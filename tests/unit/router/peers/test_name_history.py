@@ -23,7 +23,7 @@ def start(path: Path, addresses: Sequence[str], now: float) -> tuple[int, tuple[
     return history.since, history.former
 
 
-def test_the_time_stays_while_it_has_its_addresses(tmp_path: Path) -> None:
+def test_since_is_unchanged_while_the_addresses_are_kept(tmp_path: Path) -> None:
     assert start(tmp_path, ["10.0.0.1"], 100.0) == (100, ())
     assert start(tmp_path, ["10.0.0.1", "10.1.0.1"], 200.0) == (100, ())
     assert start(tmp_path, [], 400.0) == (100, ()), "the network is not up yet"
@@ -36,13 +36,13 @@ def test_copy_remembers_where_its_original_is(tmp_path: Path) -> None:
     assert start(tmp_path, [nat, "10.0.0.4"], 300.0) == (101, ("10.0.0.1",))
 
 
-def test_host_that_only_lost_an_address_is_no_copy(tmp_path: Path) -> None:
+def test_host_that_only_lost_an_address_is_not_a_copy(tmp_path: Path) -> None:
     start(tmp_path, ["10.0.0.1", "10.1.0.1"], 100.0)
     assert start(tmp_path, ["10.0.0.1"], 200.0) == (100, ("10.1.0.1",)), "the second device is late"
     assert start(tmp_path, ["10.0.0.1", "10.1.0.1"], 300.0)[0] == 100
 
 
-def test_copy_whose_device_is_late_is_still_one(tmp_path: Path) -> None:
+def test_copy_is_detected_when_its_device_is_late(tmp_path: Path) -> None:
     nat = "10.0.2.15"
     start(tmp_path, [nat, "10.0.0.1"], 100.0)
     assert start(tmp_path, [nat], 200.0) == (100, ("10.0.0.1",))

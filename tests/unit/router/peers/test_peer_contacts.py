@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from weave_cli.base.connection_failures import Failure
 from weave_cli.base.names import PeerName
 from weave_cli.router.peers.peer_contacts import PeerContacts, UnreachablePeer
 from weave_cli.router.store.database import Store
@@ -12,7 +13,7 @@ HOST2, HOST3 = PeerName(2), PeerName(3)
 
 
 class Mesh:
-    """A router that restarts as often as a test likes."""
+    """A router's contacts, with a fake clock and restarts."""
 
     def __init__(self, path: Path) -> None:
         self.now = 1000.0
@@ -33,9 +34,10 @@ class Mesh:
             lambda: self.now + self.clock_error,
             lambda name: name in self.known,
             lambda: self.owners,
+            lambda now: {},
             lambda: self.now,
         )
-        self.contacts.recall()
+        self.contacts.restore()
 
     def connect(self, name: PeerName, ip: str) -> None:
         self.contacts.introduced(name, f"host{name}", ip)
@@ -60,44 +62,44 @@ def test_time_and_address_survive_restarts_of_this_router(mesh: Mesh) -> None:
     mesh.restart()
     mesh.now += 50
     assert mesh.contacts.unreachable() == [
-        UnreachablePeer(name=HOST2, nickname="host2", address="10.0.0.2", seconds=100, refusal="")
+        UnreachablePeer(name=HOST2, nickname="host2", address="10.0.0.2", seconds=100, failure=None)
     ]
 
 
-def test_time_begins_anew_when_the_host_was_back(mesh: Mesh) -> None:
+def test_duration_restarts_when_the_host_returns(mesh: Mesh) -> None:
     mesh.connect(HOST2, "10.0.0.2")
     mesh.lose(HOST2)
     mesh.now += 1000
     mesh.connect(HOST2, "10.0.0.2")
     mesh.restart()
     mesh.now += 7
-    assert [one.seconds for one in mesh.contacts.unreachable()] == [7]
+    assert [peer.seconds for peer in mesh.contacts.unreachable()] == [7]
 
 
-def test_refusal_counts_for_a_while(mesh: Mesh) -> None:
+def test_refusal_expires(mesh: Mesh) -> None:
     mesh.connect(HOST2, "10.0.0.2")
     mesh.lose(HOST2)
-    mesh.contacts.refused("10.0.0.2", "another password")
-    mesh.contacts.refused("10.0.0.3", "something else")
-    assert [one.refusal for one in mesh.contacts.unreachable()] == ["another password"]
+    mesh.contacts.refused("10.0.0.2", Failure("another password"))
+    mesh.contacts.refused("10.0.0.3", Failure("something else"))
+    assert [peer.refusal for peer in mesh.contacts.unreachable()] == ["another password"]
     mesh.now += 600
-    assert [one.refusal for one in mesh.contacts.unreachable()] == [""]
+    assert [peer.refusal for peer in mesh.contacts.unreachable()] == [""]
 
 
-def test_strangers_do_not_use_up_memory(mesh: Mesh) -> None:
+def test_number_of_refusals_is_limited(mesh: Mesh) -> None:
     for number in range(1000):
-        mesh.contacts.refused(f"10.1.{number // 250}.{number % 250}", "stranger")
+        mesh.contacts.refused(f"10.1.{number // 250}.{number % 250}", Failure("wrong password"))
     assert len(mesh.contacts._refusals) <= 200
 
 
-def test_hosts_without_addresses_are_not_missed(mesh: Mesh) -> None:
+def test_hosts_without_addresses_are_not_reported(mesh: Mesh) -> None:
     mesh.connect(HOST3, "10.0.0.3")
     mesh.lose(HOST3)
     mesh.owners.clear()
     assert mesh.contacts.unreachable() == []
 
 
-def test_peer_that_came_and_went_unnoticed_may_come_again(mesh: Mesh) -> None:
+def test_peer_can_return_after_a_brief_appearance(mesh: Mesh) -> None:
     mesh.connect(HOST2, "10.0.0.2")
     mesh.lose(HOST2)
     mesh.owners.clear()  # 'weave rmpeer'
@@ -108,18 +110,18 @@ def test_peer_that_came_and_went_unnoticed_may_come_again(mesh: Mesh) -> None:
 
 
 @pytest.mark.parametrize("error", [-200_000.0, 200_000.0])
-def test_clock_that_is_set_after_the_start_makes_nobody_look_long_gone(mesh: Mesh, error: float) -> None:
+def test_clock_step_after_the_start_does_not_change_durations(mesh: Mesh, error: float) -> None:
     mesh.connect(HOST2, "10.0.0.2")
     mesh.clock_error = error
     mesh.restart()
-    mesh.contacts.refused("10.0.0.2", "another password")
+    mesh.contacts.refused("10.0.0.2", Failure("another password"))
     mesh.now += 5
     mesh.clock_error = 0.0
     mesh.contacts.settle()
-    assert [(one.seconds, one.refusal) for one in mesh.contacts.unreachable()] == [(5, "another password")]
+    assert [(peer.seconds, peer.refusal) for peer in mesh.contacts.unreachable()] == [(5, "another password")]
     mesh.restart()
     mesh.now += 600
-    assert [(one.seconds, one.refusal) for one in mesh.contacts.unreachable()] == [(605, "")]
+    assert [(peer.seconds, peer.refusal) for peer in mesh.contacts.unreachable()] == [(605, "")]
 
 
 def test_silent_host_is_listed_until_it_is_back_or_removed(mesh: Mesh) -> None:
@@ -130,7 +132,7 @@ def test_silent_host_is_listed_until_it_is_back_or_removed(mesh: Mesh) -> None:
     for name in (HOST2, HOST3):
         mesh.lose(name)
     mesh.contacts.set_silent(frozenset())
-    listed = {one["NickName"]: one["Seconds"] for one in mesh.contacts.list_silent()}
+    listed = {peer["NickName"]: peer["Seconds"] for peer in mesh.contacts.list_silent()}
     assert listed == {"host2": 102, "host3": 102}
     mesh.owners.clear()
     mesh.connect(HOST3, "10.0.0.3")

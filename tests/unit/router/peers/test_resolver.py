@@ -14,13 +14,13 @@ from weave_cli.router.peers.configured_peers import has_name, resolve_target
 
 @pytest.fixture(autouse=True)
 def resolver(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """One name is known; nothing leaves this machine."""
+    """A fake resolver; no query leaves this machine."""
     real = socket.getaddrinfo
 
     def lookup(host: str, *args: Any, **kwargs: Any) -> Any:
         if host == "two":
-            found = ("10.0.0.3", "10.0.0.2", "10.0.0.3")
-            return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, 0)) for address in found]
+            addresses = ("10.0.0.3", "10.0.0.2", "10.0.0.3")
+            return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, 0)) for address in addresses]
         if host == "host2":
             return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("10.0.0.2", 0))]
         if host.replace(".", "").isdigit():
@@ -55,27 +55,27 @@ def test_this_host_is_recognised_by_its_address() -> None:
 
 
 @pytest.mark.parametrize(("text", "expected"), [("host2", True), ("h:1", True), ("10.0.0.1:6783", False)])
-def test_only_names_may_come_to_mean_something_else(text: str, expected: bool) -> None:
+def test_has_name_is_false_for_ip_addresses(text: str, expected: bool) -> None:
     assert has_name(text) is expected
 
 
 @pytest.mark.parametrize(
     "text", ["", "a b", "http://x/", "x:", ":6783", "[::1]:", "[::1", "::1]:5", "g:h:i", "-x", "x\n"]
 )
-def test_text_that_is_no_target_is_named(text: str) -> None:
-    with pytest.raises(UsageError) as problem:
+def test_invalid_target_is_reported(text: str) -> None:
+    with pytest.raises(UsageError) as caught:
         asyncio.run(resolve_target(text))
-    assert str(problem.value) == f'invalid peer name "{text}", should be host[:port]'
+    assert str(caught.value) == f'invalid peer name "{text}", should be host[:port]'
 
 
 @pytest.mark.parametrize("port", ["0", "65536", "99999999", "no-such-service", "٣"])
-def test_port_that_is_none_is_named(port: str) -> None:
-    with pytest.raises(UsageError) as problem:
+def test_invalid_port_is_reported(port: str) -> None:
+    with pytest.raises(UsageError) as caught:
         asyncio.run(resolve_target(f"host2:{port}"))
-    assert f'invalid peer name "host2:{port}"' in str(problem.value)
+    assert f'invalid peer name "host2:{port}"' in str(caught.value)
 
 
 @pytest.mark.parametrize("host", ["nowhere.invalid", "999.999.999.999"])
-def test_name_that_does_not_resolve_is_named(host: str) -> None:
+def test_unresolvable_name_is_reported(host: str) -> None:
     with pytest.raises(UsageError, match=f"^lookup {host}: Name or service not known$"):
         asyncio.run(resolve_target(f"{host}:6783"))

@@ -1,8 +1,9 @@
 """A second copy of the peer name and the ring, in a file next to the database.
 
-SQLite opens a database with a truncated or deleted log without an error, as an earlier or empty one. A router
-that trusted it would divide the range again, or allocate from parts that it has given away. The copy is
-written whenever this host's share of the range changes. Both have a generation number, so the later one wins.
+If its write-ahead log is truncated or deleted, SQLite opens the database without an error, in an earlier or
+empty state. A router that trusted it would divide the range again, or allocate from ranges that it has given
+away. The copy is written whenever this host's share changes. Both have a generation number; the higher one
+wins.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def read_copy(path: Path) -> ShareCopy | None:
 
 
 def write_copy(path: Path, copy: ShareCopy) -> None:
-    """Replace the file durably. If that fails it is removed, because an outdated copy must not be used."""
+    """Replace the file durably. On failure it is removed, because an outdated copy must not be used."""
     ring = copy.ring
     saved = {
         "generation": copy.generation,

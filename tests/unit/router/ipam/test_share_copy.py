@@ -1,4 +1,4 @@
-"""The copy of peer name and ring that the store keeps next to its database."""
+"""The copy of the peer name and the ring next to the database."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.router_disk import JournalStore
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Range, parse_cidr
 from weave_cli.router.ipam.ring import Ring
-from weave_cli.router.store.database import Store
 
 US, OTHER = PeerName(1), PeerName(2)
 WHOLE = parse_cidr("10.32.0.0/24").network
@@ -23,16 +23,16 @@ def save(path: Path, *, has_granted: bool) -> None:
     ring.seed([US])
     if has_granted:
         ring.grant(UPPER, OTHER)
-    with closing(Store(path)) as store:
-        store.save_peer_name(US)
-        store.load()
-        store.save_ring(ring)
+    with closing(JournalStore(path)) as store:
+        store.journal.save_peer_name(US)
+        store.journal.load()
+        store.journal.save_ring(ring)
 
 
 def load_share(path: Path, name: PeerName = US) -> list[Range] | None:
-    with closing(Store(path)) as store:
-        store.save_peer_name(name)
-        ring = store.load().ring
+    with closing(JournalStore(path)) as store:
+        store.journal.save_peer_name(name)
+        ring = store.journal.load().ring
     return None if ring is None else ring.owned_by(US)
 
 
@@ -49,14 +49,14 @@ def test_a_deleted_database_gets_its_name_and_ring_back(tmp_path: Path) -> None:
     path = tmp_path / "weave.db"
     save(path, has_granted=True)
     path.unlink()
-    with closing(Store(path)) as store:
-        assert (store.peer_name(), store.is_new) == (US, False)
+    with closing(JournalStore(path)) as store:
+        assert (store.journal.peer_name(), store.journal.is_new) == (US, False)
     assert load_share(path) == [LOWER]
 
 
 @pytest.mark.parametrize("state", ["missing", "outdated", "", "[]", '{"entries": [[1]]}'])
 def test_the_database_replaces_an_unusable_copy(tmp_path: Path, state: str) -> None:
-    """Earlier releases write no copy, and do not update one."""
+    """weave 0.2.0 and earlier neither write nor update the copy."""
     path, copy = tmp_path / "weave.db", tmp_path / "share.json"
     save(path, has_granted=False)
     outdated = copy.read_text()

@@ -47,7 +47,7 @@ def arp(wanted: int) -> bytes:
 
 
 def parse_ip(frame: bytes | None) -> tuple[int, bytes]:
-    """Protocol and payload of an answer to the other side, all checksums of which are right."""
+    """Check the addresses and checksums of a reply; returns its protocol and payload."""
     assert frame is not None
     assert frame[:14] == _THEIR_MAC + _MAC + b"\x08\x00"
     header, payload = frame[14:34], frame[34:]
@@ -60,10 +60,10 @@ def parse_ip(frame: bytes | None) -> tuple[int, bytes]:
     return protocol, payload
 
 
-def test_who_asks_for_its_address_is_told_where_it_is(host: EchoHost) -> None:
-    answer = host.receive(arp(_US))
-    assert answer is not None
-    assert answer == ethernet(
+def test_arp_reply(host: EchoHost) -> None:
+    reply = host.receive(arp(_US))
+    assert reply is not None
+    assert reply == ethernet(
         0x0806,
         struct.pack(">HHBBH6sI6sI", 1, 0x0800, 6, 4, 2, _MAC, _US, _THEIR_MAC, _THEM),
         target=_THEIR_MAC,
@@ -73,23 +73,23 @@ def test_who_asks_for_its_address_is_told_where_it_is(host: EchoHost) -> None:
     assert host.seen() == {"10.36.0.7": {"arp": 1}}
 
 
-def test_ping_comes_back_whole(host: EchoHost) -> None:
+def test_ping_is_echoed(host: EchoHost) -> None:
     body = b"\x00\x07\x00\x01" + bytes(range(200)) * 6
     assert parse_ip(host.receive(ip(1, b"\x08\x00\xab\xcd" + body)))[1][4:] == body
 
 
 @pytest.mark.parametrize("target", [_US, TEST_GROUP])
-def test_datagram_comes_back_from_the_port_that_it_went_to(host: EchoHost, target: int) -> None:
+def test_udp_is_echoed_from_the_test_port(host: EchoHost, target: int) -> None:
     _, payload = parse_ip(host.receive(ip(17, udp(b"hello"), target=target)))
     assert struct.unpack(">HH", payload[:4]) == (TEST_PORT, 4000)
     assert payload[8:] == b"hello"
     assert host.seen() == {"10.36.0.7": {"udp" if target == _US else "multicast": 1}}
 
 
-def test_a_conversation_over_tcp(host: EchoHost) -> None:
+def test_tcp_session(host: EchoHost) -> None:
     _, opened = parse_ip(host.receive(ip(6, tcp(_SYN))))
-    _, _, first, answered, _, flags = struct.unpack(">HHIIBB", opened[:14])
-    assert (answered, flags) == (101, _SYN | _ACK)
+    _, _, first, ack, _, flags = struct.unpack(">HHIIBB", opened[:14])
+    assert (ack, flags) == (101, _SYN | _ACK)
     assert opened[20:24] == struct.pack(">BBH", 2, 4, 1410)
     assert host.receive(ip(6, tcp(_ACK, number=101, expected=first + 1))) is None
     _, echoed = parse_ip(host.receive(ip(6, tcp(_ACK | _PSH, b"hello", number=101, expected=first + 1))))
@@ -122,18 +122,18 @@ def test_a_conversation_over_tcp(host: EchoHost) -> None:
         ethernet(0x0800, ip(17, udp(b"x"))[14:], sender=_GROUP_MAC),
     ],
 )
-def test_what_is_no_trial_gets_no_answer(host: EchoHost, frame: bytes) -> None:
+def test_other_frames_get_no_reply(host: EchoHost, frame: bytes) -> None:
     assert host.receive(frame) is None
 
 
-def test_two_of_them_do_not_talk_to_each_other_for_ever() -> None:
-    here, there = EchoHost(_MAC, _US, 1450), EchoHost(_THEIR_MAC, _THEM, 1450)
-    answer = here.receive(ip(17, udp(b"hello")))
-    assert answer is not None
-    assert there.receive(answer) is None
+def test_two_echo_hosts_do_not_loop() -> None:
+    first, second = EchoHost(_MAC, _US, 1450), EchoHost(_THEIR_MAC, _THEM, 1450)
+    reply = first.receive(ip(17, udp(b"hello")))
+    assert reply is not None
+    assert second.receive(reply) is None
 
 
-def test_it_counts_no_more_senders_than_it_has_room_for(host: EchoHost) -> None:
+def test_number_of_counted_senders_is_limited(host: EchoHost) -> None:
     for number in range(200):
         body = struct.pack(">HHBBH6sI6sI", 1, 0x0800, 6, 4, 1, _THEIR_MAC, _THEM + number, bytes(6), _US)
         assert host.receive(ethernet(0x0806, body)) is not None
@@ -141,6 +141,6 @@ def test_it_counts_no_more_senders_than_it_has_room_for(host: EchoHost) -> None:
 
 
 @given(st.binary(max_size=120), st.sampled_from([0x0800, 0x0806]), st.sampled_from([_MAC, _GROUP_MAC]))
-def test_no_frame_breaks_it(body: bytes, ethertype: int, target: bytes) -> None:
-    answer = EchoHost(_MAC, _US, 1450).receive(ethernet(ethertype, body, target=target))
-    assert answer is None or answer[:6] == _THEIR_MAC
+def test_arbitrary_frames_raise_nothing(body: bytes, ethertype: int, target: bytes) -> None:
+    reply = EchoHost(_MAC, _US, 1450).receive(ethernet(ethertype, body, target=target))
+    assert reply is None or reply[:6] == _THEIR_MAC

@@ -1,0 +1,87 @@
+"""Test objects shared by the tests of the ring and of pending operations."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+from tests.fakes.allocators import FakeJournal
+from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
+from weave_cli.router.ipam.address_pool import AddressPool, SavedState
+from weave_cli.router.ipam.operations import Operations, PendingAllocation, PendingClaim
+from weave_cli.router.ipam.ring import Entry, Ring
+
+US, BIG, SMALL = PeerName(1), PeerName(2), PeerName(3)
+SUBNET = parse_cidr("10.0.0.0/24")
+WHOLE = SUBNET.network
+
+
+@dataclass
+class FakeMessenger:
+    """Records space requests and elections."""
+
+    unreachable: set[PeerName] = field(default_factory=set)
+    asked: list[tuple[PeerName, Range]] = field(default_factory=list)
+    elections: int = 0
+
+    def begin_election(self, now: float) -> None:
+        self.elections += 1
+
+    def ask_for_space(self, owner: PeerName, wanted: Range) -> bool:
+        if owner in self.unreachable:
+            return False
+        self.asked.append((owner, wanted))
+        return True
+
+    def label(self, peer: PeerName | None) -> str:
+        return f"peer {peer}"
+
+
+def others_own_all(*, big: int = 192, small: int = 64) -> Ring:
+    return Ring(
+        WHOLE,
+        [
+            Entry(token=WHOLE.start, peer=BIG, free=big),
+            Entry(token=WHOLE.start + 192, peer=SMALL, free=small),
+        ],
+    )
+
+
+class Host:
+    """Operations over a ring, with a request counter."""
+
+    def __init__(self, ring: Ring | None) -> None:
+        self.pool = AddressPool(US, WHOLE, FakeJournal(), SavedState(ring))
+        self.messenger = FakeMessenger()
+        self.operations = Operations(US, self.pool, cast(Any, self.messenger), random.Random(1))
+        self.count = 0
+
+    def allocate(self, subnet: Cidr = SUBNET) -> int:
+        self.count += 1
+        pending = PendingAllocation(self.count, f"c{self.count}", subnet, False)
+        self.operations.allocate(pending, 0.0)
+        return self.count
+
+    def claim(self, text: str, *, early: bool = False) -> int:
+        self.count += 1
+        pending = PendingClaim(self.count, f"c{self.count}", parse_cidr(text), False, early)
+        self.operations.claim(pending, 0.0)
+        return self.count
+
+    def events(self) -> list[object]:
+        return list(iter(self.operations.next_event, None))
+
+
+def entries(raw: list[dict[str, Any]]) -> list[Entry]:
+    """Ring entries from their form in tests/vectors."""
+    return [
+        Entry(
+            token=parse_address(entry["Token"]),
+            peer=parse_peer_name(entry["Peer"]),
+            version=entry["Version"],
+            free=entry["Free"],
+        )
+        for entry in raw
+    ]

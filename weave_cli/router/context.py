@@ -1,0 +1,29 @@
+"""The state that all subsystems of a router share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.options import Options
+from weave_cli.router.pump import Pump
+from weave_cli.router.store.database import Store
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RouterContext:
+    """The first argument of each subsystem's constructor."""
+
+    options: Options
+    name: PeerName
+    #: Identifies this run of the router.
+    uid: int
+    #: True after a restart or with `--resume`: containers may already be using the network.
+    resumes: bool
+    #: Unix seconds, as used in gossip.
+    clock: Callable[[], float]
+    store: Store
+    node: MeshNode
+    pump: Pump

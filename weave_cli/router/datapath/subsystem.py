@@ -1,0 +1,75 @@
+"""Builds, starts and stops the data path."""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+from weave_cli.host.system.own_addresses import list_outer_addresses
+from weave_cli.net.addresses import is_ipv6
+from weave_cli.net.ipv6 import Ipv6Subnets
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.exposures import ExposureManager
+from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
+from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
+
+#: Stored, so that containers start with the right MTU after a reboot.
+_USES_IPV6_KEY: Final = "uses_ipv6"
+
+
+class DataPathSubsystem:
+    """The host's network devices, the overlays, and the addresses of `weave expose`."""
+
+    def __init__(self, context: RouterContext, ipv6_subnets: Ipv6Subnets) -> None:
+        options, pump = context.options, context.pump
+        self._store = context.store
+        self.ipv6 = Ipv6Notice(is_in_use=self._detect_ipv6(context), on_first_use=self._use_ipv6)
+        settings = DataPlaneSettings(
+            name=context.name,
+            mesh_port=options.port,
+            host=options.host,
+            mtu=options.mtu,
+            docker_bridge=options.docker_bridge,
+            control_address=options.http_address,
+            wants_vxlan=options.wants_fastdp,
+            clear_sources=None if options.password_file is None else options.trusted_subnets,
+            uses_ipv6=self.ipv6.is_in_use,
+        )
+        self.core = DataPlane(settings, rng=random.Random(context.uid + 1))
+        self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
+        self.exposures = ExposureManager(
+            context.store, self.core.upkeep.want_exposures, pump.run_for_caller, ipv6_subnets
+        )
+
+    async def start(self) -> None:
+        await self.core.prepare()
+        await self.core.open()
+        self.mac_withdrawal.start()
+
+    def stop_timers(self) -> None:
+        self.mac_withdrawal.stop()
+
+    async def stop(self) -> None:
+        await self.core.close()
+
+    def _detect_ipv6(self, context: RouterContext) -> bool:
+        """Whether the mesh uses IPv6 between hosts.
+
+        A host that is launched without IPv4 does not wait for its first IPv6 connection. A restarting host
+        does, because it may not have received its IPv4 address yet.
+        """
+        if self._store.find_text(_USES_IPV6_KEY) is not None:
+            return True
+        if context.resumes:
+            return False
+        host = context.options.host
+        addresses = list_outer_addresses() if host in (None, "::") else [host or ""]
+        if is_in_use := any(map(is_ipv6, addresses)):
+            self._store.save_text(_USES_IPV6_KEY, "yes")
+        return is_in_use
+
+    def _use_ipv6(self) -> None:
+        self._store.save_text(_USES_IPV6_KEY, "yes")
+        self.core.use_ipv6()

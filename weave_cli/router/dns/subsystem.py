@@ -1,0 +1,73 @@
+"""Builds, starts and stops weaveDNS."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from weave_cli.router.context import RouterContext
+from weave_cli.router.dns.registry.former_names import save_former_names, take_former_names
+from weave_cli.router.dns.registry.kept_names import KeptNames
+from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.server.address import DnsAddressFollower
+from weave_cli.router.dns.server.recursion import RecursionPolicy
+from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router.dns.service import NameRecordService
+
+
+class DnsSubsystem:
+    """The name registry, the DNS server and the API's service for names."""
+
+    def __init__(
+        self,
+        context: RouterContext,
+        listen: tuple[str, int],
+        *,
+        redirect: Callable[[str, tuple[str, ...]], Awaitable[None]],
+    ) -> None:
+        """redirect: see DnsAddressFollower."""
+        options, store, clock = context.options, context.store, context.clock
+        self.registry = NameRegistry(
+            name=context.name,
+            domain=options.dns_domain,
+            directory=context.node,
+            default_subnet=options.default_subnet,
+        )
+        names = RecoveringNames(self.registry, take_former_names(store, clock()), time.monotonic)
+        follows_bridge = options.dns_follows_bridge
+        recursion = RecursionPolicy(options.dns_allow_recursion, options.docker_bridge)
+        self.server = DnsServer(
+            listen_address=listen[0],
+            port=listen[1],
+            registry=names,
+            domain=self.registry.domain,
+            ttl=options.dns_ttl,
+            resolv_conf=Path(options.resolv_conf),
+            # The router must keep running if Docker has no bridge.
+            address_may_come=follows_bridge,
+            is_complete=names.is_complete,
+            # On Docker's bridge, the firewall blocks other machines.
+            may_recurse=(lambda client: True) if follows_bridge else recursion.allows,
+        )
+        self.service = NameRecordService(
+            self.registry,
+            self.server,
+            clock,
+            context.pump.run,
+            KeptNames(store),
+            DnsAddressFollower(self.server, options.docker_bridge, store, redirect=redirect)
+            if follows_bridge
+            else None,
+            lambda entries: save_former_names(
+                store, entries, clock(), () if names.is_complete() else names.list_missing()
+            ),
+            names.remove,
+        )
+
+    async def start(self) -> None:
+        await self.service.start()
+
+    async def stop(self) -> None:
+        await self.service.stop()

@@ -1,0 +1,225 @@
+"""The allocator's journal in the router's database: the peer name, the ring and the addresses in use.
+
+The name and the ring also have a copy outside SQLite: see share_copy.py.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from weave_cli.base.names import PeerName
+from weave_cli.net.addresses import Cidr, Range
+from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
+from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
+from weave_cli.router.ipam.share_copy import ShareCopy, read_copy, remove_copy, write_copy
+from weave_cli.router.store.database import SAVE_TEXT, Statement, Store
+
+log = logging.getLogger(__name__)
+
+_GENERATION_KEY: Final = "share_generation"
+
+#: The whole range, the peers that first divided it, and the ranges that this host owns.
+Share = tuple[Range, tuple[PeerName, ...], list[Range]]
+
+
+class SqliteJournal:
+    """Implements Journal. `Store.commit` writes its changes, in one transaction with all others.
+
+    Create at most one per Store. Raises StoreError.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._us: PeerName | None = None
+        #: The ring to write with the next commit.
+        self._ring: Ring | None = None
+        self._ring_on_disk = RingOnDisk()
+        #: The stored ring and the copy that become current if the commit in progress succeeds.
+        self._prepared: tuple[RingOnDisk, ShareCopy | None] | None = None
+        self._next_position = 0
+        self._copy_path = store.path.with_name("share.json")
+        #: Our share according to the copy; None if the copy is missing or outdated.
+        self._copied_share: Share | None = None
+        self.is_new = store.is_new
+        """Whether there was neither a database nor a copy to restore it from."""
+        store.add_commit_hook(self)
+        self._restore_from_copy()
+
+    def peer_name(self) -> PeerName | None:
+        """The name from an earlier run; None on a new host."""
+        number = self._store.find_number("peer_name")
+        return None if number is None else PeerName(number)
+
+    def save_peer_name(self, name: PeerName) -> None:
+        """Commit our name. If it has changed, the ring and the addresses of the old name are deleted."""
+        self._us = name
+        stored_name = self.peer_name()
+        if stored_name == name:
+            return
+        if stored_name is not None:
+            for table in ("ring_entry", "seed", "owned"):
+                self._store.queue(f"DELETE FROM {table}")
+            self._store.queue("DELETE FROM meta WHERE key IN ('ring_start', 'ring_end')")
+            self._ring_on_disk = RingOnDisk()
+            remove_copy(self._copy_path)
+            self._copied_share = None
+        self._store.save_text("peer_name", str(int(name)))
+        self._store.commit()
+
+    def load(self) -> SavedState:
+        start, end = self._store.find_number("ring_start"), self._store.find_number("ring_end")
+        if start is None or end is None:
+            return SavedState(None, self._holdings())
+        rows = self._store.query("SELECT token, peer, version, free FROM ring_entry ORDER BY token")
+        entries = [
+            Entry(token=token, peer=PeerName(peer), version=version, free=free)
+            for token, peer, version, free in rows
+        ]
+        seeds = tuple(PeerName(row[0]) for row in self._store.query("SELECT peer FROM seed ORDER BY peer"))
+        self._ring_on_disk = RingOnDisk(Range(start, end), seeds, {entry.token: entry for entry in entries})
+        ring = Ring(Range(start, end), entries, seeds)
+        if self._us is not None and self._ring is None and _find_share(ring, self._us) != self._copied_share:
+            # weave 0.2.0 and earlier do not maintain the copy. The next commit writes it.
+            self._ring, self._copied_share = ring, None
+        return SavedState(ring, self._holdings())
+
+    def save_ring(self, ring: Ring) -> None:
+        """Queue the ring. It changes with every address, so the statements are computed at commit time."""
+        self._ring = ring
+
+    def add_owned(self, ident: str, cidr: Cidr, is_container: bool) -> None:
+        self._store.queue(
+            "INSERT OR REPLACE INTO owned VALUES (?, ?, ?, ?, ?)",
+            cidr.address,
+            cidr.prefix_len,
+            ident,
+            is_container,
+            self._next_position,
+        )
+        self._next_position += 1
+
+    def remove_owned(self, cidr: Cidr) -> None:
+        self._store.queue("DELETE FROM owned WHERE address = ?", cidr.address)
+
+    def before_commit(self) -> Sequence[Statement]:
+        if self._ring is None:
+            return ()
+        ring_on_disk = self._ring_on_disk.after(self._ring, self._us)
+        statements = list(ring_on_disk.statements_since(self._ring_on_disk))
+        copy = self._make_copy(ring_on_disk) if statements or self._copied_share is None else None
+        if copy is not None:
+            statements.append((SAVE_TEXT, (_GENERATION_KEY, str(copy.generation))))
+        self._prepared = (ring_on_disk, copy)
+        return statements
+
+    def after_commit(self) -> None:
+        if self._prepared is None:
+            return
+        self._ring_on_disk, copy = self._prepared
+        self._ring = self._prepared = None
+        if copy is not None:
+            write_copy(self._copy_path, copy)
+            self._copied_share = _find_share(copy.ring, copy.name)
+
+    def _restore_from_copy(self) -> None:
+        """Restore the name and the ring from the copy if the database has lost changes to them."""
+        copy = read_copy(self._copy_path)
+        if copy is None or copy.generation < (generation := self._read_generation()):
+            return
+        self._copied_share = _find_share(copy.ring, copy.name)
+        if copy.generation == generation:
+            return
+        log.warning(
+            "%s has lost data: restoring this host's share of the range from a copy", self._store.path
+        )
+        if self.peer_name() != copy.name:
+            self._store.queue("DELETE FROM owned")
+        self._store.queue("DELETE FROM ring_entry")
+        self._store.queue("DELETE FROM seed")
+        for sql, values in RingOnDisk().after(copy.ring, None).statements_since(RingOnDisk()):
+            self._store.queue(sql, *values)
+        self._store.save_text("peer_name", str(int(copy.name)))
+        self._store.save_text(_GENERATION_KEY, str(copy.generation))
+        self._store.commit()
+        self.is_new = False
+
+    def _read_generation(self) -> int:
+        return self._store.find_number(_GENERATION_KEY) or 0
+
+    def _make_copy(self, stored: RingOnDisk) -> ShareCopy | None:
+        """The next copy; None if our share has not changed."""
+        if self._us is None or stored.whole is None:
+            return None
+        entries = sorted(stored.entries.values(), key=lambda entry: entry.token)
+        ring = Ring(stored.whole, entries, stored.seeds)
+        if _find_share(ring, self._us) == self._copied_share:
+            return None
+        return ShareCopy(self._read_generation() + 1, self._us, ring)
+
+    def _holdings(self) -> dict[str, OwnedAddresses]:
+        """Owners and their addresses, in the order in which they were allocated."""
+        holdings: dict[str, OwnedAddresses] = {}
+        rows = self._store.query(
+            "SELECT ident, address, prefix_len, is_container FROM owned ORDER BY position"
+        )
+        self._next_position = 1 + self._store.query("SELECT ifnull(max(position), 0) FROM owned")[0][0]
+        for ident, address, prefix_len, is_container in rows:
+            holding = holdings.setdefault(ident, OwnedAddresses(bool(is_container)))
+            holding.cidrs.append(Cidr(address, prefix_len))
+        return holdings
+
+
+def _find_share(ring: Ring, us: PeerName) -> Share:
+    return ring.whole, ring.seeds, ring.owned_by(us)
+
+
+@dataclass(frozen=True, slots=True)
+class RingOnDisk:
+    """The stored ring, with its entries by token, and the statements that update it.
+
+    Every allocation raises the version of a ring entry. The versions of our own entries are stored ahead,
+    which saves nearly all of these writes: after a restart, our version is never lower than one that other
+    peers have seen, and the free addresses are recounted.
+    """
+
+    whole: Range | None = None
+    seeds: tuple[PeerName, ...] = ()
+    entries: Mapping[int, Entry] = field(default_factory=dict)
+
+    def after(self, ring: Ring, us: PeerName | None) -> RingOnDisk:
+        """The stored state after writing `ring`. Entries that are already covered stay unchanged."""
+        entries = {}
+        for entry in ring.entries:
+            stored = self.entries.get(entry.token)
+            entries[entry.token] = stored if stored and _covers(stored, entry, us) else _to_store(entry, us)
+        return RingOnDisk(ring.whole, ring.seeds, entries)
+
+    def statements_since(self, before: RingOnDisk) -> Iterator[Statement]:
+        """Statements that turn the earlier state into this one."""
+        if self.whole is not None and self.whole != before.whole:
+            for key, value in (("ring_start", self.whole.start), ("ring_end", self.whole.end)):
+                yield SAVE_TEXT, (key, str(value))
+        if self.seeds != before.seeds:
+            yield "DELETE FROM seed", ()
+            for seed in self.seeds:
+                yield "INSERT INTO seed VALUES (?)", (seed,)
+        for token in before.entries.keys() - self.entries.keys():
+            yield "DELETE FROM ring_entry WHERE token = ?", (token,)
+        for token, entry in self.entries.items():
+            if before.entries.get(token) != entry:
+                values = (entry.token, entry.peer, entry.version, entry.free)
+                yield "INSERT OR REPLACE INTO ring_entry VALUES (?, ?, ?, ?)", values
+
+
+def _covers(stored: Entry, entry: Entry, us: PeerName | None) -> bool:
+    """Whether the stored entry needs no update: it is equal, or it is ours and its version is still ahead."""
+    return stored == entry or (stored.peer == entry.peer == us and entry.version <= stored.version)
+
+
+def _to_store(entry: Entry, us: PeerName | None) -> Entry:
+    if entry.peer != us:
+        return entry
+    return replace(entry, version=later_version(entry.version, VERSIONS_AHEAD))

@@ -1,0 +1,271 @@
+"""The allocator's side of the gossip channel `IPallocation`: election, ring updates and space requests.
+
+No I/O: the router passes in the time and commits the journal before it sends any message. The messages are
+described in docs/protocol/addresses.md.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
+
+from weave_cli.base.errors import RemoteProtocolError
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.net.addresses import Cidr, Range
+from weave_cli.router.ipam.address_pool import AddressPool, Journal, SavedState
+from weave_cli.router.ipam.election import Election, InitialRing, NodeId
+from weave_cli.router.ipam.messages import (
+    CurrentState,
+    State,
+    UnicastKind,
+    decode_range,
+    decode_state,
+    encode_range,
+    encode_state,
+)
+from weave_cli.router.ipam.nicknames import Nicknames
+from weave_cli.router.ipam.operations import Operations
+from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
+
+log = logging.getLogger(__name__)
+
+#: Interval between retries of pending operations.
+RETRY_INTERVAL_S: Final = 5.0
+
+
+class RingPeer(Gossiper):
+    """Holds the allocator's state and handles messages and timers. `Allocator` adds the local requests."""
+
+    def __init__(
+        self,
+        *,
+        name: PeerName,
+        uid: int,
+        nickname: str,
+        whole: Range,
+        default_subnet: Cidr,
+        setup: InitialRing,
+        journal: Journal,
+        saved: SavedState,
+        directory: PeerDirectory,
+        rng: random.Random,
+        refusal: Callable[[], str | None] = lambda: None,
+        list_targets: Callable[[], Sequence[str]] = tuple,
+        count_hosts: Callable[[Sequence[str]], int] = len,
+    ) -> None:
+        """uid: identifies this run. saved: from an earlier run under the same name. refusal: why this host
+        must currently stay out of the mesh, or None. list_targets, count_hosts: determine the quorum.
+        """
+        self._refusal = refusal
+        self._us = name
+        self.default_subnet = default_subnet
+        self._directory = directory
+        self._nicknames = Nicknames(name, nickname)
+        self._election = Election(NodeId(name, uid), setup, list_targets, count_hosts)
+        self._pool = AddressPool(name, whole, journal, saved)
+        self._operations = Operations(name, self._pool, self, rng)
+        self._rng = rng
+        self._has_left = False
+        #: The last state sent and its encoding, cached because a broadcast encodes once per neighbour.
+        self._encoded: tuple[State, bytes] | None = None
+        self._retry_at: float | None = None
+        self._peer_deadline: float | None = None
+        if setup.seeds and not self._pool.has_ring:
+            self._pool.divide(setup.seeds)
+
+    def why_not(self) -> str | None:
+        """Why allocation is blocked on this host; None if it is not."""
+        takeover = self._pool.takeover
+        if (refusal := self._refusal()) is not None or takeover is None:
+            return refusal
+        return f"{self.label(takeover.owner)} has taken over addresses of this host: run 'weave rejoin' here"
+
+    def wait_for_peer(self, deadline: float) -> None:
+        """Neither divide the range nor allocate before a peer has sent its state, or until the deadline.
+
+        For a router that lost data: other peers may own addresses that it considers its own.
+        """
+        self._peer_deadline = deadline
+        self._operations.is_paused = True
+
+    def learn_nicknames(self, nicknames: Mapping[PeerName, str]) -> None:
+        """Restore the nicknames of unreachable owners after a restart."""
+        self._nicknames.learn(nicknames)
+
+    def peers_forgotten(self, names: Iterable[PeerName]) -> None:
+        """Drop the nicknames of peers that left the mesh and own nothing."""
+        self._nicknames.forget(names, keep=self._pool.ring.owners())
+
+    def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
+        if not data:
+            raise RemoteProtocolError("empty IPAM message")
+        match data[0]:
+            case UnicastKind.SPACE_REQUEST:
+                self._donate(decode_range(data[1:]), source, now)
+            case UnicastKind.RING_UPDATE:
+                self._handle_state(decode_state(data[1:]), source, now)
+                self._operations.on_ring_update(source)
+            case UnicastKind.SPACE_DENIED:
+                self._operations.on_denied(decode_range(data[1:]), source)
+            case kind:
+                raise RemoteProtocolError(f"IPAM message of unknown kind {kind}")
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> CurrentState:
+        self._handle_state(decode_state(data), source, now)
+        return CurrentState(self.encode_state)
+
+    def on_gossip(self, data: bytes, now: float) -> None:
+        self._handle_state(decode_state(data), None, now)
+
+    def complete_state(self, now: float) -> CurrentState:
+        return CurrentState(self.encode_state)
+
+    def encode_state(self, now: float) -> bytes:
+        """Encode the ring, or else the election's claims. Observers send neither, which requests a ring."""
+        ring = self._pool.ring
+        claims = self._election.claims_to_send() if ring.is_empty else None
+        state = State(
+            now=int(now),
+            sender=self._us,
+            nicknames=self._nicknames.as_dict(),
+            paxos=None if claims is None else dict(claims),
+            ring=None if ring.is_empty else Ring(ring.whole, ring.entries, ring.seeds),
+        )
+        if self._encoded is None or self._encoded[0] != state:
+            self._encoded = (state, encode_state(state))
+        return self._encoded[1]
+
+    def next_wake(self) -> float | None:
+        return min((wake for wake in (self._retry_at, self._peer_deadline) if wake is not None), default=None)
+
+    def on_wake(self, now: float) -> None:
+        """Retry pending operations, and propose again while there is no ring."""
+        if self._peer_deadline is not None and now >= self._peer_deadline:
+            log.warning("no other host has connected: allocating addresses from this host's records")
+            self._end_wait_for_peer(now)
+        if self._retry_at is None or now < self._retry_at:
+            return
+        self._retry_at = None
+        needs_ring = self._has_pending_work and not self._pool.has_ring and not self._operations.is_paused
+        if needs_ring and self._election.should_propose_again(self._rng):
+            self._propose(now)
+        self._refuse_pending_if_blocked()
+        self._operations.tick(now)
+        self._schedule_retry(now)
+
+    def set_back(self, by_s: float) -> None:
+        if self._retry_at is not None:
+            self._retry_at -= by_s
+        if self._peer_deadline is not None:
+            self._peer_deadline -= by_s
+
+    def begin_election(self, now: float) -> None:
+        """Start an election, or request a ring if this peer is an observer. No-op if already started."""
+        if not self._election.is_running and not self._operations.is_paused:
+            self._propose(now)
+            self._schedule_retry(now)
+
+    def ask_for_space(self, owner: PeerName, wanted: Range) -> bool:
+        """Send a space request; False if the owner cannot be reached."""
+        return self._unicast(owner, UnicastKind.SPACE_REQUEST, encode_range(wanted))
+
+    def label(self, peer: PeerName | None) -> str:
+        return self._nicknames.label(peer)
+
+    def _refuse_pending_if_blocked(self) -> None:
+        if (reason := self.why_not()) is not None:
+            self._operations.refuse_allocations(reason)
+
+    def _handle_state(self, state: State, sender: PeerName | None, now: float) -> None:
+        """See docs/protocol/addresses.md#reactions-to-a-state-message."""
+        self._nicknames.learn(state.nicknames)
+        if state.ring is not None:
+            self._merge(state, now)
+        elif self._pool.has_ring:
+            if sender is not None and sender != self._us:
+                self._unicast(sender, UnicastKind.RING_UPDATE, self.encode_state(now))
+        elif state.paxos is not None:
+            if self._election.follow(state.paxos):
+                self._vote(now)
+            self._finish_election(now)
+        elif sender is not None and self._election.is_voter:
+            self.begin_election(now)
+        if self._operations.is_paused:
+            self._end_wait_for_peer(now)
+
+    def _end_wait_for_peer(self, now: float) -> None:
+        self._peer_deadline = None
+        self._operations.is_paused = False
+        self._refuse_pending_if_blocked()
+        self._operations.retry(now)
+
+    def _merge(self, state: State, now: float) -> None:
+        assert state.ring is not None
+        was_allocating = self.why_not() is None
+        try:
+            change = self._pool.merge(state.ring)
+        finally:
+            if was_allocating and (reason := self.why_not()) is not None:
+                log.warning("address allocation is blocked: %s", reason)
+        if change.updated:
+            self._election.end()
+            self.peers_forgotten([name for name in self._nicknames if not self._directory.is_known(name)])
+        if change.gained:
+            self._operations.on_gained(now)
+        elif change.updated:
+            self._operations.retry(now)
+
+    def _vote(self, now: float) -> None:
+        """Send our vote only to the proposer. Go routers broadcast it, at n² messages per round."""
+        proposer, ours = self._election.vote()
+        nicknames = {self._us: self._nicknames.of(self._us)}
+        vote = encode_state(State(now=int(now), sender=self._us, nicknames=nicknames, paxos=ours))
+        if proposer == self._us or not self._unicast(proposer, UnicastKind.RING_UPDATE, vote):
+            self._broadcast()
+
+    def _propose(self, now: float) -> None:
+        self._election.propose()
+        self._broadcast()
+        self._finish_election(now)
+
+    def _finish_election(self, now: float) -> None:
+        names = self._election.decision()
+        if names is not None and not self._pool.has_ring:
+            self._election.end()
+            self._pool.divide(names)
+            self._broadcast()
+            self._operations.on_gained(now)
+
+    def _donate(self, wanted: Range, requester: PeerName, now: float) -> None:
+        """Handle a space request. The requester learns from our ring what it was granted."""
+        if requester == UNKNOWN_PEER:
+            raise RemoteProtocolError("space request from a peer without a name")
+        if not self._pool.has_ring or requester == self._us:
+            return
+        self._operations.release_spare(wanted)
+        donation = self._pool.donate(wanted, requester)
+        if donation is None:
+            self._unicast(requester, UnicastKind.SPACE_DENIED, encode_range(wanted))
+        else:
+            log.info("granting %s to %s", donation, self.label(requester))
+        self._unicast(requester, UnicastKind.RING_UPDATE, self.encode_state(now))
+        if donation is not None:
+            self._broadcast()
+
+    def _broadcast(self) -> None:
+        self.channel.broadcast(CurrentState(self.encode_state))
+
+    def _unicast(self, peer: PeerName, kind: UnicastKind, body: bytes) -> bool:
+        return self.channel.unicast(peer, bytes((kind,)) + body)
+
+    @property
+    def _has_pending_work(self) -> bool:
+        return self._operations.is_waiting or self._election.is_running
+
+    def _schedule_retry(self, now: float) -> None:
+        """Schedule a retry if anything is pending."""
+        if self._has_pending_work and self._retry_at is None:
+            self._retry_at = now + RETRY_INTERVAL_S

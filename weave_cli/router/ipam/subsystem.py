@@ -1,0 +1,64 @@
+"""Builds, starts and stops address allocation."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterable
+
+from weave_cli.router.context import RouterContext
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
+from weave_cli.router.ipam.journal import SqliteJournal
+from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.networks.definitions import Definition
+from weave_cli.router.peers.name_history import joins_existing_mesh
+from weave_cli.router.peers.subsystem import PeersSubsystem
+
+
+class IpamSubsystem:
+    """The allocator and the API's service for addresses. Requires an address range in the options."""
+
+    def __init__(
+        self,
+        context: RouterContext,
+        journal: SqliteJournal,
+        peers: PeersSubsystem,
+        *,
+        list_networks: Callable[[], Iterable[Definition]],
+    ) -> None:
+        options = context.options
+        assert options.address_range is not None and options.default_subnet is not None
+        self._journal = journal
+        has_rejoined = joins_existing_mesh(context.store)
+        self.allocator = Allocator(
+            name=context.name,
+            uid=context.uid,
+            nickname=options.nickname,
+            whole=options.address_range.network,
+            default_subnet=options.default_subnet,
+            setup=InitialRing(
+                peer_count=options.first_ring.peer_count,
+                seeds=() if has_rejoined else options.first_ring.seeds,
+                is_observer=has_rejoined or options.first_ring.is_observer,
+            ),
+            journal=journal,
+            saved=journal.load(),
+            directory=context.node,
+            rng=random.Random(context.uid + 2),
+            refusal=peers.guard.refusal,
+            list_targets=peers.targets.wanted,
+            count_hosts=context.node.count_hosts,
+        )
+        self.service = AllocatorService(
+            self.allocator,
+            context.clock,
+            context.pump.run_for_caller,
+            list_networks=list_networks,
+            find_refusal=peers.contacts.find_refusal,
+        )
+
+    async def start(self) -> None:
+        await self.service.recovery.start(is_new_database=self._journal.is_new)
+
+    def stop(self) -> None:
+        self.service.cancel_all()

@@ -1,0 +1,168 @@
+"""Builds, starts and stops the connections to other routers."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import time
+from collections.abc import Callable, Iterable, Mapping
+
+from weave_cli.base.host_port import join_host_port
+from weave_cli.base.names import PeerName
+from weave_cli.base.password_file import read_password_file, split_passwords
+from weave_cli.daemon.tasks import unless
+from weave_cli.host.system.host_names import renew_copies
+from weave_cli.host.system.own_addresses import find_default_source
+from weave_cli.net.addresses import is_in_subnets, is_ipv6
+from weave_cli.router.context import RouterContext
+from weave_cli.router.datapath.subsystem import DataPathSubsystem
+from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE
+from weave_cli.router.options import Options
+from weave_cli.router.peers.configured_peers import ConfiguredPeers
+from weave_cli.router.peers.mesh_runner import MeshRunner
+from weave_cli.router.peers.name_guard import NameGuard
+from weave_cli.router.peers.neighbour_monitor import NeighbourMonitor
+from weave_cli.router.peers.peer_contacts import PeerContacts
+from weave_cli.router.peers.peer_link import Introduction
+from weave_cli.router.wire.intro import Features
+
+
+def make_introduction(options: Options, features: Callable[[str], Features]) -> Introduction:
+    """With a password, each connection gets its own key pair. Raises UsageError for a bad password file."""
+    lowest = options.lowest_protocol_version
+    if options.password_file is None:
+        return Introduction(features=features, host=options.host, lowest_version=lowest)
+    from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
+
+    password, old_password = split_passwords(read_password_file(options.password_file))
+    return Introduction(
+        features=features,
+        host=options.host,
+        make_secret=lambda: Secret(password, os.urandom(KEY_SIZE), old_password),
+        has_old_password=old_password is not None,
+        lowest_version=lowest,
+    )
+
+
+class PeersSubsystem:
+    """Starts in three steps, between which the router starts other subsystems: `check_name`,
+    `resolve_targets` and `start`.
+    """
+
+    def __init__(
+        self,
+        context: RouterContext,
+        introduction: Introduction,
+        datapath: DataPathSubsystem,
+        *,
+        list_owners: Callable[[], Iterable[PeerName]],
+        on_forgotten: Callable[[Iterable[PeerName]], None],
+        on_silence_change: Callable[[frozenset[PeerName]], None],
+    ) -> None:
+        """list_owners: the other peers that own addresses. on_forgotten: peers have left the mesh.
+        on_silence_change: called with all neighbours that do not respond.
+        """
+        options, node, store, clock = context.options, context.node, context.store, context.clock
+        self._context = context
+        self._datapath = datapath
+        self._rng = random.SystemRandom()
+        self._is_listening = False
+        self.guard = NameGuard(context.name, context.uid, store, clock)
+        self.contacts = PeerContacts(store, clock, node.is_known, list_owners, node.rejections.current)
+        self.targets = ConfiguredPeers(
+            node,
+            store,
+            clock,
+            context.pump.run,
+            refresh_resolver=renew_copies if options.follows_host_names else None,
+        )
+        self.runner = MeshRunner(
+            node,
+            datapath.core.connections,
+            introduction=introduction,
+            port=options.port,
+            guard=self.guard,
+            contacts=self.contacts,
+            clock=clock,
+            monotonic=time.monotonic,
+            pump=context.pump.run,
+            trusts=self.trusts,
+            on_forgotten=on_forgotten,
+            on_ipv6=datapath.ipv6.announce,
+        )
+        datapath.core.connections.report_to(
+            on_established=self.runner.overlay_established,
+            on_failed=self.runner.overlay_failed,
+            send_control=self.runner.send_control,
+        )
+        self._monitor = NeighbourMonitor(
+            self.runner.silences,
+            node.nickname_of,
+            on_silent=datapath.core.forget_all_macs,
+            on_change=on_silence_change,
+            while_silent=self.runner.end_lost_connections,
+        )
+
+    async def check_name(self, stopping: asyncio.Event) -> None:
+        """Load the targets, and find out whether this host is a copy of another one."""
+        options = self._context.options
+        if self._context.resumes:
+            self.targets.restore(options.peers)
+        else:
+            self.targets.expect(options.peers)
+        await unless(stopping, self.guard.start(self.runner.transport.dial, options.port))
+
+    async def resolve_targets(self, stopping: asyncio.Event) -> None:
+        """For a first launch. Raises UsageError if a peer's name does not resolve."""
+        await unless(stopping, self.targets.start(self._context.options.peers))
+
+    async def start(self, stopping: asyncio.Event) -> None:
+        """Accept and dial peers. Requires a running data path."""
+        await self.runner.transport.listen(self._datapath.core.ipv6_problem)
+        self._is_listening = True
+        if self._context.resumes:
+            await unless(stopping, self.targets.resume())
+
+    def stop_timers(self) -> None:
+        self.targets.stop()
+        self._monitor.stop()
+        self.guard.stop()
+
+    async def stop(self) -> None:
+        await self.runner.transport.stop()
+
+    def settle(self) -> None:
+        """Process pending events. Sends nothing, because the journal is not committed yet."""
+        if self._is_listening:
+            self.runner.settle()
+            self._monitor.watch()
+        self.contacts.settle()
+
+    def trusts(self, remote_ip: str) -> bool:
+        return is_in_subnets(remote_ip, self._context.options.trusted_subnets)
+
+    def make_features(self, remote_ip: str) -> Features:
+        """Our introduction for a new connection."""
+        context, datapath = self._context, self._datapath.core
+        return Features(
+            name=context.name,
+            nickname=context.options.nickname,
+            uid=context.uid,
+            conn_id=self._rng.randrange(1 << 64),
+            short_id=context.node.local_peer.short_id,
+            trusted=self.trusts(remote_ip),
+            overlays=datapath.connections.overlays,
+            extra={
+                **datapath.features(),
+                **context.node.features(),
+                **self.guard.features(),
+                **self._other_address_feature(remote_ip),
+            },
+        )
+
+    def _other_address_feature(self, remote_ip: str) -> Mapping[str, str]:
+        """Our address in the other IP family, for the neighbour to dial if this family fails."""
+        options = self._context.options
+        other = find_default_source(ipv6=not is_ipv6(remote_ip)) if options.host in (None, "::") else None
+        return {} if other is None else {OTHER_ADDRESS_FEATURE: join_host_port(other, options.port)}
