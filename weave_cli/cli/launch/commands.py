@@ -1,4 +1,4 @@
-"""The commands launch, launch-router, launch-plugin and install-service."""
+"""The commands launch, launch-router, launch-plugin, launch-proxy and install-service."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from weave_cli.cli.launch.options import (
     launch_proxy_options,
     peers_argument,
     plugin_options,
+    proxy_options,
     router_options,
     wait_option,
 )
@@ -43,7 +44,7 @@ def launch(**values: Any) -> None:
     already running is left as it is. Without PEER, on a terminal, prints the command for other hosts to
     join. Exits with status 4 if --wait times out; the daemons keep running and keep trying.
     """
-    run_launch(values)
+    _run_launch(values)
 
 
 @command("launch-router", kind=LaunchCommand)
@@ -56,7 +57,7 @@ def launch_router(**values: Any) -> None:
 
     Prints the container ID. PEER is the address or name of another host, with :PORT if that is not 6783.
     """
-    run_launch(values, only="router")
+    _run_launch(values, only="router")
 
 
 @command("launch-plugin", kind=LaunchCommand)
@@ -74,7 +75,7 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     can run on one host.
     """
     if not managed:
-        run_launch(values, only="plugin")
+        _run_launch(values, only="plugin")
         return
     options = _read_options(values)
     for option, is_given in (
@@ -94,7 +95,19 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
     answer_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
-def run_launch(values: dict[str, Any], only: Component | None = None) -> None:
+@command("launch-proxy", kind=LaunchCommand)
+@proxy_options
+@daemon_options
+def launch_proxy(**values: Any) -> None:
+    """Start the Docker API proxy only.
+
+    Containers created through it, as after 'eval $(weave env)', are on the network before their programs
+    start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
+    """
+    _run_launch(values, only="proxy")
+
+
+def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
     """Launch all enabled daemons, or `only` one. values: click's parameters."""
     options = _read_options(values)
     with exclusive_session() as (docker, settings, progress):

@@ -60,14 +60,12 @@ def derive_config(server: Server) -> DockerdConfig:
     configured = _read_configuration(arguments.get("config-file") or _CONFIGURATION, server)
     has_tls, verifies = _derive_tls(arguments, configured, server.environment)
     # dockerd uses its default directory only if the command line or the environment enables TLS.
-    uses_default_files = any(map(arguments.get, _SWITCHES)) or bool(
-        server.environment.get("DOCKER_TLS_VERIFY")
-    )
-    default_directory = _certificate_directory(server.environment) if uses_default_files else None
+    uses_defaults = any(map(arguments.get, _SWITCHES)) or bool(server.environment.get("DOCKER_TLS_VERIFY"))
+    directory = _certificate_directory(server.environment) if uses_defaults else None
     files = {
         option: arguments.get(option)
         or configured.get(option)
-        or (f"{default_directory}/{name}" if default_directory else None)
+        or (f"{directory}/{name}" if directory else None)
         for option, name in CERTIFICATE_FILES.items()
     }
     return DockerdConfig(

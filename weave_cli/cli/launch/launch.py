@@ -79,25 +79,19 @@ def launch(
         else {"router": True, "plugin": settings.wants_plugin, "proxy": settings.wants_proxy}
     )
     containers = Containers(client, host, settings, reporter)
-    default_supervisor = (
-        Services(client, host, settings, reporter) if services.are_installed() else containers
-    )
+    primary = Services(client, host, settings, reporter) if services.are_installed() else containers
     # In start order. The proxy is always a container, because it needs Docker.
-    supervisors: dict[Component, Supervisor] = {
-        "router": default_supervisor,
-        "proxy": containers,
-        "plugin": default_supervisor,
-    }
+    supervisors: dict[Component, Supervisor] = {"router": primary, "proxy": containers, "plugin": primary}
     running: dict[Component, str] = {}
     new: dict[Component, Daemon] = {}
     network = ""
 
     if wanted.get("router"):
         password = choose_password(options, settings, reporter)
-        default_supervisor.check_not_running("router", options.peers)
+        primary.check_not_running("router", options.peers)
     if wanted.get("plugin"):
         plugin = make_daemon("plugin", options, settings)
-        if existing := default_supervisor.find_running("plugin"):
+        if existing := primary.find_running("plugin"):
             _warn_about_other_options(existing, plugin, reporter)
             running["plugin"] = existing.id
             network = find_mesh_network_name(existing.command)
@@ -247,9 +241,7 @@ def _check_subnet(host: Host, options: LaunchOptions, settings: Settings, report
         subnet = RouterClient(settings.http_address).default_subnet()
     except NoAllocator:
         subnet = parse_cidr(DEFAULT_RANGE)
-    is_given = (
-        options.get("--ipalloc-range") is not None or options.get("--ipalloc-default-subnet") is not None
-    )
+    is_given = options.has("--ipalloc-range") or options.has("--ipalloc-default-subnet")
     if not is_given and str(subnet) != DEFAULT_RANGE:
         reporter.notice(f"Keeping the address range {subnet}, which other hosts share.", NoticeCode.NOTE)
     host.check_firewall(subnet, reporter)

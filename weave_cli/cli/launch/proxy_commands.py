@@ -1,8 +1,8 @@
-"""The commands `launch-proxy`, `env` and `config`."""
+"""The commands `env` and `config`, which point docker at the proxy."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import click
 
@@ -13,24 +13,9 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.cli.launch.command_class import LaunchCommand
-from weave_cli.cli.launch.options import daemon_options, proxy_options
+from weave_cli.cli.launch.commands import launch_proxy as launch_proxy
 
 _NO_PROXY: Final = "There is no proxy to point to: 'weave launch-proxy' starts it."
-
-
-@command("launch-proxy", kind=LaunchCommand)
-@proxy_options
-@daemon_options
-def launch_proxy(**values: Any) -> None:
-    """Start the Docker API proxy only.
-
-    Containers created through it, as after 'eval $(weave env)', are on the network before their programs
-    start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
-    """
-    from weave_cli.cli.launch.commands import run_launch
-
-    run_launch(values, only="proxy")
 
 
 @command("env", needs=Needs.NOTHING)
