@@ -246,7 +246,7 @@ class FakeAllocatorMesh:
         self.now = START
         self.peers: dict[PeerName, FakePeer] = {}
         self.groups: list[set[PeerName]] = []
-        self.problems: list[str] = []
+        self.errors: list[str] = []
         self._numbers = itertools.count(1)
         self._order = itertools.count()
         self._flight: list[tuple[float, int, PeerName, PeerName, bool, bytes]] = []
@@ -323,7 +323,7 @@ class FakeAllocatorMesh:
                 else:
                     allocator.on_unicast(source, data, self.now)
             except RemoteProtocolError as error:  # would close the connection in a real mesh
-                self.problems.append(f"{name & 0xFF} from {source & 0xFF}: {error}")
+                self.errors.append(f"{name & 0xFF} from {source & 0xFF}: {error}")
 
         peer.do(receive)
 

@@ -65,7 +65,7 @@ class RouterNetwork(FakeNetwork):
         self.hosts: dict[int, Host] = {}
         self.cores: dict[int, Core] = {}
         self.targets: dict[int, tuple[int, ...]] = {}
-        self.problems: list[str] = []
+        self.errors: list[str] = []
         self._numbers = itertools.count(1)
 
     # User actions
@@ -215,7 +215,7 @@ class RouterNetwork(FakeNetwork):
 
     def _close(self, end: End, reason: str, *, tell_node: bool) -> None:
         if not reason.startswith((*_HARMLESS, *_SIMULATED)):
-            self.problems.append(f"host{end.station.number} from host{end.other.station.number}: {reason}")
+            self.errors.append(f"host{end.station.number} from host{end.other.station.number}: {reason}")
         super()._close(end, reason, tell_node=tell_node)
 
     def _register(self, number: int, ident: str, cidr: Cidr) -> None:

@@ -39,7 +39,7 @@ def elect(mesh: FakeAllocatorMesh) -> list[FakePeer]:
     converge(mesh)
     assert owners(peers[0])
     assert all(owners(peer) == owners(peers[0]) for peer in peers)
-    assert mesh.problems == []
+    assert mesh.errors == []
     return peers
 
 
@@ -81,7 +81,7 @@ def test_no_address_is_allocated_twice(seed: int) -> None:
     converge(mesh)
     mesh.check()
     assert all(owners(peer) == owners(peers[0]) for peer in peers), "rings differ"
-    assert mesh.problems == [], "correct peers never conflict"
+    assert mesh.errors == [], "correct peers never conflict"
 
 
 @pytest.mark.parametrize("seed", range(3))

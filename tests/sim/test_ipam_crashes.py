@@ -62,7 +62,7 @@ def test_crash_at_any_journal_call_loses_no_granted_address(index: int) -> None:
         # The user removed the third peer; the remaining ones must be consistent.
         mesh.check()
         assert victim.crashes == 1
-        assert mesh.problems == []
+        assert mesh.errors == []
 
 
 def restore_old_journal(*, used: int) -> tuple[FakeAllocatorMesh, FakePeer, FakePeer]:
@@ -99,17 +99,17 @@ def test_journal_from_before_a_grant_yields_where_nothing_is_used() -> None:
     assert {entry.peer for entry in host1.allocator.view().entries} > {host3.name}
     # Until it learned of the grant, it advertised more free space than it owned.
     mesh.gossip()
-    mesh.problems.clear()
+    mesh.errors.clear()
     for count in range(30):
         host1.allocate(f"late{count}")
     mesh.wait(20)
     mesh.check()
-    assert mesh.problems == []
+    assert mesh.errors == []
 
 
 def test_journal_from_before_a_grant_causes_a_visible_conflict_where_addresses_are_used() -> None:
     mesh, host1, host3 = restore_old_journal(used=25)
-    assert any("which I think I own" in error for error in mesh.problems)
+    assert any("which I think I own" in error for error in mesh.errors)
     before = host1.allocator.owned(), host3.allocator.owned()
     mesh.gossip()
     assert (host1.allocator.owned(), host3.allocator.owned()) == before, "neither peer drops addresses"

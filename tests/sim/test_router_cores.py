@@ -148,7 +148,7 @@ class Scenario:
             case _:
                 network.restart_with(number)
         self.settle(100)
-        assert network.problems == [], "correct peers never conflict"
+        assert network.errors == [], "correct peers never conflict"
 
     def is_connected_without(self, number: int) -> bool:
         """Whether the other hosts can still reach each other through their configured targets."""
@@ -230,4 +230,4 @@ def test_sparsely_connected_routers_agree(count: int) -> None:
     network.heal()
     assert network.run_until(network.agrees, 150, every_s=10)
     network.check_addresses()
-    assert network.problems == []
+    assert network.errors == []

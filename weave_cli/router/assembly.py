@@ -260,7 +260,7 @@ class Router:
                 silent=peers.contacts.list_silent(),
                 refused=peers.contacts.list_refused(),
                 old_password_users=peers.runner.transport.old_password_users(),
-                storage=context.store.find_problem(),
+                storage=context.store.find_warning(),
             )
         )
 

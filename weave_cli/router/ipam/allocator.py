@@ -159,7 +159,8 @@ class Allocator(RingPeer):
             )
         if refusal := find_refusal(peer):
             raise RouterError(
-                f"{self.label(peer)} runs, and its addresses may be in use, but it cannot connect: {refusal}"
+                f"{self.label(peer)} is running and its addresses may be in use, but it cannot connect:"
+                f" {refusal}"
             )
         gained = self._pool.take_over(peer)
         if gained:

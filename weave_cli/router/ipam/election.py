@@ -101,7 +101,7 @@ class Consensus:
         accepted = [claims for claims in self.knows.values() if claims.accepted != NO_PROPOSAL]
         votes = Counter(claims.origin for claims in accepted)
         for claims in accepted:
-            # A decision for no names would leave the range without owners; only a broken peer sends one.
+            # An empty decision would leave the range without owners; only a broken peer sends one.
             if votes[claims.origin] >= self.quorum and claims.value:
                 return tuple(sorted(claims.value))
         return None

@@ -174,7 +174,7 @@ def _decode_address(number: int) -> int:
 
 def _decode_uint32(number: int) -> int:
     if number >= 1 << 32:
-        raise RemoteProtocolError(f"number of more than 32 bits in a ring: {number}")
+        raise RemoteProtocolError(f"ring value of more than 32 bits: {number}")
     return number
 
 

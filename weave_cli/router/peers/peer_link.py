@@ -60,7 +60,7 @@ class Introduction:
 
 
 class PeerLink(asyncio.Protocol):
-    """Reports its events to the MeshRunner's `link_*` methods."""
+    """A connection that reports its events to the MeshRunner's `link_*` methods."""
 
     def __init__(
         self,

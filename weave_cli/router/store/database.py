@@ -139,7 +139,7 @@ class Store:
         for hook in self._hooks:
             hook.after_commit()
 
-    def find_problem(self) -> Storage | None:
+    def find_warning(self) -> Storage | None:
         """Why writes fail or will soon fail; None if the storage is healthy."""
         return find_storage_problem(self.path, self._write_error)
 

@@ -134,7 +134,7 @@ def test_space_request_is_granted_half_the_range() -> None:
     assert host2.answers[number] == Cidr(parse_address("10.32.0.32"), 26)
     sizes = {entry.peer: entry.size for entry in host1.allocator.view().entries}
     assert sizes == {host1.name: 32, host2.name: 32}
-    assert mesh.problems == []
+    assert mesh.errors == []
 
 
 def test_claim_of_another_peers_free_address_succeeds() -> None:
@@ -175,7 +175,7 @@ def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
     # A peer without ranges has nothing to lose.
     assert host1.take_over("host2") == 0
     mesh.cut([host1], [host2])
-    with pytest.raises(RouterError, match="runs, and its addresses may be in use"):
+    with pytest.raises(RouterError, match="is running and its addresses may be in use"):
         host2.allocator.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
     assert host2.take_over("host1") == 64
 

@@ -24,7 +24,7 @@ WHOLE = parse_cidr("10.32.0.0/24").network
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    return tmp_path / "made" / "weave.db"
+    return tmp_path / "state" / "weave.db"
 
 
 @pytest.fixture
@@ -259,7 +259,7 @@ def test_allocator_can_restart_from_every_commit(seed: int, tmp_path: Path) -> N
         # The third peer started without ranges and was granted some.
         assert {entry.peer for entry in ring_entries(peer)} == mesh.peers.keys()
     assert releases > 5
-    assert mesh.problems == []
+    assert mesh.errors == []
 
 
 def ring_entries(peer: FakePeer) -> list[Entry]:

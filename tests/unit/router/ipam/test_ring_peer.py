@@ -233,7 +233,7 @@ def test_free_counts_are_always_exact() -> None:
         mesh.deliver()
         for other in peers:
             check_free_counts(other)
-    assert mesh.problems == []
+    assert mesh.errors == []
 
 
 def test_donor_sends_its_ring_even_after_a_denial() -> None:
@@ -320,6 +320,6 @@ def test_running_peer_keeps_its_addresses_in_use_after_a_takeover() -> None:
     mesh.deliver()
     mesh.cut()
     mesh.gossip()
-    assert any("Received update for IP range I own" in error for error in mesh.problems)
+    assert any("Received update for IP range I own" in error for error in mesh.errors)
     assert host2.allocator.owned() == {"c1": [host2.answers[number]]}
     check_free_counts(host2)

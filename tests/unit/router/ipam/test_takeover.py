@@ -90,11 +90,11 @@ def test_removed_host_that_leaves_hands_over_nothing(
     remove_and_return(mesh, host1, host2)
     host1.claim("new", str(used))
     host2.promised.clear()
-    mesh.problems.clear()
+    mesh.errors.clear()
     host2.leave()
     mesh.deliver()
     mesh.gossip()
-    assert not [error for error in mesh.problems if error.startswith("8 ")]
+    assert not [error for error in mesh.errors if error.startswith("8 ")]
     assert address_of(host1, host1.claim("new", str(used))) == used
 
 

@@ -20,7 +20,7 @@ US = PeerName(0x7A0000000001)
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    return tmp_path / "made" / "weave.db"
+    return tmp_path / "state" / "weave.db"
 
 
 @pytest.fixture
