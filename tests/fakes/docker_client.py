@@ -230,6 +230,3 @@ def pack_files(files: Mapping[str, bytes]) -> bytes:
             entry.size = len(data)
             archive.addfile(entry, io.BytesIO(data))
     return packed.getvalue()
-
-
-answer_quickly = FakeEngine.get

@@ -29,6 +29,7 @@ from weave_cli.proxy.rewriting.exchanges import Exec
 from weave_cli.proxy.rewriting.proxied import read_proxied
 from weave_cli.proxy.rewriting.queries import Queries
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.responses import AllocatorState
 
 _ID = "d" * 64
 
@@ -115,6 +116,7 @@ async def _start(attacher: Attacher, waiting: WaitingContainer) -> str:
 def test_address_timeout_is_explained_and_nothing_stays_allocated(waiting: WaitingContainer) -> None:
     async def scenario(attacher: Attacher, router: FakeRouterApi, _: ProxyRegistrar) -> None:
         router.ring.clear()
+        router.allocator_state = AllocatorState.UNAVAILABLE
         router.ipam_status = "awaiting consensus (quorum: 2, known: 1)"
         reason = await _start(attacher, waiting)
         assert reason.startswith("no address within 0 s: allocator status: awaiting consensus")

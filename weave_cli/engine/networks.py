@@ -35,8 +35,6 @@ _GATEWAY_DEFAULTS: Final[Mapping[str, Any]] = {
     }
 }
 
-list_rows = list_network_rows
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WeaveNetwork:

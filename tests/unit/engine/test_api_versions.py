@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
 from weave_cli.base.errors import DockerError
+from weave_cli.daemon.tasks import cancel
 from weave_cli.engine import async_client
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import open_docker, read_engine_facts
@@ -67,6 +69,7 @@ def test_unsupported_api_version_is_reported_with_dockers_message(api: FakeDocke
 
 async def _versions_seen(api: FakeDockerApi, client: AsyncDockerClient) -> list[str]:
     """The engine versions that a running daemon sees across an upgrade and a downgrade."""
+    other_threads = set(threading.enumerate())
     subscriptions: list[int] = []
     events_task = asyncio.create_task(
         client.follow_events(lambda: subscriptions.append(1), lambda event: None)
@@ -80,7 +83,9 @@ async def _versions_seen(api: FakeDockerApi, client: AsyncDockerClient) -> list[
             await until(lambda count=count: len(subscriptions) > count + 1)  # type: ignore[misc]
             seen.append((await client.call(read_engine_facts)).version)
     finally:
-        events_task.cancel()
+        await cancel(events_task)
+        # A subscription that outlives the event loop would leave its socket to the garbage collector.
+        await until(lambda: set(threading.enumerate()) <= other_threads)
     return seen
 
 

@@ -46,6 +46,7 @@ from weave_cli.proxy.rewriting.proxied import (
 )
 from weave_cli.proxy.rewriting.queries import Queries
 from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.router_api.responses import AllocatorState
 from weave_cli.router_api.sync import RouterUnreachable
 
 log = logging.getLogger(__name__)
@@ -345,12 +346,12 @@ async def _claim(router: AsyncRouterClient, owner: str, spec: Fixed) -> None:
 async def _explain_timeout(router: AsyncRouterClient) -> str:
     prefix = f"no address within {_ADDRESS_TIMEOUT_S:.0f} s"
     try:
-        status = await router.allocator_status()
+        status = await router.get_allocator_status()
     except RouterError as error:
         return f"{prefix}: {error}"
-    if status in (None, "ready"):
-        status = "all peers with free addresses are busy or unreachable"
-    return f"{prefix}: allocator status: {status}"
+    if status.state in (AllocatorState.READY, AllocatorState.DISABLED):
+        return f"{prefix}: allocator status: all peers with free addresses are busy or unreachable"
+    return f"{prefix}: allocator status: {status.description}"
 
 
 def attach_blocking(
