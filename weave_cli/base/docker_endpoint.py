@@ -34,7 +34,6 @@ _DEFAULT_PORT: Final = 2375
 #: The Docker CLI's default host when TLS is on.
 _TLS_HOST: Final = "tcp://localhost:2376"
 
-
 _HEADERS_VARIABLE: Final = "DOCKER_CUSTOM_HEADERS"
 #: The keys of config.json that weave reads, with their types. The Docker CLI ignores their case.
 _KEYS: Final[Mapping[str, tuple[type, str]]] = {

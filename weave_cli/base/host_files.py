@@ -11,7 +11,6 @@ from weave_cli.base.settings import host_root
 #: Where our containers mount host files, under their full paths.
 HOST_FILES: Final = Path("/weave/host")
 
-
 _MAX_LINKS: Final = 40  # the kernel's limit
 
 

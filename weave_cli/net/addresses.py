@@ -31,7 +31,6 @@ _ADDRESS_SPEC = re.compile(r"(ip:|net:)?\d{1,3}(\.\d{1,3}){3}/\d{1,2}|net:defaul
 # A valid container name or ID. Any other argument must be meant as an address.
 _CONTAINER = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]*", re.ASCII)
 
-
 _TARGET: Final = re.compile(r"(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]*)(?::(?P<port>[A-Za-z0-9-]+))?", re.ASCII)
 _IPV6_TARGET: Final = re.compile(
     r"(?P<bracket>\[)?(?P<host>[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*(?:%[\w.-]{1,15})?)"

@@ -36,7 +36,6 @@ TAP_PREFIX: Final = "weavetp-"
 _KEY = re.compile(r"[\x21-\x7e]{1,128}", re.ASCII)
 _BRIDGE = re.compile(BRIDGE_PREFIX + "([0-9a-f]{6})")
 
-
 #: Values of a boolean driver option that mean false, as in Go's strconv.ParseBool.
 FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 

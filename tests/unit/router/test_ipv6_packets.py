@@ -2,38 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import struct
 from ipaddress import ip_address
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.errors import UsageError
-from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import PeerName
-from weave_cli.host.firewall.rules import FirewallFacts, wanted_chains, with_router_facts
-from weave_cli.net.addresses import (
-    parse_any_cidr,
-    parse_cidr,
-    parse_trusted_subnets,
-    split_target,
-)
-from weave_cli.net.ipv6 import (
-    Ipv6Subnets,
-    choose_address6,
-    derive_address6,
-    derive_subnet6,
-    find_ipv4,
-    parse_subnet6,
-)
 from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import fit_frame
 from weave_cli.router.echo.echo_host6 import EchoHost6
-from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
-from weave_cli.router.mesh.name_conflicts import NameConflict, decode_conflicts, encode_conflicts
-
 
 US, THEM = ip_address("fd00::1").packed, ip_address("fd00::2").packed
 OUR_MAC, THEIR_MAC = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")

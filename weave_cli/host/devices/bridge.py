@@ -10,7 +10,6 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.firewall.iptables import read_exposures as read_exposures
 from weave_cli.host.netlink.messages import (
     Link,
     add_address,

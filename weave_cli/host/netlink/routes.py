@@ -23,7 +23,6 @@ _ROUTES: Final = Path("/proc/net/route")
 # Columns of /proc/net/route.
 _DEVICE, _DESTINATION, _MASK = 0, 1, 7
 
-
 _MAIN_TABLE: Final = 254
 _DEFAULT_MTU: Final = 1500
 

@@ -14,7 +14,6 @@ log = logging.getLogger(__name__)
 
 _PROC_SYS_NET: Final = Path("/proc/sys/net")
 
-
 _IPV6_ROUTES: Final = Path("/proc/thread-self/net/ipv6_route")
 #: From linux/ipv6_route.h: the route came from a router advertisement.
 _RTF_ADDRCONF: Final = 0x00040000

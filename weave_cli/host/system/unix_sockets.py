@@ -16,7 +16,6 @@ from weave_cli.base.host_files import real_host_path
 
 _CREDENTIALS: Final = struct.Struct("3i")  # pid, uid, gid
 
-
 _TIMEOUT_S: Final = 5.0
 _SYSTEMD: Final = 1
 # Columns of /proc/net/unix, and the flag of listening sockets (__SO_ACCEPTCON).
