@@ -63,7 +63,8 @@ def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[st
     """Containers that Docker may be connecting to a network with this subnet with a dynamic address.
 
     Returns states by container ID; one that has never run is `created`. Excluded are containers with an
-    endpoint on each such network, and stopped ones that join none or have a configured address.
+    endpoint on each such network, those without their own network namespace, and stopped ones that join no
+    such network or have a configured address.
     """
     members = []
     networks = list_driver_networks(client)
@@ -80,8 +81,15 @@ def list_unconnected(client: Docker, subnet: str, address_drivers: Collection[st
         row["Id"]: row["State"]
         for row in list_container_rows(client, all=True)
         if not all(names.intersection((row["Id"], *(row.get("Names") or ()))) for names in members)
+        and _has_own_namespace(row)
         and not _joins_only(row, others)
     }
+
+
+def _has_own_namespace(row: Mapping[str, Any]) -> bool:
+    """A container that shares the namespace of the host or another container cannot join networks."""
+    mode = (row.get("HostConfig") or {}).get("NetworkMode") or ""
+    return mode != "host" and not mode.startswith("container:")
 
 
 def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:

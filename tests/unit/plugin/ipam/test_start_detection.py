@@ -82,6 +82,8 @@ def find(
         containers["elsewhere"] = engine.add("elsewhere", is_running=False, addresses={"bridge": ""})
         containers["joining"] = engine.add("joining", addresses={"bridge": "172.17.0.9"})
         containers["restarting"] = engine.add("restarting", addresses={"bridge": "172.17.0.8"})
+        containers["router"] = engine.add("router", host_config={"NetworkMode": "host"})
+        containers["sidecar"] = engine.add("sidecar", host_config={"NetworkMode": "container:joining"})
         containers["fixed"] = engine.add(
             "fixed", is_running=False, addresses={"net": "", "bridge": ""}, configured={"net": "10.32.0.9"}
         )
@@ -162,6 +164,13 @@ def test_connected_container_is_not_a_candidate(tmp_path: Path) -> None:
 
 def test_containers_that_need_no_dynamic_address_may_start_at_the_same_time(tmp_path: Path) -> None:
     assert find(tmp_path, "web", "elsewhere", "fixed") == WEB
+
+
+@pytest.mark.parametrize("other", ["router", "sidecar"])
+def test_containers_without_their_own_namespace_may_start_at_the_same_time(
+    tmp_path: Path, other: str
+) -> None:
+    assert find(tmp_path, "web", other) == WEB
 
 
 def test_recently_stopped_containers_are_candidates(tmp_path: Path) -> None:
