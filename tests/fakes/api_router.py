@@ -5,6 +5,7 @@ It is configured like the router whose API was recorded in tests/vectors/http-sa
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
@@ -30,11 +31,13 @@ from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router.ipam.allocator import Allocator, InitialRing
+from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
+from weave_cli.router.networks.placement import SubnetSurvey
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.reporting import ReportSources, make_report
@@ -106,7 +109,8 @@ class ApiRouter:
     ) -> None:
         self.clock = Clock()
         self.store = Store(path)
-        self.store.save_peer_name(US)
+        self.journal = SqliteJournal(self.store)
+        self.journal.save_peer_name(US)
         self.dialled: list[str] = []
         self.has_left = False
         self.refusal: WeaveError | None = None
@@ -129,15 +133,20 @@ class ApiRouter:
             whole=_RANGE.network,
             default_subnet=_RANGE,
             setup=setup or InitialRing(),
-            journal=self.store,
-            saved=self.store.load(),
+            journal=self.journal,
+            saved=self.journal.load(),
+            refusal=lambda: None,
+            list_targets=tuple,
+            count_hosts=len,
             directory=self.node,
             rng=random.Random(2),
         )
         self.registry = NameRegistry(name=US, domain="weave.local.", directory=self.node)
         self.node.open_channel("IPallocation", self.allocator)
         self.node.open_channel("nameserver", self.registry)
-        self.addresses = AllocatorService(self.allocator, self.clock, self.pump, tuple, lambda peer: "")
+        self.addresses = AllocatorService(
+            self.allocator, self.clock, self.pump, list_networks=tuple, find_refusal=lambda peer: ""
+        )
         self.names = NameRecordService(
             self.registry,
             cast(Any, _DnsServer()),
@@ -156,7 +165,9 @@ class ApiRouter:
         self.isolated_networks = IsolatedNetworkManager(
             US, 6784, lambda: 1450, _ignore_networks, tunnel=None, has_vxlan6=lambda: False, source=None
         )
-        channel = NetworkChannel(US, self.node)
+        channel = NetworkChannel(
+            US, self.node, on_change=lambda: None, on_defined=lambda: None, is_owner_away=lambda: False
+        )
         self.node.open_channel("networks", channel)
         self.networks = NetworkDirectory(
             channel,
@@ -166,6 +177,8 @@ class ApiRouter:
             nickname_of=self.node.nickname_of,
             clock=self.clock,
             pump=self.pump,
+            survey=lambda: asyncio.sleep(0, SubnetSurvey()),
+            find_mtu=lambda: None,
         )
         self.server = ApiServer(self, "127.0.0.1:0", changes=changes)
 

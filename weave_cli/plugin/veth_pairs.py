@@ -21,11 +21,11 @@ from weave_cli.host.devices.bridge import BridgeAbsent
 from weave_cli.host.devices.veth import (
     VethInfo,
     create_endpoint_veth,
-    delete_link,
     is_link_present,
-    list_links,
+    list_link_names,
     mark_guest,
 )
+from weave_cli.host.netlink.messages import remove_link
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.net.ipv6 import check_ipv6_mtu
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
@@ -114,7 +114,7 @@ class VethPairs:
 
         Includes pairs of an interrupted `weave attach`: both of their ends are still on the host.
         """
-        names = await asyncio.get_running_loop().run_in_executor(self._thread, list_links, "vethw")
+        names = await asyncio.get_running_loop().run_in_executor(self._thread, list_link_names, "vethw")
         present = frozenset(names)
         ours = frozenset(name for name in present if name.startswith(_HOST_PREFIX))
         unfinished = frozenset(
@@ -131,7 +131,7 @@ class VethPairs:
 
     async def delete(self, device: str) -> None:
         """Delete an interface and thereby its peer; no error if it does not exist. Raises HostError."""
-        await asyncio.get_running_loop().run_in_executor(self._thread, delete_link, device)
+        await asyncio.get_running_loop().run_in_executor(self._thread, remove_link, device)
 
     async def run(self) -> None:
         """Delete the pairs of deleted endpoints forever, beginning with those of an earlier run."""

@@ -44,7 +44,7 @@ from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
-from weave_cli.router_api.error_reasons import RequestRefused
+from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, RequestRefused, format_error_header
 
 log = logging.getLogger(__name__)
 
@@ -94,17 +94,23 @@ def make_application(
 
 @web.middleware
 async def _map_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Convert exceptions to the status and the one-line text that Go routers respond with."""
+    """Convert exceptions to the status and the one-line text that Go routers respond with.
+
+    Every error gets a reason, so that our clients never fall back to interpreting the text.
+    """
     try:
-        return await handler(request)
+        response = await handler(request)
     except web.HTTPNotFound:
-        return text_response("404 page not found\n", status=404)
+        response = text_response("404 page not found\n", status=404)
     except web.HTTPMethodNotAllowed:
-        return web.Response(status=405)
+        response = web.Response(status=405)
     except RequestRefused as error:
-        return error_response(f"{error.message}\n", 400, error.reason, error.owner)
+        response = error_response(f"{error.message}\n", 400, error.reason, error.owner)
     except WeaveError as error:
-        return text_response(f"{error.message}\n", status=400)
+        response = text_response(f"{error.message}\n", status=400)
+    if response.status >= 400:
+        response.headers.setdefault(ERROR_HEADER, format_error_header(Reason.OTHER))
+    return response
 
 
 def _guard(policy: AccessPolicy, refusals: RefusalLog) -> Middleware:

@@ -63,7 +63,7 @@ async def test_disconnect_cancels_the_pending_request(path: Path, method: str, t
 
 def create_ring(router: ApiRouter) -> None:
     """Deliver another peer's gossip that gives us the whole range."""
-    donor = ApiRouter(router.store._path.with_name("donor.db"), setup=InitialRing(seeds=(US,)))
+    donor = ApiRouter(router.store.path.with_name("donor.db"), setup=InitialRing(seeds=(US,)))
     try:
         state = donor.allocator.encode_state(router.clock())
     finally:
@@ -129,7 +129,7 @@ async def test_allocation_fails_if_it_cannot_be_stored(path: Path, monkeypatch: 
         assert await response.text() == "cannot write weave.db: database or disk is full\n"
         assert router.addresses._waiting == {}
         assert await (await request("POST", "/ip/c2")).text() != ""
-        assert set(router.store.load().holdings) == set(router.allocator.owned())
+        assert set(router.journal.load().holdings) == set(router.allocator.owned())
 
 
 @pytest.mark.parametrize(
@@ -167,7 +167,7 @@ async def test_parameters_come_from_query_and_form_alike(path: Path, value: str)
         await request("POST", f"/ip/queried?check-alive={value}")
         await request("POST", "/ip/posted", data={"check-alive": value})
         await request("POST", "/ip/plain", data={"check-alive": "no"})
-        holdings = router.store.load().holdings
+        holdings = router.journal.load().holdings
         assert {ident: holding.is_container for ident, holding in holdings.items()} == {
             "queried": True,
             "posted": True,
