@@ -141,7 +141,6 @@ def list_link_names(prefix: str) -> list[str]:
 
 
 delete_link = remove_link
-list_links = list_link_names
 
 
 def is_link_present(name: str) -> bool:
