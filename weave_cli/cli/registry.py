@@ -28,7 +28,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Entry]]] = {
         "reset": Entry("launch.stop_commands", "reset", "Leave the mesh and remove everything weave created"),
         "launch-router": Entry("launch.commands", "launch_router", "Start the router only"),
         "launch-plugin": Entry("launch.commands", "launch_plugin", "Start the network plugin only"),
-        "launch-proxy": Entry("launch.proxy_commands", "launch_proxy", "Start the Docker API proxy only"),
+        "launch-proxy": Entry("launch.commands", "launch_proxy", "Start the Docker API proxy only"),
         "stop-router": Entry("launch.stop_commands", "stop_router", "Stop the router only"),
         "stop-plugin": Entry("launch.stop_commands", "stop_plugin", "Stop the network plugin only"),
         "stop-proxy": Entry("launch.stop_commands", "stop_proxy", "Stop the Docker API proxy only"),

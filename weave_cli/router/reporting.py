@@ -140,7 +140,8 @@ def _router(sources: ReportSources) -> Router:
                 "NickName": escape_line(peer.nickname),
                 "Address": peer.address,
                 "Seconds": peer.seconds,
-                "Refusal": escape_line(peer.refusal),
+                "Refusal": escape_line(str(peer.failure or "")),
+                **format_failure(peer.failure),
             }
             for peer in sources.unreachable
         ],

@@ -32,10 +32,6 @@ class Finding:
     fix: str = ""
     """Commands that fix the problem, with a note where necessary."""
 
-    @property
-    def mend(self) -> str:
-        return self.fix
-
 
 #: Findings by category.
 Findings = Mapping[str, Sequence[Finding]]

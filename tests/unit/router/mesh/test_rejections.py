@@ -5,23 +5,24 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.network import features_of, make_node, peer_name
-from weave_cli.base.connection_failures import Failure
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.router.mesh.node import MeshNode
 
 PEER = peer_name(2)
+EOF_FAILURE = Failure("EOF")
 
 
-def connect(node: MeshNode, start: float, end: float, *, skew_s: int, reason: str = "EOF") -> None:
+def connect(node: MeshNode, start: float, end: float, *, skew_s: int, failure: Failure = EOF_FAILURE) -> None:
     features = features_of(PEER, 2, extra={"Clock": str(int(start) + skew_s)})
     node.add_connection(1, features, address="10.0.0.2:40000", outbound=False, connection_uid=1, now=start)
-    node.connection_ended(1, reason, end)
+    node.connection_ended(1, failure, end)
 
 
 def test_rejection_ends_when_the_peer_stays_connected_or_stays_away() -> None:
     node = make_node(peer_name(1))
     connect(node, 10, 10.1, skew_s=7200)
-    assert node.rejections.current(11)[PEER].reason == Failure.clock_skew(7200).message
+    assert node.rejections.current(11)[PEER].failure == Failure.clock_skew(7200)
     assert node.rejections.current(600) == {}
     connect(node, 20, 40, skew_s=0)
     assert node.rejections.current(41) == {}
@@ -35,7 +36,7 @@ def test_clock_is_not_blamed_for_the_end_of_a_working_connection() -> None:
 
 def test_other_incompatibilities_are_rejections_too() -> None:
     node = make_node(peer_name(1))
-    connect(node, 10, 10.1, skew_s=0, reason="IP allocation was seeded by different peers")
+    connect(node, 10, 10.1, skew_s=0, failure=Failure("different seeds", FailureCode.SEED_MISMATCH))
     assert list(node.rejections.current(11)) == [PEER]
 
 

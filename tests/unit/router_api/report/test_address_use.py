@@ -124,7 +124,7 @@ def test_allocation_is_paused_while_the_lock_is_held(tmp_path: Path) -> None:
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     fake_guests.install(monkeypatch, address_use)
-    monkeypatch.setattr(address_use, "_CLAIM_LIMIT_S", 0.0)
+    monkeypatch.setattr(address_use, "_CLAIM_TIMEOUT_S", 0.0)
     fake = FakeEngine()
     network = fake.add_network("weave", "weavemesh")
     fake.add_container("web", status="running", member_of=network.id, address="10.32.0.200")
@@ -142,7 +142,7 @@ def api() -> Iterator[FakeRouterApi]:
     ("pending", "expected"),
     [
         (None, "container web has the address 10.32.0.200, which is also in use on host1.\n"),
-        ("10.32.0.200", "no other host has answered yet"),
+        ("10.32.0.200", "other hosts have not yet confirmed"),
     ],
 )
 def test_launch_warns_of_addresses_that_other_hosts_have_or_may_have(
@@ -174,8 +174,6 @@ def test_launch_warns_of_addresses_outside_the_range(
     address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
     (notice,) = reporter.notices
     expected = (
-        "yet whether these addresses are in use there, too: 10.48.0.3."
-        if is_pending
-        else "also in use on host1"
+        "yet confirmed that these addresses are free: 10.48.0.3." if is_pending else "also in use on host1"
     )
     assert expected in notice

@@ -40,7 +40,9 @@ def _report(text: str) -> Report:
     slow["Attrs"] = {"name": "sleeve", "vxlan": text}
     slow["Fallback"] = {"Overlay": "vxlan", "Reason": text, "Code": FallbackCode.NO_HEARTBEATS, "Port": 7001}
     for connection, failure in zip(failed, targets.values(), strict=True):
-        connection.update({"Info": text, "Error": text, **format_failure(failure)})
+        connection.update({"Info": text, "Error": text, "ErrorCode": failure.code})
+        if failure.skew_s is not None:
+            connection["ClockSkew"] = failure.skew_s
     refusal = format_failure(Failure(text, FailureCode.RANGE_MISMATCH))
     router["RefusedHosts"] = [{"Address": "10.0.0.6", "Refusal": text, "Seconds": 60, **refusal}]
     parsed: Report = json.loads(json.dumps(report))

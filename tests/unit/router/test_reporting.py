@@ -1,0 +1,76 @@
+"""The structured fields that the router adds to its report."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+from typing import Any, cast
+
+from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.dial_schedule import TargetStatus
+from weave_cli.router.options import parse_options
+from weave_cli.router.peers.peer_contacts import UnreachablePeer
+from weave_cli.router.reporting import ReportSources, make_report
+from weave_cli.router_api.report.connections import find_failure, find_refusal
+from weave_cli.router_api.report.reports import Router
+
+_SKEW = Failure("reworded\n", FailureCode.CLOCK_SKEW, 7200)
+_FALLBACK = {"Overlay": "vxlan", "Reason": "no heartbeats to UDP port 7", "Code": "no-heartbeats", "Port": 7}
+
+
+def _router() -> Router:
+    """One live connection on sleeve, one failed and one waiting target, and one unreachable peer."""
+    connection = SimpleNamespace(
+        conn_id=1, remote=PeerName(2), address="10.0.0.2:6783", outbound=True, established=True
+    )
+    node = SimpleNamespace(
+        peers=list,
+        frame_routes={},
+        nickname_of=lambda _: "host\n2",
+        connections=lambda: [connection],
+        targets=lambda: [
+            TargetStatus(address="10.0.0.3:6783", state="failed", failure=_SKEW, next_try=None),
+            TargetStatus(address="10.0.0.4:6783", state="waiting", failure=None, next_try=None),
+        ],
+    )
+    overlays = SimpleNamespace(
+        attributes=lambda _: {"name": "sleeve", "vxlan": _FALLBACK["Reason"]},
+        seconds_unchanged=lambda _: 5,
+        diagnostics=dict,
+    )
+    sources = ReportSources(
+        options=parse_options(["--nickname=host1"]),
+        name=PeerName(1),
+        is_ready=True,
+        now=0.0,
+        node=cast(Any, node),
+        targets=(),
+        dataplane=cast(Any, SimpleNamespace(connections=overlays, macs=SimpleNamespace(seen=dict))),
+        terminations=0,
+        is_encrypted=lambda _: False,
+        round_trip_us=lambda _: None,
+        allocator=None,
+        registry=None,
+        dns_server=None,
+        unreachable=[UnreachablePeer(name=PeerName(3), nickname="", address="", seconds=1, failure=_SKEW)],
+    )
+    router: Router = json.loads(json.dumps(make_report(sources)))["Router"]
+    return router
+
+
+def test_connection_has_fields_next_to_the_go_routers_info() -> None:
+    connection = _router()["Connections"][0]
+    assert connection["Info"] == "sleeve 00:00:00:00:00:02(host\\n2)"
+    assert connection["Peer"] == {"Name": "00:00:00:00:00:02", "NickName": "host\\n2"}
+    assert connection["Encrypted"] is False
+    assert dict(connection["Fallback"]) == _FALLBACK
+
+
+def test_failures_keep_their_code_and_are_escaped() -> None:
+    router = _router()
+    _, failed, waiting = router["Connections"]
+    expected = Failure("reworded\\n", FailureCode.CLOCK_SKEW, 7200)
+    assert failed["Info"] == "reworded\\n, retry: never"
+    assert find_failure(failed) == find_refusal(router["UnreachablePeers"][0]) == expected
+    assert (waiting["Info"], waiting["Error"]) == ("until: never", "")
