@@ -31,7 +31,7 @@ def test_error_before_logging_is_set_up(program: str) -> None:
     lines = run_program(program, "--help", WEAVE_MTU="1")
     assert find_exit_record(lines) == (
         "invalid value in WEAVE_MTU: '1'",
-        "It takes a number from 576 to 65535.",
+        "Expected a number from 576 to 65535.",
     )
 
 

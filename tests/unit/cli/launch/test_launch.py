@@ -274,7 +274,7 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
     file.write_text("s3cret")
     file.chmod(0o644)
     engine.add_ours("weave", status="exited")
-    with pytest.raises(UsageError, match="open to others"):
+    with pytest.raises(UsageError, match="accessible to other users"):
         launch.launch(
             engine.client,
             make_fake_host(engine),
