@@ -13,7 +13,6 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.cli.launch.commands import launch_proxy as launch_proxy
 
 _NO_PROXY: Final = "There is no proxy to point to: 'weave launch-proxy' starts it."
 
