@@ -84,10 +84,6 @@ class AsyncRouterClient:
     ensure_isolated_network = _method(endpoints.ensure_isolated_network)
     drop_isolated_network = _method(endpoints.drop_isolated_network)
 
-    async def allocator_status(self) -> str | None:
-        """The description from `get_allocator_status`; None without an allocator."""
-        return (await self.get_allocator_status()).description or None
-
     async def get_allocator_status(self) -> AllocatorStatus:
         status = await self.send(endpoints.get_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
         return status or await self.send(endpoints.get_legacy_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)

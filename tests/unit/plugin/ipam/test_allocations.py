@@ -154,4 +154,4 @@ def test_claim_queued_after_a_pending_one_names_the_cause(tmp_path: Path) -> Non
             with pytest.raises(RouterError, match=r"10\.32\.0\.9: the host that owns it does not respond"):
                 await host.request(Address="10.32.0.9")
 
-    with_host(tmp_path, scenario)
+    with_host(tmp_path, scenario, limit_s=0.2)

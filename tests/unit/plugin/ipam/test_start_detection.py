@@ -22,6 +22,11 @@ POOL = Pool(subnet=parse_cidr("10.32.0.0/12"), ip_range=parse_cidr("10.32.0.0/12
 WEB = parse_cidr("10.32.0.1/12")
 
 
+@pytest.fixture(autouse=True)
+def fast_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weave_cli.plugin.ipam.start_detection._RETRY_S", 0.0)
+
+
 class Detector(StartDetector):
     """`locked`: names of locked containers. `slow`: Docker responds late for these once."""
 
