@@ -113,7 +113,7 @@ class Answerer:
         domain: str,
         ttl: int,
         rng: random.Random,
-        is_complete: Callable[[], bool] = lambda: True,
+        is_complete: Callable[[], bool],
     ) -> None:
         """`is_complete` returns whether all names are known, so that unknown ones get NXDOMAIN."""
         self._is_complete = is_complete
@@ -123,7 +123,7 @@ class Answerer:
         self._rng = rng
 
     def prepare(
-        self, packet: bytes, *, is_limited: bool, find_subnets: Callable[[], Subnets] = tuple
+        self, packet: bytes, *, is_limited: bool, find_subnets: Callable[[], Subnets]
     ) -> Ready | Unanswered:
         """Prepare responses to a query. They fit any query that differs only in its ID, until a name changes.
 
