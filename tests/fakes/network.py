@@ -192,7 +192,7 @@ class FakeNetwork:
                 self._later(0, self._pull(station, event.conn_id))
             elif isinstance(event, CloseConnection):
                 if event.conn_id in station.ends:
-                    self._close(station.ends[event.conn_id], event.reason, tell_node=False)
+                    self._close(station.ends[event.conn_id], event.failure.message, tell_node=False)
             elif isinstance(event, PeersForgotten):
                 station.forgotten += sorted(event.names)
         wake = max(self.next_wake(station), self.now)

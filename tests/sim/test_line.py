@@ -97,6 +97,9 @@ class Line(FakeNetwork):
             saved=SavedState(),
             directory=station.node,
             rng=random.Random(number),
+            refusal=lambda: None,
+            list_targets=tuple,
+            count_hosts=len,
         )
         station.node.open_channel(ADDRESS_CHANNEL, allocator)
         self.registries[number], self.allocators[number] = registry, allocator

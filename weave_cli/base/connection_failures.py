@@ -132,7 +132,7 @@ class Failure:
 
     @classmethod
     def from_error(cls, error: RemoteProtocolError) -> Failure:
-        return error.failure if isinstance(error, PeerRejectedError) else cls.from_legacy_text(error.message)
+        return error.failure if isinstance(error, PeerRejectedError) else cls(error.message)
 
     @classmethod
     def from_legacy_text(cls, message: str) -> Self:

@@ -29,10 +29,6 @@ class CloseConnection:
     conn_id: int
     failure: Failure
 
-    @property
-    def reason(self) -> str:
-        return self.failure.message
-
 
 @dataclass(frozen=True, slots=True)
 class PeersForgotten:

@@ -244,9 +244,8 @@ class MeshNode:
             self._membership.collect(now)
         self._do_due_work(now)
 
-    def connection_ended(self, conn_id: int, failure: Failure | str, now: float) -> None:
+    def connection_ended(self, conn_id: int, failure: Failure, now: float) -> None:
         """Remove a connection that has ended; unknown ones are ignored."""
-        failure = Failure.from_legacy_text(failure) if isinstance(failure, str) else failure
         connection = self._local_peer.connection(conn_id)
         if connection is not None:
             # Only the side that receives DNS entries checks the clocks, and it closes without giving a
@@ -308,9 +307,8 @@ class MeshNode:
         """Record that the TCP connection of a Dial is open."""
         self._maker.dial_answered(address, round_trip_s)
 
-    def dial_failed(self, address: str, failure: Failure | str, now: float) -> None:
+    def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """Record that a Dial failed before `add_connection`."""
-        failure = Failure.from_legacy_text(failure) if isinstance(failure, str) else failure
         self._maker.dial_failed(address, failure, now)
         self._do_due_work(now)
 

@@ -50,8 +50,8 @@ class DnsServer:
         response_timeout_s: float = RESPONSE_TIMEOUT_S,
         upstream_port: int = _DNS_PORT,
         address_may_come: bool = False,
-        is_complete: Callable[[], bool] = lambda: True,
-        may_recurse: Callable[[Any], bool] = lambda client: True,
+        is_complete: Callable[[], bool],
+        may_recurse: Callable[[Any], bool],
     ) -> None:
         """`address_may_come` allows listening on an address that this host does not have yet.
 
