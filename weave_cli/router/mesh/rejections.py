@@ -38,10 +38,6 @@ class Rejection:
     #: When the peer entered the topology; None while it is not in it.
     known_at: float | None = None
 
-    @property
-    def reason(self) -> str:
-        return self.failure.message
-
 
 @dataclass(frozen=True, slots=True)
 class _Update:
