@@ -145,15 +145,11 @@ class Targets:
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._targets: dict[str, _Target] = {}
-        self._next_try: float | None = None
+        #: When `due` must be called at the latest; None for never.
+        self.next_try: float | None = None
         self.pace = DialPace(rng)
         self._deferred = 0
         self._fallbacks: dict[_Target, _Target] = {}
-
-    @property
-    def next_try(self) -> float | None:
-        """When `due` must be called at the latest; None for never."""
-        return self._next_try
 
     def due(
         self,
@@ -224,7 +220,7 @@ class Targets:
             if first in dialled and fallback.state is _State.WAITING and not fallback.given_up:
                 tries[fallback] = now + FALLBACK_DELAY_S
         later = self._list_attempts(now) if len(dialled) < len(due) else tries.values()
-        self._next_try = min(later, default=None)
+        self.next_try = min(later, default=None)
         return sorted(target.address for target in dialled)
 
     def _list_attempts(self, now: float) -> list[float]:
@@ -370,8 +366,8 @@ class Targets:
                 target.lost_at -= by_s
             if target.next_try is not None:
                 target.next_try -= by_s
-        if self._next_try is not None:
-            self._next_try -= by_s
+        if self.next_try is not None:
+            self.next_try -= by_s
 
     def statuses(self) -> tuple[TargetStatus, ...]:
         """Targets that are waiting or being dialled, for `weave status connections`."""

@@ -21,15 +21,12 @@ class GossipData(Protocol):
 
     def merge(self, other: Self) -> Self:
         """Return the union of both."""
-        ...
 
     def split(self) -> Sequence[Self]:
         """Return parts that each fit in one message; usually just this object."""
-        ...
 
     def encode(self, now: float) -> bytes:
         """Return the payload as of `now`."""
-        ...
 
 
 class Channel(Protocol):
@@ -37,15 +34,12 @@ class Channel(Protocol):
 
     def unicast(self, destination: PeerName, data: bytes) -> bool:
         """Queue data for one peer; False if there is no route to it. Unicasts are never merged."""
-        ...
 
     def broadcast(self, data: GossipData) -> None:
         """Queue data for all peers, along our broadcast routes."""
-        ...
 
     def gossip(self, data: GossipData) -> None:
         """Queue data for a few random neighbours."""
-        ...
 
 
 class Gossiper:
@@ -83,8 +77,6 @@ class PeerDirectory(Protocol):
 
     def is_known(self, name: PeerName) -> bool:
         """True for the local peer and every peer in the topology."""
-        ...
 
     def nickname_of(self, name: PeerName) -> str:
         """The peer's nickname; empty if the peer is unknown."""
-        ...

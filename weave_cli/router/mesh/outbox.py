@@ -46,7 +46,7 @@ class Outbox:
         self._notified = False
         self._raw: deque[tuple[int, bytes]] = deque()
         self._raw_bytes = 0
-        self.dropped = 0
+        self._dropped = 0
         self._channels: dict[str, _ChannelQueue] = {}
 
     def add_raw(self, tag: int, payload: bytes) -> None:
@@ -55,8 +55,8 @@ class Outbox:
         If the neighbour stops reading, the newest messages are dropped to limit memory use.
         """
         if self._raw_bytes + len(payload) > _RAW_LIMIT:
-            self.dropped += 1
-            if self.dropped == 1:
+            self._dropped += 1
+            if self._dropped == 1:
                 _log.warning("Send queue of a neighbour is full; dropping unicast and relayed messages")
             return
         self._raw.append((tag, payload))
@@ -80,7 +80,7 @@ class Outbox:
         self._notified = False
         messages = list(self._raw)
         self._raw.clear()
-        self._raw_bytes = self.dropped = 0
+        self._raw_bytes = self._dropped = 0
         channels, self._channels = self._channels, {}
         for channel, queue in channels.items():
             items = [(Tag.BROADCAST, source, data) for source, data in queue.broadcasts.items()]

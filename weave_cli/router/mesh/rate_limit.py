@@ -13,34 +13,30 @@ class RateLimiter:
     def __init__(self, gap_s: float) -> None:
         self.gap_s = gap_s
         self._last = float("-inf")
-        self._due: float | None = None
+        #: When the requested run is due; None if there is none.
+        self.due: float | None = None
 
     def request(self, now: float) -> None:
         """Request a run; further requests before it is due have no effect."""
-        if self._due is None:
-            self._due = max(now, self._last + self.gap_s)
+        if self.due is None:
+            self.due = max(now, self._last + self.gap_s)
 
     def set_back(self, by_s: float) -> None:
         self._last -= by_s
-        if self._due is not None:
-            self._due -= by_s
-
-    @property
-    def due(self) -> float | None:
-        """When the requested run is due; None if there is none."""
-        return self._due
+        if self.due is not None:
+            self.due -= by_s
 
     def take_early(self, now: float) -> bool:
         """Consume the request even if it is not due yet. If True, the caller must do the work."""
-        if self._due is None:
+        if self.due is None:
             return False
-        self._due = None
+        self.due = None
         self._last = now
         return True
 
     def take(self, now: float) -> bool:
         """Consume the request if it is due. If True, the caller must do the work."""
-        return self._due is not None and self._due <= now and self.take_early(now)
+        return self.due is not None and self.due <= now and self.take_early(now)
 
 
 class Debouncer:

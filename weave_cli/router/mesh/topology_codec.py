@@ -17,9 +17,14 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.router.mesh.peers import Link, Peer
-from weave_cli.router.wire.gob_decode import MAX_ELEMENTS, GobDecoder
+from weave_cli.router.wire.gob_decode import (
+    MAX_ELEMENTS,
+    GobDecoder,
+    end_of_message,
+    read_uint,
+    skip_definitions,
+)
 from weave_cli.router.wire.gob_encode import GobEncoder, encode_uint
-from weave_cli.router.wire.gob_scan import end_of_message, read_uint, skip_definitions
 from weave_cli.router.wire.gob_types import BOOL, BYTES, STRING, UINT, SliceOf, StructOf
 
 _SUMMARY: Final = StructOf(

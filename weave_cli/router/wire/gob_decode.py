@@ -41,16 +41,16 @@ class GobDecoder:
 
     def __init__(self, data: bytes) -> None:
         self._data = data
-        self._offset = 0
+        self.offset = 0
         self._end = len(data)
         self._types: dict[int, _SentType] = {}
-        self._elements = 0
+        self.elements = 0
 
     def with_data(self, data: bytes) -> GobDecoder:
         """Return a decoder for other data that knows all types defined so far."""
         other = GobDecoder(data)
         other._types = dict(self._types)
-        other._elements = self._elements
+        other.elements = self.elements
         return other
 
     def read_definitions(self) -> None:
@@ -74,12 +74,8 @@ class GobDecoder:
         return False
 
     @property
-    def offset(self) -> int:
-        return self._offset
-
-    @property
     def at_end(self) -> bool:
-        return self._offset >= len(self._data)
+        return self.offset >= len(self._data)
 
     def decode(self, kind: GobType) -> Any:
         """The next value, read as `kind`; raises GobError."""
@@ -92,7 +88,7 @@ class GobDecoder:
         """Read one message and return (is_value, value). Without `kind` it must be a definition."""
         try:
             size = self._uint()
-            end = self._offset + size
+            end = self.offset + size
             if not size or end > len(self._data):
                 raise GobError("gob: message length exceeds the data")
             self._end = end
@@ -103,7 +99,7 @@ class GobDecoder:
                 raise GobError("gob: expected a type definition, got a value")
             else:
                 value = self._top_value(type_id, kind)
-            if self._offset != end:
+            if self.offset != end:
                 raise GobError("gob: message does not end with its value")
             self._end = len(self._data)
             return type_id >= 0, value
@@ -119,41 +115,41 @@ class GobDecoder:
     # Numbers and bytes
 
     def _uint(self) -> int:
-        if self._offset >= self._end:
+        if self.offset >= self._end:
             raise GobError("gob: message ends too early")
-        first = self._data[self._offset]
-        self._offset += 1
+        first = self._data[self.offset]
+        self.offset += 1
         if first < 128:
             return first
         count = 256 - first
         if count > 8:
             raise GobError(f"gob: number of {count} bytes")
-        start, self._offset = self._offset, self._offset + count
-        if self._offset > self._end:
+        start, self.offset = self.offset, self.offset + count
+        if self.offset > self._end:
             raise GobError("gob: message ends too early")
-        return int.from_bytes(self._data[start : self._offset], "big")
+        return int.from_bytes(self._data[start : self.offset], "big")
 
     def _int(self) -> int:
         value = self._uint()
         return ~(value >> 1) if value & 1 else value >> 1
 
     def _take(self, count: int) -> bytes:
-        start, self._offset = self._offset, self._offset + count
-        if self._offset > self._end:
+        start, self.offset = self.offset, self.offset + count
+        if self.offset > self._end:
             raise GobError("gob: message ends too early")
-        return self._data[start : self._offset]
+        return self._data[start : self.offset]
 
     def _count(self) -> int:
         """Read an element count; each element takes at least one byte."""
         count = self._uint()
-        if count > self._end - self._offset:
-            raise GobError(f"gob: {count} elements announced in {self._end - self._offset} bytes")
+        if count > self._end - self.offset:
+            raise GobError(f"gob: {count} elements announced in {self._end - self.offset} bytes")
         self._add_elements(count)
         return count
 
     def _add_elements(self, count: int) -> None:
-        self._elements += count
-        if self._elements > MAX_ELEMENTS:
+        self.elements += count
+        if self.elements > MAX_ELEMENTS:
             raise GobError(f"gob: more than {MAX_ELEMENTS} types and elements")
 
     # Values
@@ -243,11 +239,11 @@ class GobDecoder:
             raise GobError(f"gob: definition of the reserved type {type_id}")
         if type_id in self._types:
             raise GobError(f"gob: type {type_id} is defined twice")
-        data = self._data[self._offset : self._end]
+        data = self._data[self.offset : self._end]
         read = _read_type_cached if len(data) <= _MAX_CACHED_DEFINITION else _read_type
         self._types[type_id], elements = read(data)
         self._add_elements(1 + elements)
-        self._offset = self._end
+        self.offset = self._end
 
     def read_type(self) -> _SentType:
         """Read the part of a definition that follows the type ID."""
@@ -266,13 +262,9 @@ class GobDecoder:
                 raise GobError(f"gob: definition of an unexpected kind ({choice})")
         if self._uint() != 0:
             raise GobError("gob: definition of two kinds at once")
-        if self._offset != self._end:
+        if self.offset != self._end:
             raise GobError("gob: message does not end with its value")
         return sent
-
-    @property
-    def elements(self) -> int:
-        return self._elements
 
     def _descriptor(self, shapes: tuple[str, ...]) -> dict[str, Any]:
         """Read a descriptor struct into a dict keyed by field number; missing fields are zero."""
@@ -341,3 +333,40 @@ def decode_stream(data: bytes, *kinds: GobType) -> tuple[Any, ...]:
     if not decoder.at_end:
         raise GobError("gob: trailing bytes after the last value")
     return values
+
+
+# Scanning without decoding: most of what peers send is repeated, and comparing bytes is 100 times faster.
+
+
+def read_uint(data: bytes, offset: int) -> tuple[int, int]:
+    """Return the number at `offset` and the offset after it; raises GobError."""
+    if offset >= len(data):
+        raise GobError("gob: message ends too early")
+    first = data[offset]
+    if first < 128:
+        return first, offset + 1
+    end = offset + 257 - first
+    if end > len(data) or end - offset > 9:
+        raise GobError("gob: message ends too early")
+    return int.from_bytes(data[offset + 1 : end], "big"), end
+
+
+def is_definition(data: bytes, offset: int = 0) -> bool:
+    """Whether the message at `offset` defines a type: its type ID is negative, which is encoded as odd."""
+    _, start = read_uint(data, offset)
+    number, _ = read_uint(data, start)
+    return number & 1 == 1
+
+
+def skip_definitions(data: bytes, offset: int) -> int:
+    while is_definition(data, offset):
+        offset = end_of_message(data, offset)
+    return offset
+
+
+def end_of_message(data: bytes, offset: int) -> int:
+    """Return the end of the message at `offset`; raises GobError if it is incomplete."""
+    size, start = read_uint(data, offset)
+    if start + size > len(data):
+        raise GobError("gob: message length exceeds the data")
+    return start + size

@@ -16,9 +16,8 @@ from weave_cli.router.dns.registry.entries import (
     wire_order,
     without_case_duplicates,
 )
-from weave_cli.router.wire.gob_decode import decode_stream
+from weave_cli.router.wire.gob_decode import decode_stream, read_uint, skip_definitions
 from weave_cli.router.wire.gob_encode import encode_int, encode_stream
-from weave_cli.router.wire.gob_scan import read_uint, skip_definitions
 from weave_cli.router.wire.gob_types import INT, STRING, UINT, SliceOf, StructOf
 
 #: Target size of a message. Routers accept at most 10 MiB, and a long message delays heartbeats.
@@ -34,28 +33,24 @@ class NameGossip:
     """
 
     def __init__(self, entries: Iterable[Entry], timestamp: int | None = None) -> None:
-        self._entries = merge_entries(entries)
+        self.entries = merge_entries(entries)
         self._timestamp = timestamp
         #: Cached with its timestamp, because the complete state goes to several neighbours repeatedly.
         self._encoded: tuple[int, bytes] | None = None
         #: Empty if everything fits in one message.
         self._parts: Sequence[Self] | None = None
 
-    @property
-    def entries(self) -> dict[Identity, Entry]:
-        return self._entries
-
     def merge(self, other: Self) -> Self:
         """The newest states of both, with the later timestamp."""
         timestamps = (self._timestamp, other._timestamp)
         later = None if timestamps[0] is None or timestamps[1] is None else max(timestamps[0], timestamps[1])
-        return type(self)([*self._entries.values(), *other._entries.values()], later)
+        return type(self)([*self.entries.values(), *other.entries.values()], later)
 
     def split(self) -> Sequence[Self]:
         """Split into messages that fit; receivers merge each one independently."""
         if self._parts is None:
-            fits = sum(map(_max_size, self._entries.values())) <= _PART_BYTES
-            parts = () if fits else _split_entries(self._entries.values())
+            fits = sum(map(_max_size, self.entries.values())) <= _PART_BYTES
+            parts = () if fits else _split_entries(self.entries.values())
             self._parts = [type(self)(part, self._timestamp) for part in parts]
         return self._parts or (self,)
 
@@ -67,7 +62,7 @@ class NameGossip:
         return self._encoded[1]
 
     def _encode(self, timestamp: int) -> bytes:
-        return encode_message(timestamp, without_case_duplicates(self._entries.values()))
+        return encode_message(timestamp, without_case_duplicates(self.entries.values()))
 
 
 def _split_entries(entries: Iterable[Entry]) -> Iterator[list[Entry]]:

@@ -76,11 +76,9 @@ class NameSource(Protocol):
 
     def lookup(self, name: str, subnets: Subnets | None = ()) -> list[int]:
         """The addresses of an absolute name, ignoring case, for a client in these subnets (None: all)."""
-        ...
 
     def reverse(self, address: int) -> str | None:
         """A hostname of the address, if it has one."""
-        ...
 
 
 class Unanswered(Enum):

@@ -34,7 +34,6 @@ class VersionedNames(NameSource, Protocol):
     @property
     def generation(self) -> int:
         """Changes whenever the results of `lookup` or `reverse` may have changed."""
-        ...
 
 
 class DatagramLoop:

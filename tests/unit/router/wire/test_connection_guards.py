@@ -6,9 +6,8 @@ import pytest
 
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.wire.connection import Introduced, WireConnection
+from weave_cli.router.wire.connection import Introduced, WireConnection, check_outgoing, count_common_overlays
 from weave_cli.router.wire.frames import frame_message
-from weave_cli.router.wire.guards import check_outgoing, count_common_overlays
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import OverlayControl, Tag, encode_overlay_control
 
