@@ -136,13 +136,7 @@ class Allocator(RingPeer):
             if heir is not None:
                 self._broadcast()
 
-    def take_over(
-        self,
-        name_or_nickname: str,
-        now: float,
-        *,
-        find_refusal: Callable[[PeerName], str] = lambda peer: "",
-    ) -> int:
+    def take_over(self, name_or_nickname: str, now: float, *, find_refusal: Callable[[PeerName], str]) -> int:
         """Take over a dead peer's ranges. Returns the number of addresses gained; 0 for this or no peer.
 
         Raises RouterError if the peer is in the mesh: its addresses may be in use, and a Go router that

@@ -52,9 +52,9 @@ class RingPeer(Gossiper):
         saved: SavedState,
         directory: PeerDirectory,
         rng: random.Random,
-        refusal: Callable[[], str | None] = lambda: None,
-        list_targets: Callable[[], Sequence[str]] = tuple,
-        count_hosts: Callable[[Sequence[str]], int] = len,
+        refusal: Callable[[], str | None],
+        list_targets: Callable[[], Sequence[str]],
+        count_hosts: Callable[[Sequence[str]], int],
     ) -> None:
         """uid: identifies this run. saved: from an earlier run under the same name. refusal: why this host
         must currently stay out of the mesh, or None. list_targets, count_hosts: determine the quorum.

@@ -35,8 +35,8 @@ class AllocatorService:
         allocator: Allocator,
         clock: Callable[[], float],
         pump: Callable[[], None],
-        list_networks: Callable[[], Iterable[Definition]] = tuple,
-        find_refusal: Callable[[PeerName], str] = lambda peer: "",
+        list_networks: Callable[[], Iterable[Definition]],
+        find_refusal: Callable[[PeerName], str],
     ) -> None:
         """list_networks: the networks of `weave network`. find_refusal: why a running peer cannot connect, or
         an empty string.

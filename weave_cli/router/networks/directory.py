@@ -61,8 +61,8 @@ class NetworkDirectory:
         nickname_of: Callable[[PeerName], str],
         clock: Callable[[], float],
         pump: Callable[[], None],
-        survey: Callable[[], Awaitable[SubnetSurvey]] | None = None,
-        find_mtu: Callable[[], int | None] = lambda: None,
+        survey: Callable[[], Awaitable[SubnetSurvey]],
+        find_mtu: Callable[[], int | None],
     ) -> None:
         """whole: the allocation range. default: its default subnet, used by the automatic network. survey:
         asks all hosts which blocks outside the range are free. find_mtu: this host's container MTU, if known.
@@ -118,9 +118,7 @@ class NetworkDirectory:
         whole = self._check_new(name)
         if IPV6_OPTION in options:
             self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
-        survey = None
-        if self._run_survey is not None and not (subnet and contains(whole, subnet)):
-            survey = await self._get_survey(self._run_survey)
+        survey = SubnetSurvey() if subnet and contains(whole, subnet) else await self._get_survey()
         self._check_new(name)  # a concurrent request may have created it
         if subnet is None:
             placement = self._choose(name, whole, survey)
@@ -138,22 +136,17 @@ class NetworkDirectory:
         decode_definitions(encode_definitions({name: definition}))
         self._channel.define(name, definition, self._clock())
         self._pump()
-        if (
-            subnet
-            or survey is None
-            or self._default is None
-            or not placement.subnet.network.overlaps(self._default.network)
-        ):
+        if subnet or self._default is None or not placement.subnet.network.overlaps(self._default.network):
             return ""
         if survey.outdated_hosts:
             hosts = ", ".join(survey.outdated_hosts)
             return f"weave 0.2.0 and earlier require this: upgrade {hosts}, then create {name} again."
         return "No private subnet outside the range is free on all hosts. Choose one with --subnet."
 
-    async def _get_survey(self, survey: Callable[[], Awaitable[SubnetSurvey]]) -> SubnetSurvey:
+    async def _get_survey(self) -> SubnetSurvey:
         """Cache the survey briefly, for networks that are created in a row."""
         if self._cached_survey is None or not 0 <= self._clock() - self._surveyed_at < _SURVEY_CACHE_S:
-            self._cached_survey = await survey()
+            self._cached_survey = await self._run_survey()
             self._surveyed_at = self._clock()
         return self._cached_survey
 
@@ -201,11 +194,11 @@ class NetworkDirectory:
         holders = self._channel.holders(derive_isolated_network(network_key(name)).vni)
         return sorted(self._nickname_of(holder) or format_peer_name(holder) for holder in holders)
 
-    def _place(self, subnet: Cidr, whole: Cidr, survey: SubnetSurvey | None) -> Placement:
+    def _place(self, subnet: Cidr, whole: Cidr, survey: SubnetSurvey) -> Placement:
         """Place a subnet that the user chose. Raises UsageError if it is not available."""
         is_inside = contains(whole, subnet)
-        outdated = survey.outdated_hosts if survey else ()
-        if not is_inside and (survey is None or outdated or subnet.network.overlaps(whole.network)):
+        outdated = survey.outdated_hosts
+        if not is_inside and (outdated or subnet.network.overlaps(whole.network)):
             reason = f", which weave 0.2.0 and earlier require (on {', '.join(outdated)})" if outdated else ""
             raise UsageError(
                 f"subnet {subnet} is not inside the range {whole} for address allocation{reason}"
@@ -238,7 +231,7 @@ class NetworkDirectory:
                 raise UsageError(f"subnet {subnet6} overlaps with {text} of another network")
         return subnet6
 
-    def _choose(self, name: str, whole: Cidr, survey: SubnetSurvey | None) -> Placement:
+    def _choose(self, name: str, whole: Cidr, survey: SubnetSurvey) -> Placement:
         """Choose a free subnet, if possible one that does not overlap the automatic network's.
 
         Prefers the part of the range outside the default subnet, then a block outside the range.
@@ -254,7 +247,7 @@ class NetworkDirectory:
         first = next(parts(), None)
         if first is None:
             raise UsageError(f"no free subnet is left in {whole}", hint="Specify --subnet.")
-        blocks = survey.free_blocks if survey and not survey.outdated_hosts else ()
+        blocks = () if survey.outdated_hosts else survey.free_blocks
         return place_outside(whole, blocks, parts(), self.subnets()) or Placement(first)
 
     def _active(self) -> list[Definition]:

@@ -65,7 +65,7 @@ class Store:
     """
 
     def __init__(self, path: Path) -> None:
-        self.path = self._path = path
+        self.path = path
         self._queue: list[Statement] = []
         self._hooks: list[CommitHook] = []
         self._write_error = ""
@@ -192,23 +192,3 @@ class Store:
             f"cannot {action} {self.path}: {error}",
             hint=next(hints, "Check that the directory exists and is writable."),
         )
-
-    # Temporary: forwards to SqliteJournal for callers that still use the Store as the journal.
-
-    def save_peer_name(self, name: Any) -> None:
-        from weave_cli.router.ipam.journal import SqliteJournal
-
-        self._journal = SqliteJournal(self)
-        self._journal.save_peer_name(name)
-
-    def load(self) -> Any:
-        return self._journal.load()
-
-    def save_ring(self, ring: Any) -> None:
-        self._journal.save_ring(ring)
-
-    def add_owned(self, ident: str, cidr: Any, is_container: bool) -> None:
-        self._journal.add_owned(ident, cidr, is_container)
-
-    def remove_owned(self, cidr: Any) -> None:
-        self._journal.remove_owned(cidr)
