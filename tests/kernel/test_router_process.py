@@ -131,7 +131,7 @@ def test_forwarder_drops_all_privileges(router: Callable[..., Router]) -> None:
     assert main["CapPrm"] == main["CapBnd"] == 0b11_0100_1110_0110
     # It can still be killed, and is restarted.
     host1.host.run(f"kill -9 {child}")
-    eventually(lambda: "starting another one" in host1.log(), host1.log)
+    eventually(lambda: "restarting it" in host1.log(), host1.log)
     assert host1.stop() == 0
 
 

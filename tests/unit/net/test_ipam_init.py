@@ -43,7 +43,7 @@ def test_values_are_parsed_like_go_routers_do(text: str, meaning: IpamInit, cano
         ("seed", "seed mode requires peer name list"),
         ("seed=host1", "bad seed parameter: invalid peer name: 'host1'"),
         ("seed=7a::1,", "bad seed parameter: invalid peer name: ''"),
-        ("seed=7a::1,00:00:00:00:00:00", "bad seed parameter: 00:00:00:00:00:00 means nobody"),
+        ("seed=7a::1,00:00:00:00:00:00", "bad seed parameter: 00:00:00:00:00:00 is reserved"),
         ("observer=", "observer mode takes no parameter"),
     ],
 )
@@ -57,5 +57,5 @@ def test_invalid_values_are_rejected_with_a_reason(text: str, reason: str) -> No
 def test_both_options_are_equivalent_and_mutually_exclusive() -> None:
     assert choose_ipam_init(None, None) == IpamInit()
     assert choose_ipam_init(None, 5) == choose_ipam_init("consensus=5", None) == IpamInit(peer_count=5)
-    with pytest.raises(UsageError, match="exclude each other"):
+    with pytest.raises(UsageError, match="are mutually exclusive"):
         choose_ipam_init("observer", 5)

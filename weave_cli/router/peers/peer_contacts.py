@@ -49,10 +49,6 @@ class UnreachablePeer:
     seconds: int
     failure: Failure | None
 
-    @property
-    def refusal(self) -> str:
-        return self.failure.message if self.failure else ""
-
 
 @dataclass(slots=True)
 class _Contact:

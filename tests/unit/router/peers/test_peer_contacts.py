@@ -81,9 +81,9 @@ def test_refusal_expires(mesh: Mesh) -> None:
     mesh.lose(HOST2)
     mesh.contacts.refused("10.0.0.2", Failure("another password"))
     mesh.contacts.refused("10.0.0.3", Failure("something else"))
-    assert [peer.refusal for peer in mesh.contacts.unreachable()] == ["another password"]
+    assert [str(peer.failure or "") for peer in mesh.contacts.unreachable()] == ["another password"]
     mesh.now += 600
-    assert [peer.refusal for peer in mesh.contacts.unreachable()] == [""]
+    assert [str(peer.failure or "") for peer in mesh.contacts.unreachable()] == [""]
 
 
 def test_number_of_refusals_is_limited(mesh: Mesh) -> None:
@@ -118,10 +118,12 @@ def test_clock_step_after_the_start_does_not_change_durations(mesh: Mesh, error:
     mesh.now += 5
     mesh.clock_error = 0.0
     mesh.contacts.settle()
-    assert [(peer.seconds, peer.refusal) for peer in mesh.contacts.unreachable()] == [(5, "another password")]
+    assert [(peer.seconds, str(peer.failure or "")) for peer in mesh.contacts.unreachable()] == [
+        (5, "another password")
+    ]
     mesh.restart()
     mesh.now += 600
-    assert [(peer.seconds, peer.refusal) for peer in mesh.contacts.unreachable()] == [(605, "")]
+    assert [(peer.seconds, str(peer.failure or "")) for peer in mesh.contacts.unreachable()] == [(605, "")]
 
 
 def test_silent_host_is_listed_until_it_is_back_or_removed(mesh: Mesh) -> None:
