@@ -29,9 +29,9 @@ class NetworkChannel(Gossiper):
         us: PeerName,
         directory: PeerDirectory,
         *,
-        on_change: Callable[[], None],
-        on_defined: Callable[[], None],
-        is_owner_away: Callable[[], bool],
+        on_change: Callable[[], None] = lambda: None,
+        on_defined: Callable[[], None] = lambda: None,
+        is_owner_away: Callable[[], bool] = lambda: False,
     ) -> None:
         """on_change: another peer's isolated networks changed. on_defined: a definition changed, here or
         elsewhere. is_owner_away: whether a peer that owns addresses is unreachable; it may return with
