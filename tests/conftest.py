@@ -1,4 +1,4 @@
-"""Tiers: a test belongs to the tier of its directory, and a tier whose need is missing fails and says why."""
+"""Test tiers. A test's directory sets its tier; a tier with missing prerequisites fails with the reason."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ _HERE: Final = Path(__file__).parent
 _TIERS: Final = ("unit", "surface", "sim", "kernel", "lab", "machines", "bench", "interop", "packaging")
 
 
-# How long an example takes says something about the machine and its other users, not about the program.
+# The run time of an example depends on the machine's load, not on the code under test.
 settings.register_profile("weave", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("weave")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """The engine of the lab's hosts, and how much the simulations simulate."""
+    """Add options for the lab's Docker engine and for the simulation seeds."""
     parser.addoption(
         "--engine",
         default=DEFAULT,
         metavar="VERSION|DIRECTORY",
-        help=f"Docker's version on the lab's hosts: {', '.join(VERSIONS)}, or where another one is",
+        help=f"Docker's version on the lab's hosts: {', '.join(VERSIONS)}, or a directory",
     )
     parser.addoption(
         "--sim-seeds",
         default="50",
         metavar="N|FIRST-LAST",
-        help="how many seeds, or which, whole routers are simulated with (default 50; at night 1000)",
+        help="number or range of seeds for the router simulations (default 50; nightly 1000)",
     )
 
 
@@ -62,13 +62,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Thousands of collected tests stay to the end: the garbage collector need not search them."""
+    """Exclude the thousands of collected tests, which live until exit, from garbage collection."""
     gc.freeze()
     gc.set_threshold(50_000)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Show why a test was run a second time (`--reruns`, given in CI only): there is a race to be found."""
+    """Show the first failure of each rerun test (`--reruns`, used in CI only): it indicates a race."""
     for report in terminalreporter.getreports("rerun"):
         terminalreporter.section(f"FAILED AT FIRST: {report.nodeid}")
         terminalreporter.write_line(report.longreprtext)
@@ -90,7 +90,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Fail before any fixture when the machine lacks what the tier needs."""
-    reason = _unmet(_tier(item))
+    reason = _missing_prerequisite(_tier(item))
     if reason:
         pytest.fail(reason, pytrace=False)
 
@@ -101,22 +101,22 @@ def _tier(item: pytest.Item) -> str | None:
 
 
 @cache
-def _unmet(tier: str | None) -> str | None:
-    if tier == "interop" and (reason := _no_weaver()):
+def _missing_prerequisite(tier: str | None) -> str | None:
+    if tier == "interop" and (reason := _missing_weaver()):
         return reason
     if tier in ("kernel", "interop"):
         if os.geteuid() != 0:
             return f"the {tier} tier needs root (network namespaces): run it as root"
-        absent = [program for program in ("ip", "iptables", "unshare") if shutil.which(program) is None]
-        return f"the {tier} tier needs {', '.join(absent)}: run `make needs`" if absent else None
+        missing = [program for program in ("ip", "iptables", "unshare") if shutil.which(program) is None]
+        return f"the {tier} tier needs {', '.join(missing)}: run `make needs`" if missing else None
     return needs.unmet() if tier in ("lab", "machines", "packaging") else None
 
 
-def _no_weaver() -> str | None:
-    """Why there is no Go router to test against, if so."""
+def _missing_weaver() -> str | None:
+    """Return the reason why no Go router is available, or None."""
     program = os.environ.get("WEAVER")
     if not program:
         return "the interop tier needs a Weave Net router: run `make interop WEAVER=/path/to/weaver`"
     if not os.access(program, os.X_OK):
-        return f"WEAVER={program} is no program that can be run"
+        return f"WEAVER={program} is not executable"
     return None

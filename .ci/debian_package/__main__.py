@@ -1,4 +1,4 @@
-"""Lays out the files of the package, packs them with dpkg-deb, and prints the path of the result."""
+"""Lay out the package's files, build it with dpkg-deb, and print its path."""
 
 from __future__ import annotations
 
@@ -35,18 +35,18 @@ def main(arguments: list[str]) -> None:
     parser.add_argument("directory", type=Path)
     parser.add_argument("--revision", required=True)
     parser.add_argument("--maintainer", required=True)
-    chosen = parser.parse_args(arguments)
-    if absent := [program for program in _PROGRAMS if shutil.which(program) is None]:
-        sys.exit(f"make deb: install {', '.join(absent)} first; see docs/install.md")
+    options = parser.parse_args(arguments)
+    if missing := [program for program in _PROGRAMS if shutil.which(program) is None]:
+        sys.exit(f"make deb: install {', '.join(missing)} first; see docs/install.md")
     try:
-        package = build(chosen.directory, f"{__version__}-{chosen.revision}", chosen.maintainer)
+        package = build(options.directory, f"{__version__}-{options.revision}", options.maintainer)
     except subprocess.CalledProcessError as error:
         sys.exit(f"make deb: {Path(error.cmd[0]).name} failed with status {error.returncode}")
     sys.stdout.write(f"{package}\n")
 
 
 def build(directory: Path, version: str, maintainer: str) -> Path:
-    """The package for this machine's architecture, in place of earlier ones. Raises CalledProcessError."""
+    """Build the package for this architecture, replacing older ones. Raises CalledProcessError."""
     architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
     name = f"weave-cli_{version}_{architecture}.deb"
     with tempfile.TemporaryDirectory(prefix="weave-deb-") as temporary:
@@ -54,7 +54,7 @@ def build(directory: Path, version: str, maintainer: str) -> Path:
         root = work / "root"
         _add_files(root, work)
         _add_control(root, version=version, architecture=architecture, maintainer=maintainer)
-        subprocess.run(["chmod", "-R", "u=rwX,go=rX", root], check=True)  # whatever the umask is
+        subprocess.run(["chmod", "-R", "u=rwX,go=rX", root], check=True)  # independent of the umask
         pack = ["dpkg-deb", "--root-owner-group", "-Zxz", "-z3", "--build"]
         subprocess.run([*pack, root, work / name], check=True, stdout=subprocess.DEVNULL)
         directory.mkdir(parents=True, exist_ok=True)

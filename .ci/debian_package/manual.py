@@ -14,7 +14,7 @@ from weave_cli.cli.root import weave
 
 
 def render_manual() -> str:
-    """The page in roff."""
+    """Render the page as roff."""
     root = click.Context(weave, info_name="weave")
     lines = [
         f'.TH WEAVE 1 "" "weave {__version__}"',
@@ -49,8 +49,8 @@ def _command(root: click.Context, name: str) -> Iterator[str]:
 
 
 def _options(context: click.Context) -> Iterator[str]:
-    options = (one for one in context.command.params if "--help" not in one.opts)
-    return _definitions(record for one in options if (record := one.get_help_record(context)))
+    options = (param for param in context.command.params if "--help" not in param.opts)
+    return _definitions(record for option in options if (record := option.get_help_record(context)))
 
 
 def _definitions(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
@@ -58,6 +58,6 @@ def _definitions(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def _escape(text: str) -> str:
-    """One line that roff prints as it is, so that options and quotes can be copied."""
+    """Escape text as one literal roff line, so that options and quotes can be copied."""
     line = " ".join(text.replace("\b", "").split())
     return "\\&" + line.replace("\\", "\\e").replace("-", "\\-").replace("'", "\\(aq")

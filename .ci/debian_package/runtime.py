@@ -1,7 +1,7 @@
 """The package's own Python, with weave and its dependencies installed in it.
 
-Ubuntu 22.04 has Python 3.10, and compiled dependencies fit one version of Python only. So the package brings
-conda-forge's CPython, which needs nothing of a host but its C library.
+Ubuntu 22.04 has Python 3.10, and compiled dependencies work with only one Python version. The package
+therefore bundles conda-forge's CPython, which needs only the host's C library.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _UNUSED: Final = (
 
 
 def install_runtime(repository: Path, target: Path, licenses: Path, work: Path) -> list[str]:
-    """Fill `target`, which becomes PREFIX; name and version of each component. Raises CalledProcessError."""
+    """Fill `target`, which becomes PREFIX, and list its components. Raises CalledProcessError."""
     conda = work / "conda"
     _run("micromamba", "create", "--quiet", "--yes", "--override-channels", "--channel=conda-forge",
          "--no-pyc", f"--prefix={conda}", f"--relocate-prefix={PREFIX}", f"python={_VERSION}",
@@ -41,27 +41,27 @@ def install_runtime(repository: Path, target: Path, licenses: Path, work: Path) 
     components = list(_copy_licenses(conda, target, licenses))
     packages = target / _STDLIB / "site-packages"
     _install_packages(conda / _INTERPRETER, repository, packages)
-    # Users cannot write bytecode there, and what root wrote would be unknown to dpkg.
+    # Users cannot write bytecode there, and dpkg would not know about files that root writes later.
     _run(conda / _INTERPRETER, "-I", "-m", "compileall", "-q", "--invalidation-mode=timestamp",
          "-s", target, "-p", PREFIX, target / _STDLIB)  # fmt: skip
-    components += [f"{one.name} {one.version}" for one in metadata.distributions(path=[str(packages)])]
+    components += [f"{dist.name} {dist.version}" for dist in metadata.distributions(path=[str(packages)])]
     return sorted(components, key=str.lower)
 
 
 def render_command() -> str:
-    """The program `weave`. With -I, the user's PYTHONPATH and own packages have no effect on it."""
+    """Render the `weave` script. -I makes it ignore the user's PYTHONPATH and site-packages."""
     return f"#!{PREFIX / _INTERPRETER} -I\nfrom weave_cli.__main__ import main\n\nmain()\n"
 
 
 def _copy_python(conda: Path, target: Path) -> None:
-    """Interpreter, standard library, and the shared libraries that these load."""
+    """Copy the interpreter, the standard library and the shared libraries that they load."""
     shutil.copytree(conda / _STDLIB, target / _STDLIB, ignore=shutil.ignore_patterns(*_UNUSED))
     (target / "bin").mkdir()
     shutil.copy(conda / _INTERPRETER, target / _INTERPRETER)
     extensions = list(target.rglob("*.so"))
     originals = [conda / path.relative_to(target) for path in extensions]
     for library in find_libraries(originals, conda / _INTERPRETER).paths:
-        if library.is_relative_to(conda) and not library.name.startswith("libgcc_s."):  # libc6 brings that
+        if library.is_relative_to(conda) and not library.name.startswith("libgcc_s."):  # comes with libc6
             shutil.copy(library, target / "lib")
     _run("strip", "--strip-debug", target / _INTERPRETER, *extensions)
     (target / "ssl").mkdir()
@@ -69,7 +69,7 @@ def _copy_python(conda: Path, target: Path) -> None:
 
 
 def _copy_licenses(conda: Path, target: Path, licenses: Path) -> Iterator[str]:
-    """Of the conda packages that have a file in `target`; yields their names and versions."""
+    """Copy the licenses of the conda packages with files in `target`; yield their names and versions."""
     for path in conda.glob("conda-meta/*.json"):
         package = json.loads(path.read_text())
         if any((target / name).is_file() for name in package["files"]):
@@ -84,7 +84,7 @@ def _install_packages(python: Path, repository: Path, packages: Path) -> None:
     _run(python, "-I", "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile",
          "--root-user-action=ignore", "--only-binary=:all:", f"--target={packages}",
          *(f"--platform={tag}_{platform.machine()}" for tag in tags), repository)  # fmt: skip
-    # Both name directories of the machine that builds.
+    # Both contain paths of the build machine.
     shutil.rmtree(packages / "bin")
     for path in packages.glob("*.dist-info/direct_url.json"):
         path.unlink()

@@ -1,8 +1,8 @@
-"""All measures, one table.
+"""Run the standard benchmarks and print one table.
 
     python -m tests.bench
 
-Asserts no time: the status is 0 unless something could not be measured at all.
+Missed targets do not affect the exit status: it is 0 unless a benchmark could not run.
 """
 
 from __future__ import annotations
@@ -26,53 +26,53 @@ from tests.bench import (
     bench_sleeve,
 )
 from tests.bench import bench_isolated_networks as bench_isolated_networks
-from tests.bench.docker_hosts import Hosts, docker_hosts, restore, take_on
+from tests.bench.docker_hosts import Hosts, docker_hosts, restore, run_on_hosts
 from tests.bench.measure import NOISE, BenchError, Row, prepare_process, render
 
-_ALONE: Final[dict[str, Callable[[], list[Row]]]] = {
-    "weaveDNS": bench_dns.take,
-    "names": bench_names.take,
-    "allocator": bench_allocator.take,
-    "router": bench_router.take,
-    "sleeve": bench_sleeve.take,
+_STANDALONE: Final[dict[str, Callable[[], list[Row]]]] = {
+    "weaveDNS": bench_dns.collect,
+    "names": bench_names.collect,
+    "allocator": bench_allocator.collect,
+    "router": bench_router.collect,
+    "sleeve": bench_sleeve.collect,
 }
 _ON_HOSTS: Final[dict[str, Callable[[Hosts], list[Row]]]] = {
-    "overlay": bench_overlay.take,
-    "isolated networks": bench_isolated_networks.take,
-    "docker run": bench_run.take,
-    "commands": bench_command.take,
-    "launch": bench_launch.take,
-    "proxy": bench_proxy.take,
+    "overlay": bench_overlay.collect,
+    "isolated networks": bench_isolated_networks.collect,
+    "docker run": bench_run.collect,
+    "commands": bench_command.collect,
+    "launch": bench_launch.collect,
+    "proxy": bench_proxy.collect,
 }
 
 
 def main() -> int:
-    """Run everything; what cannot be measured does not keep the rest from it."""
+    """Run each benchmark; a failure does not stop the others."""
     prepare_process()
-    begun = time.monotonic()
+    start_time = time.monotonic()
     rows: list[Row] = []
-    problems = [_add(rows, name, take) for name, take in _ALONE.items()]
+    errors = [_add(rows, name, collect) for name, collect in _STANDALONE.items()]
     try:
         with docker_hosts() as hosts:
-            for name, take in _ON_HOSTS.items():
-                problems.append(_add(rows, name, partial(take_on, hosts, take)))
+            for name, collect in _ON_HOSTS.items():
+                errors.append(_add(rows, name, partial(run_on_hosts, hosts, collect)))
                 restore(hosts)
     except BenchError as error:
-        problems.append(f"lab hosts: {error}")
+        errors.append(f"lab hosts: {error}")
     print(render(rows))
     print(NOISE)
-    print(f"Took {time.monotonic() - begun:.0f} s.")
-    failed = [text for text in problems if text]
+    print(f"Took {time.monotonic() - start_time:.0f} s.")
+    failed = [text for text in errors if text]
     for text in failed:
         print(f"not measured: {text}", file=sys.stderr)
     return 1 if failed else 0
 
 
-def _add(rows: list[Row], name: str, take: Callable[[], list[Row]]) -> str | None:
-    """Add the rows of one bench; why there are none, or None."""
+def _add(rows: list[Row], name: str, collect: Callable[[], list[Row]]) -> str | None:
+    """Append the rows of one benchmark. Returns an error message if it failed."""
     print(f"measuring: {name}", file=sys.stderr, flush=True)
     try:
-        rows.extend(take())
+        rows.extend(collect())
     except BenchError as error:
         return f"{name}: {error}"
     return None

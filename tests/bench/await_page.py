@@ -1,8 +1,8 @@
-"""Waits for the router of this host to say something: run inside a lab host, from before the router starts.
+"""Poll the local router until a response contains WORD. Run in a lab host before the router starts.
 
     python -m tests.bench.await_page PATH WORD
 
-Prints the Unix time at which an answer, head and body, first had WORD in it. Asks a hundred times a second.
+Polls 100 times per second and prints the Unix time of the first match in the headers or the body.
 """
 
 from __future__ import annotations
@@ -16,28 +16,28 @@ from typing import Final
 from weave_cli.base.names import HTTP_ADDRESS
 
 _PAUSE_S: Final = 0.01
-_LONGEST_S: Final = 55.0
+_TIMEOUT_S: Final = 55.0
 
 
 def main(path: str, word: str) -> None:
-    deadline = time.monotonic() + _LONGEST_S
+    deadline = time.monotonic() + _TIMEOUT_S
     while time.monotonic() < deadline:
         with contextlib.suppress(OSError):
-            if word in _ask(path):
+            if word in _get(path):
                 print(time.time())
                 return
         time.sleep(_PAUSE_S)
-    sys.exit(f"{path} did not say {word!r}")
+    sys.exit(f"{path} never contained {word!r}")
 
 
-def _ask(path: str) -> str:
+def _get(path: str) -> str:
     host, _, port = HTTP_ADDRESS.rpartition(":")
     with socket.create_connection((host, int(port)), timeout=5) as connection:
         connection.sendall(f"GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
-        answer = b""
-        while more := connection.recv(65_536):
-            answer += more
-    return answer.decode()
+        response = b""
+        while chunk := connection.recv(65_536):
+            response += chunk
+    return response.decode()
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
-"""Addresses through the router's HTTP API: sequential and durable, the database on a disk.
+"""Sequential, durable address allocation through the router's HTTP API, with the database on disk.
 
     python -m tests.bench.bench_allocator
 
-Beside it, of the same run: how often SQLite alone commits on that disk, and how often aiohttp answers when
-its handler does nothing. The two together are the least that an allocation can cost.
+The baselines are SQLite's commit rate on the same disk and aiohttp's request rate with an empty handler.
+Together they give the minimum cost of an allocation.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Final
 
 from aiohttp import web
 
-from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.bench.routers import Node, nodes
 from weave_cli.base.names import HTTP_ADDRESS
 from weave_cli.daemon.sqlite_wal import reserve_log
@@ -32,12 +32,12 @@ _TARGET: Final = 2500
 _IDLE_ADDRESS: Final = "127.0.0.1:6799"
 
 
-def take() -> list[Row]:
+def collect() -> list[Row]:
     """Allocations, lookups and releases per second."""
     with nodes(1) as (node,), _idle_server(node):
-        node.start_router("--http-changes=anyone")  # else it looks up who asks
+        node.start_router("--http-changes=anyone")  # skips the lookup of the caller
         node.wait_until_ready()
-        found = alternate(
+        samples = alternate(
             _RUNS,
             sqlite=lambda: _commits_per_second(node.directory / "baseline.db"),
             aiohttp=partial(_requests_per_second, node, _IDLE_ADDRESS, "POST", "/ip/bench{}"),
@@ -45,47 +45,47 @@ def take() -> list[Row]:
             lookup=partial(_requests_per_second, node, HTTP_ADDRESS, "GET", "/ip/bench{}"),
             release=partial(_requests_per_second, node, HTTP_ADDRESS, "DELETE", "/ip/bench{}"),
         )
-    least = [
+    combined = [
         1 / (1 / commits + 1 / calls)
-        for commits, calls in zip(found["sqlite"], found["aiohttp"], strict=True)
+        for commits, calls in zip(samples["sqlite"], samples["aiohttp"], strict=True)
     ]
-    baseline = f"{spread(found['sqlite'], 'commits/s')}, aiohttp {spread(found['aiohttp'], '/s')}"
-    idle = f"aiohttp {spread(found['aiohttp'], '/s')}"
-    rate = sorted(found["allocate"])[_RUNS // 2]
+    baseline = f"{spread(samples['sqlite'], 'commits/s')}, aiohttp {spread(samples['aiohttp'], '/s')}"
+    idle = f"aiohttp {spread(samples['aiohttp'], '/s')}"
+    rate = sorted(samples["allocate"])[_RUNS // 2]
     return [
         Row(
             measure="allocations through the API",
-            value=spread(found["allocate"], "/s"),
+            value=spread(samples["allocate"], "/s"),
             baseline=baseline,
-            compared=f"{paired_ratio(found['allocate'], least):.2f} of both together",
+            compared=f"{paired_ratio(samples['allocate'], combined):.2f} x combined baseline",
             target=f">= {_TARGET} /s",
             is_met=rate >= _TARGET,
         ),
         Row(
             measure="releases through the API",
-            value=spread(found["release"], "/s"),
+            value=spread(samples["release"], "/s"),
             baseline=baseline,
-            compared=f"{paired_ratio(found['release'], least):.2f} of both together",
+            compared=f"{paired_ratio(samples['release'], combined):.2f} x combined baseline",
         ),
         Row(
             measure="lookups through the API",
-            value=spread(found["lookup"], "/s"),
+            value=spread(samples["lookup"], "/s"),
             baseline=idle,
-            compared=f"{paired_ratio(found['lookup'], found['aiohttp']):.2f} of it",
+            compared=f"{paired_ratio(samples['lookup'], samples['aiohttp']):.2f} x baseline",
         ),
     ]
 
 
 def _requests_per_second(node: Node, address: str, method: str, path: str) -> float:
     load = [sys.executable, "-m", "tests.bench.http_load", address, method, path, str(_REQUESTS)]
-    done = subprocess.run([*node.entry, *load], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise BenchError(f"{method} {path}: {done.stderr.strip()}")
-    return float(done.stdout)
+    result = subprocess.run([*node.entry, *load], capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise BenchError(f"{method} {path}: {result.stderr.strip()}")
+    return float(result.stdout)
 
 
 def _commits_per_second(path: Path) -> float:
-    """One row in one transaction each, as durable as the router's own."""
+    """Insert one row per transaction, with the router's durability settings."""
     path.unlink(missing_ok=True)
     database = sqlite3.connect(path, isolation_level=None)
     for pragma in ("locking_mode=EXCLUSIVE", "journal_mode=WAL", "synchronous=FULL"):
@@ -94,19 +94,19 @@ def _commits_per_second(path: Path) -> float:
         "CREATE TABLE owned (address INTEGER PRIMARY KEY, prefix_len INTEGER, ident TEXT, kind INTEGER)"
     )
     reserve_log(database, path)
-    begun = time.perf_counter()
+    start_time = time.perf_counter()
     for number in range(_REQUESTS):
         database.execute("BEGIN IMMEDIATE")
         database.execute("INSERT INTO owned VALUES (?, 12, ?, 0)", (number, f"bench{number}"))
         database.execute("COMMIT")
-    spent = time.perf_counter() - begun
+    spent = time.perf_counter() - start_time
     database.close()
     return _REQUESTS / spent
 
 
 @contextmanager
 def _idle_server(node: Node) -> Iterator[None]:
-    """An aiohttp server in the namespace whose one handler does nothing."""
+    """Run an aiohttp server with an empty handler in the node's namespace."""
     server = subprocess.Popen(
         [*node.entry, sys.executable, "-m", "tests.bench.bench_allocator", "serve-nothing"],
         stdout=subprocess.PIPE,
@@ -139,4 +139,4 @@ if __name__ == "__main__":
     if sys.argv[1:] == ["serve-nothing"]:
         asyncio.run(_serve_nothing())
     else:
-        run_alone(take)
+        run_benchmark(collect)

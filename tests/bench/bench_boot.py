@@ -1,14 +1,12 @@
-"""How long Docker takes to come up with a plugin's networks, and when their containers are up again.
+"""Time for Docker and its containers to start when they use a network plugin.
 
     python -m tests.bench.bench_boot [--without-before] [ENGINE...]
 
-One run each, of a host with two containers that Docker restarts. Without plugin they are on a bridge
-network; with one, on its network. A plugin without our measures is one that does nothing, in a container, and
-leaves its socket; it takes most of the time, and can be left out.
-
-Each row: seconds until the engine answers, and until all containers run; `down` after a minute and a half.
-systemd runs the engine; at a power-off, what comes before it counts too: namespaces, systemd itself, and
-services.
+Each scenario runs once, on a host with two containers that Docker restarts. They are on the plugin's network,
+or on a bridge network if there is no plugin. The "naive plugin" is a no-op plugin in a container that leaves
+its socket behind. It takes most of the time; --without-before skips it. Each row shows the seconds until the
+engine responds and until all containers run (`down` after 90 s). systemd runs the engine. After a power-off,
+the time includes namespace setup, systemd and its services.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY
-from tests.bench.measure import BenchError, Row, run_alone
+from tests.bench.measure import BenchError, Row, run_benchmark
 from tests.lab import engines, needs
 from tests.lab.box import BoxBroken
 from tests.lab.hosts import EngineSilent, Lab, LabHost
@@ -31,7 +29,7 @@ from tests.lab.systemd import bring_systemd
 from weave_cli.base.names import image_name
 
 _COUNT: Final = 2
-_PATIENCE_S: Final = 90.0
+_CONTAINERS_TIMEOUT_S: Final = 90.0
 _ENGINE_S: Final = 300.0
 _TARGET_S: Final = 5.0
 _DRIVER: Final = "bench-idle"
@@ -39,8 +37,8 @@ _NAMES: Final = tuple(f"held{number}" for number in range(_COUNT))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Start:
-    """Seconds; None: not all are up."""
+class _Startup:
+    """Startup times. `containers_s` is None if some containers did not start."""
 
     engine_s: float
     containers_s: float | None
@@ -50,122 +48,124 @@ class _Start:
         return f"{self.engine_s:.1f} / {up} s"
 
 
-def take(versions: tuple[str, ...] = engines.VERSIONS, *, has_before: bool = True) -> list[Row]:
-    """The rows of all engines. Raises BenchError."""
+def collect(versions: tuple[str, ...] = engines.VERSIONS, *, include_naive: bool = True) -> list[Row]:
+    """Measure each engine version. Raises BenchError."""
     if reason := needs.unmet():
         raise BenchError(reason)
     rows = []
     for version in versions:
         try:
             with Lab(engines.prepare(version)) as lab:
-                rows += _take(lab.host(1), version, has_before=has_before)
+                rows += _take(lab.host(1), version, include_naive=include_naive)
         except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as error:
             raise BenchError(f"engine {version}: {error}") from error
     return rows
 
 
-def _take(host: LabHost, version: str, *, has_before: bool) -> list[Row]:
+def _take(host: LabHost, version: str, *, include_naive: bool) -> list[Row]:
     bring_systemd(host)
-    bare = _measure(host, "bridge", _nothing)
-    before = _measure(host, "idle", _idle) if has_before else {}
-    containers = _measure(host, "weave", _launched)
+    bare = _measure(host, "bridge", _set_up_bridge)
+    before = _measure(host, "idle", _set_up_naive_plugin) if include_naive else {}
+    containers = _measure(host, "weave", _set_up_containers)
     host.run("weave reset --force", timeout=120)
-    services = _measure(host, "weave", _served)
+    services = _measure(host, "weave", _set_up_services)
     rows = []
-    for way in _WAYS:
-        if way in bare:
-            slower_s = services[way].engine_s - bare[way].engine_s
+    for scenario in _SCENARIOS:
+        if scenario in bare:
+            slower_s = services[scenario].engine_s - bare[scenario].engine_s
             rows.append(
                 Row(
-                    measure=f"{version}, {way}: services",
-                    value=str(services[way]),
-                    baseline=f"no plugin {bare[way]}",
+                    measure=f"{version}, {scenario}: services",
+                    value=str(services[scenario]),
+                    baseline=f"no plugin {bare[scenario]}",
                     compared=f"{slower_s:+.1f} s",
                     target=f"<= +{_TARGET_S:.0f} s",
-                    is_met=slower_s <= _TARGET_S and services[way].containers_s is not None,
+                    is_met=slower_s <= _TARGET_S and services[scenario].containers_s is not None,
                 )
             )
         rows.append(
             Row(
-                measure=f"{version}, {way}: containers of ours",
-                value=str(containers[way]),
-                baseline=f"plugin without measures {before.get(way, 'not asked for')}",
+                measure=f"{version}, {scenario}: weave in containers",
+                value=str(containers[scenario]),
+                baseline=f"naive plugin {before.get(scenario, 'skipped')}",
                 target="none down",
-                is_met=containers[way].containers_s is not None,
+                is_met=containers[scenario].containers_s is not None,
             )
         )
     return rows
 
 
-def _measure(host: LabHost, network: str, ready: Callable[[LabHost], None]) -> dict[str, _Start]:
-    """Of each way to go down and come up. `ready` brings the network."""
+def _measure(host: LabHost, network: str, set_up: Callable[[LabHost], None]) -> dict[str, _Startup]:
+    """Measure startup after each kind of shutdown. `set_up` creates the network."""
     at_boot = host.at_boot
-    ready(host)
+    set_up(host)
     for name in _NAMES:
         host.run(f"docker run -d --init --restart=always --net={network} --name {name} busybox sleep 1d")
-    if ready is _served:
+    if set_up is _set_up_services:
         host.run("weave install-service", timeout=120)
-    found = {}
-    for way, (down, is_for_all) in _WAYS.items():
-        if is_for_all or ready in (_idle, _launched):
+    startups = {}
+    for scenario, (down, applies_to_all) in _SCENARIOS.items():
+        if applies_to_all or set_up in (_set_up_naive_plugin, _set_up_containers):
             with down(host):
-                found[way] = _start(host, is_awaited=is_for_all)
-                if not is_for_all:
-                    found[way] = _bring_back(host, found[way])
-            words = ready.__name__.strip("_")
-            print(f"{host.engine.version} {words} {way}: {found[way]}", file=sys.stderr, flush=True)
+                startups[scenario] = _start(host, is_awaited=applies_to_all)
+                if not applies_to_all:
+                    startups[scenario] = _restart_plugin(host, startups[scenario])
+            label = set_up.__name__.removeprefix("_set_up_")
+            print(
+                f"{host.engine.version} {label} {scenario}: {startups[scenario]}", file=sys.stderr, flush=True
+            )
     host.run(f"docker rm -f {' '.join(_NAMES)}", timeout=_ENGINE_S)
-    if ready is _idle:
+    if set_up is _set_up_naive_plugin:
         host.run("docker network rm idle; docker rm -f idle", timeout=_ENGINE_S)
         host.run("rm -f /run/docker/plugins/*.sock; ip link delete weave")
         host.at_boot = at_boot
-    return found
+    return startups
 
 
-def _start(host: LabHost, *, is_awaited: bool) -> _Start:
-    begun = time.monotonic()
+def _start(host: LabHost, *, is_awaited: bool) -> _Startup:
+    start_time = time.monotonic()
     try:
         if host.is_on:
             host.start_engine()
         else:
             host.boot()
     except EngineSilent:
-        # The lab's patience is shorter than what a plugin that is not there costs.
+        # A missing plugin delays the engine for longer than the lab's timeout.
         host.run(
             f"timeout {_ENGINE_S:.0f} sh -c 'until docker version; do sleep 0.2; done'", timeout=_ENGINE_S + 5
         )
-    engine_s = time.monotonic() - begun
-    while is_awaited and time.monotonic() - begun < engine_s + _PATIENCE_S:
+    engine_s = time.monotonic() - start_time
+    while is_awaited and time.monotonic() - start_time < engine_s + _CONTAINERS_TIMEOUT_S:
         if set(_NAMES) <= set(host.run("docker ps --format '{{.Names}}'", timeout=_ENGINE_S).split()):
-            return _Start(engine_s=engine_s, containers_s=time.monotonic() - begun)
+            return _Startup(engine_s=engine_s, containers_s=time.monotonic() - start_time)
         time.sleep(0.2)
-    return _Start(engine_s=engine_s, containers_s=None)
+    return _Startup(engine_s=engine_s, containers_s=None)
 
 
-def _bring_back(host: LabHost, started: _Start) -> _Start:
-    """The plugin comes back by hand; the time of the containers counts from then."""
-    begun = time.monotonic()
+def _restart_plugin(host: LabHost, started: _Startup) -> _Startup:
+    """Start the plugin manually, and time the containers from that moment."""
+    start_time = time.monotonic()
     host.run("docker start $(docker ps -aq -f name='^weave' -f name=idle)", timeout=_ENGINE_S)
-    while time.monotonic() - begun < _PATIENCE_S:
+    while time.monotonic() - start_time < _CONTAINERS_TIMEOUT_S:
         if set(_NAMES) <= set(host.run("docker ps --format '{{.Names}}'", timeout=_ENGINE_S).split()):
-            return _Start(engine_s=started.engine_s, containers_s=time.monotonic() - begun)
+            return _Startup(engine_s=started.engine_s, containers_s=time.monotonic() - start_time)
         time.sleep(0.2)
     return started
 
 
-def _nothing(host: LabHost) -> None:
+def _set_up_bridge(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
 
 
-def _launched(host: LabHost) -> None:
+def _set_up_containers(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
 
 
-def _served(host: LabHost) -> None:
-    _launched(host)
+def _set_up_services(host: LabHost) -> None:
+    _set_up_containers(host)
 
 
-def _idle(host: LabHost) -> None:
+def _set_up_naive_plugin(host: LabHost) -> None:
     def bring_bridge(on: LabHost) -> None:
         on.run("ip link add weave type bridge && ip link set weave up")
 
@@ -206,7 +206,7 @@ def _without_power(host: LabHost) -> Iterator[None]:
 
 @contextmanager
 def _without_plugin(host: LabHost) -> Iterator[None]:
-    """The plugin does not come back by itself."""
+    """Power off, with the plugin's restart policy disabled."""
     ours = "$(docker ps -aq -f name='^weave' -f name=idle)"
     host.run(f"docker update --restart=no {ours}")
     host.power_off()
@@ -216,7 +216,7 @@ def _without_plugin(host: LabHost) -> Iterator[None]:
 
 @contextmanager
 def _with_dead_socket(host: LabHost) -> Iterator[None]:
-    """The plugin was killed, and left its socket; then the engine was. The plugin does not come back."""
+    """Kill the plugin, which leaves its socket behind, then the engine. The plugin does not restart."""
     plugin = "$(docker ps -q -f name='^weaveplugin' -f name=idle)"
     host.run(f"docker update --restart=no {plugin}; docker kill {plugin}", timeout=_ENGINE_S)
     host.kill_engine()
@@ -224,8 +224,8 @@ def _with_dead_socket(host: LabHost) -> Iterator[None]:
     host.run("docker update --restart=always $(docker ps -aq -f name='^weave' -f name=idle)")
 
 
-#: How it goes down, and whether that is a way without plugin containers as well.
-_WAYS: Final = {
+#: For each scenario: how the host goes down, and whether it also applies without plugin containers.
+_SCENARIOS: Final = {
     "TERM": (_stopped, True),
     "KILL": (_killed, True),
     "power-off": (_without_power, True),
@@ -235,6 +235,6 @@ _WAYS: Final = {
 
 
 if __name__ == "__main__":
-    words = sys.argv[1:]
-    versions = tuple(word for word in words if not word.startswith("-")) or engines.VERSIONS
-    run_alone(functools.partial(take, versions, has_before="--without-before" not in words))
+    arguments = sys.argv[1:]
+    versions = tuple(name for name in arguments if not name.startswith("-")) or engines.VERSIONS
+    run_benchmark(functools.partial(collect, versions, include_naive="--without-before" not in arguments))

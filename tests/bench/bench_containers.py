@@ -1,10 +1,10 @@
-"""How the costs of one Docker host grow with its containers, beside a bridge network of Docker's.
+"""How a host's costs grow with the number of containers, compared with a Docker bridge network.
 
     python -m tests.bench.bench_containers [--engine VERSION] [CONTAINERS ...]
 
-All containers have `--restart=always`. Commands are medians of five; restarts are single runs, until no
-more containers come back: Docker loses some if it cannot stop them all within its own time limit.
-500 containers take half an hour.
+All containers have `--restart=always`. Command times are medians of five runs. Restarts are timed once, until
+no more containers start: Docker loses some if it cannot stop them all within its timeout. 500 containers take
+half an hour.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ _SIZES: Final = (10, 100)
 _STALLED_S: Final = 45.0
 _RUNS: Final = 5
 _DEADLINE_S: Final = 1800.0
-_OURS: Final = "--filter label=bench"
+_LABEL_FILTER: Final = "--filter label=bench"
 
 
 def measure(host: LabHost, count: int, network: str) -> Figures:
-    """The figures with so many containers on that network, which exists."""
+    """Measure with `count` containers on an existing network."""
     run = f"docker run -d --init --restart=always --label bench --net={network} busybox sleep 1d"
     host.run(f"seq {count} | xargs -P4 -I. {run}", timeout=_DEADLINE_S)
     commands = {"docker run": f"docker run --rm --net={network} busybox true", "docker ps": "docker ps"}
@@ -50,45 +50,47 @@ def measure(host: LabHost, count: int, network: str) -> Figures:
     ):
         before = _list_addresses(host)
         figures[f"{name}, s"], running = _time_restart(host, count, down, up)
-        figures[f"{name}, not back"] = count - running
+        figures[f"{name}, not restarted"] = count - running
         figures[f"{name}, addresses changed"] = len(_list_addresses(host) - before)
         _replace_stopped(host, run)
         print(network, count, {key: round(value, 1) for key, value in figures.items()}, file=sys.stderr)
-    host.run(f"docker ps -aq {_OURS} | xargs docker rm -f", timeout=_DEADLINE_S)
+    host.run(f"docker ps -aq {_LABEL_FILTER} | xargs docker rm -f", timeout=_DEADLINE_S)
     return figures
 
 
 def _time_restart(
     host: LabHost, count: int, down: Callable[[], None], up: Callable[[], None]
 ) -> tuple[float, int]:
-    """Seconds until the last container was back, and how many are."""
-    begun = time.monotonic()
+    """Return the seconds until the last container restarted, and the number of running containers."""
+    start_time = time.monotonic()
     down()
     try:
         up()
-    except EngineSilent:  # the lab is less patient than hundreds of containers need
+    except EngineSilent:  # hundreds of containers exceed the lab's timeout
         host.run("until docker version; do sleep 1; done", timeout=_DEADLINE_S)
     running, grew_at = 0, time.monotonic()
     while running < count and time.monotonic() - grew_at < _STALLED_S:
         time.sleep(0.1 + (count - running) / 100 if running else 0.1)
-        if (found := len(host.run(f"docker ps -q {_OURS} --filter status=running").split())) > running:
-            running, grew_at = found, time.monotonic()
-    return grew_at - begun, running
+        if (
+            now_running := len(host.run(f"docker ps -q {_LABEL_FILTER} --filter status=running").split())
+        ) > running:
+            running, grew_at = now_running, time.monotonic()
+    return grew_at - start_time, running
 
 
 def _replace_stopped(host: LabHost, run: str) -> None:
-    stopped = f"docker ps -aq {_OURS} --filter status=exited"
+    stopped = f"docker ps -aq {_LABEL_FILTER} --filter status=exited"
     host.run(f"for one in $({stopped}); do docker rm -f $one; {run}; done", timeout=_DEADLINE_S)
 
 
 def _list_addresses(host: LabHost) -> set[str]:
-    form = "{{.Id}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
-    return set(host.run(f"docker inspect -f '{form}' $(docker ps -q {_OURS})").splitlines())
+    template = "{{.Id}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+    return set(host.run(f"docker inspect -f '{template}' $(docker ps -q {_LABEL_FILTER})").splitlines())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("containers", type=int, nargs="*", default=_SIZES, help="how many")
+    parser.add_argument("containers", type=int, nargs="*", default=_SIZES, help="container counts")
     parser.add_argument("--engine", default=engines.DEFAULT)
     arguments = parser.parse_args()
     prepare_process()

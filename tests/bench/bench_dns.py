@@ -1,9 +1,9 @@
-"""weaveDNS under dnsperf, beside a loop that does nothing but send a ready answer back.
+"""weaveDNS throughput under dnsperf, compared with a loop that returns a precomputed response.
 
     python -m tests.bench.bench_dns [--runs 5] [--seconds 1]
 
-Both servers are processes of their own on loopback, an idle event loop in the main thread, and take turns;
-what counts is the ratio of the medians, since the machine is seldom ours alone.
+Each server is a separate process on loopback, with an idle event loop in its main thread. Runs alternate, and
+the result is a ratio, because other work often shares the machine.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.fakes.directory import Everybody, NoNeighbours
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.registry import NameRegistry
@@ -35,7 +35,7 @@ _US = PeerName(0x7A0000000001)
 _TARGET_RATIO = 0.7
 _RUNS = 5
 _SECONDS = 1
-_ECHO = "ready answers, echoed"
+_ECHO = "precomputed responses"
 
 
 def _names() -> NameRegistry:
@@ -59,7 +59,7 @@ def _serve_names(report: Connection) -> None:
 
 
 def _serve_echo(report: Connection) -> None:
-    """The baseline: the least that a Python process can do for an answer."""
+    """The baseline: the minimum work that a Python process needs to send a response."""
     import random
 
     question = bytes.fromhex("123401000001000000000000") + b"\5name0\5weave\5local\0\0\1\0\1"
@@ -88,7 +88,7 @@ async def _idle() -> None:
 
 @contextmanager
 def _process(serve: Callable[[Connection], None]) -> Iterator[int]:
-    """The port of a server in a process of its own, which ends with the context."""
+    """Run a server in a separate process and yield its port."""
     ours, theirs = multiprocessing.Pipe()
     process = multiprocessing.get_context("spawn").Process(target=serve, args=(theirs,), daemon=True)
     process.start()
@@ -99,52 +99,52 @@ def _process(serve: Callable[[Connection], None]) -> Iterator[int]:
         process.join()
 
 
-def _measure(port: int, questions: Path, seconds: int) -> float:
-    """Answers per second that dnsperf counts; fails when questions were lost or answered wrongly."""
-    command = ["dnsperf", "-s", "127.0.0.1", "-p", str(port), "-d", str(questions), "-l", str(seconds)]
+def _measure(port: int, query_file: Path, seconds: int) -> float:
+    """Return responses per second. Raises BenchError unless all responses are NOERROR."""
+    command = ["dnsperf", "-s", "127.0.0.1", "-p", str(port), "-d", str(query_file), "-l", str(seconds)]
     text = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     rate = re.search(r"Queries per second:\s+([\d.]+)", text)
     codes = re.search(r"Response codes:\s+(.*)", text)
     if not rate or not codes or codes[1] != "NOERROR " + codes[1].split()[1] + " (100.00%)":
-        raise BenchError(f"dnsperf is not content:\n{text}")
+        raise BenchError(f"dnsperf reported errors:\n{text}")
     return float(rate[1])
 
 
-def _take_rates(runs: int, seconds: int) -> dict[str, list[float]]:
-    """Answers per second of the echo and of each kind of question, in turns."""
+def _measure_rates(runs: int, seconds: int) -> dict[str, list[float]]:
+    """Measure responses per second for the baseline and each kind of query, in alternating runs."""
     if not shutil.which("dnsperf"):
         raise BenchError("dnsperf is not installed")
-    wanted = {
+    queries = {
         "1 name": [f"name0.{_DOMAIN} A"],
         "1000 names": [f"name{number}.{_DOMAIN} A" for number in range(1000)],
         "1 name of 60 addresses": [f"many.{_DOMAIN} A"],
         "AAAA of 1 name": [f"name0.{_DOMAIN} AAAA"],
     }
     with tempfile.TemporaryDirectory() as directory, _process(_serve_echo) as echo:
-        files = {name: Path(directory) / f"{number}" for number, name in enumerate(wanted)}
-        for name, lines in wanted.items():
+        files = {name: Path(directory) / f"{number}" for number, name in enumerate(queries)}
+        for name, lines in queries.items():
             files[name].write_text("\n".join(lines) + "\n")
         with _process(_serve_names) as server:
             return alternate(
                 runs,
                 **{_ECHO: partial(_measure, echo, files["1 name"], seconds)},
-                **{name: partial(_measure, server, files[name], seconds) for name in wanted},
+                **{name: partial(_measure, server, files[name], seconds) for name in queries},
             )
 
 
-def take(runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
-    """Each kind of question beside the echo."""
-    rates = _take_rates(runs, seconds)
+def collect(runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
+    """Compare each kind of query with the baseline."""
+    rates = _measure_rates(runs, seconds)
     echo = rates.pop(_ECHO)
     rows = []
-    for name, found in rates.items():
-        ratio = paired_ratio(found, echo)
+    for name, samples in rates.items():
+        ratio = paired_ratio(samples, echo)
         rows.append(
             Row(
                 measure=f"weaveDNS, {name}",
-                value=spread(found, "answers/s"),
+                value=spread(samples, "responses/s"),
                 baseline=f"{_ECHO} {spread(echo, '/s')}",
-                compared=f"{ratio:.2f} of it",
+                compared=f"{ratio:.2f} x baseline",
                 target=f">= {_TARGET_RATIO}",
                 is_met=ratio >= _TARGET_RATIO,
             )
@@ -157,7 +157,7 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=_RUNS)
     parser.add_argument("--seconds", type=int, default=_SECONDS, help="length of each run of dnsperf")
     arguments = parser.parse_args()
-    run_alone(partial(take, arguments.runs, arguments.seconds))
+    run_benchmark(partial(collect, arguments.runs, arguments.seconds))
 
 
 if __name__ == "__main__":

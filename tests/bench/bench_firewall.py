@@ -1,9 +1,9 @@
-"""What firewalls and connection tracking cost frames between containers of two hosts.
+"""Cost of firewall rules and connection tracking for traffic between containers on two hosts.
 
     python -m tests.bench.bench_firewall [--runs 5] [--seconds 1]
 
-All hosts are namespaces. The baseline is VXLAN by hand, where no packet meets a rule. Differences are small
-and show best where the clock counts instructions, on a machine of tests/machines.
+All hosts are namespaces. The baseline is manually configured VXLAN without rules. Differences are small and
+show best on a VM of tests/machines, whose clock counts instructions.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from tests.bench.bench_sleeve import Way
-from tests.bench.measure import Row, alternate, paired_ratio, run_streams, spread
-from tests.bench.two_hosts import our_way, way_by_hand
+from tests.bench.bench_sleeve import DataPath
+from tests.bench.measure import Row, alternate, paired_ratio, run_stream_benchmark, spread
+from tests.bench.two_hosts import manual_path, weave_path
 
 _RUNS: Final = 5
-#: What Docker 20.10 makes on a host with its two default bridges.
+#: The rules of Docker 20.10 on a host with its two default bridges.
 _DOCKER_RULES: Final = """
 *nat
 :DOCKER - [0:0]
@@ -39,7 +39,7 @@ COMMIT
 -A FORWARD -i docker0 ! -o docker0 -j ACCEPT
 COMMIT
 """
-#: What Docker makes in containers of all networks but its first, for its resolver.
+#: The rules for Docker's embedded resolver, in containers on any network but the default bridge.
 _RESOLVER_RULES: Final = """
 *nat
 :DOCKER_OUTPUT - [0:0]
@@ -52,38 +52,43 @@ COMMIT
 """
 
 
-def take(runs: int, seconds: int) -> list[Row]:
-    """Throughput and round trip of each way."""
-    by_hand = partial(way_by_hand, is_encrypted=False)
+def collect(runs: int, seconds: int) -> list[Row]:
+    """Measure throughput and round-trip time of each setup."""
+    manual = partial(manual_path, is_encrypted=False)
     with ExitStack() as stack:
-        ways = {
-            "by hand": stack.enter_context(by_hand()),
-            "by hand, hosts with Docker's rules": stack.enter_context(by_hand(host_rules=_DOCKER_RULES)),
-            "by hand, containers with Docker's rules": stack.enter_context(
-                by_hand(container_rules=_RESOLVER_RULES)
+        paths = {
+            "manual": stack.enter_context(manual()),
+            "manual, hosts with Docker's rules": stack.enter_context(manual(host_rules=_DOCKER_RULES)),
+            "manual, containers with Docker's rules": stack.enter_context(
+                manual(container_rules=_RESOLVER_RULES)
             ),
-            "weave, without Docker": stack.enter_context(our_way(overlay="vxlan")),
+            "weave, without Docker": stack.enter_context(weave_path(overlay="vxlan")),
         }
-        for way in ways.values():
-            way.megabits(1, [])  # neighbours, forwarding entries and caches
-        rates = alternate(runs, **{name: partial(way.megabits, seconds, []) for name, way in ways.items()})
-        trips = alternate(runs, **{name: partial(_round_trip, way) for name, way in ways.items()})
+        for path in paths.values():
+            path.megabits(1, [])  # warm up neighbour tables, forwarding entries and caches
+        rates = alternate(runs, **{name: partial(path.megabits, seconds, []) for name, path in paths.items()})
+        round_trip_times = alternate(
+            runs, **{name: partial(_round_trip, path) for name, path in paths.items()}
+        )
     bridged = "on" if Path("/proc/sys/net/bridge").exists() else "off"
     return [
         Row(
-            measure=f"{what}: {name}",
-            value=spread(found[name], unit, digits),
-            baseline=f"by hand, br_netfilter {bridged}",
-            compared=f"{paired_ratio(found[name], found['by hand']):.3f} of it",
+            measure=f"{metric}: {name}",
+            value=spread(samples[name], unit, digits),
+            baseline=f"manual, br_netfilter {bridged}",
+            compared=f"{paired_ratio(samples[name], samples['manual']):.3f} x baseline",
         )
-        for what, found, unit, digits in (("TCP", rates, "Mbit/s", 0), ("round trip", trips, "ms", 3))
-        for name in ways
+        for metric, samples, unit, digits in (
+            ("TCP", rates, "Mbit/s", 0),
+            ("round trip", round_trip_times, "ms", 3),
+        )
+        for name in paths
     ]
 
 
-def _round_trip(way: Way) -> float:
-    return statistics.median(way.round_trips())
+def _round_trip(path: DataPath) -> float:
+    return statistics.median(path.round_trips())
 
 
 if __name__ == "__main__":
-    run_streams(take, description=__doc__, runs=_RUNS)
+    run_stream_benchmark(collect, description=__doc__, runs=_RUNS)

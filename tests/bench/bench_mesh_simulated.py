@@ -1,9 +1,9 @@
-"""How a mesh of simulated routers grows: each knows only the first, and all get to know each other.
+"""Cost of forming a full mesh of simulated routers, each of which starts with only the first as a peer.
 
     python -m tests.bench.bench_mesh_simulated [PEERS ...]
 
-Whole router cores in one process on the pretended network, with its own clock: the seconds are simulated, the
-processor's are real and those of all routers together. `bench_mesh` does the same with real routers.
+Complete router cores run in one process on a simulated network. Elapsed time is simulated; CPU time is real
+and covers all routers. `bench_mesh` measures real routers.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ _DEADLINE_S: Final = 60.0
 
 
 class _UnguardedNetwork(RouterNetwork):
-    """What is said is only counted: looking at it would cost more than saying it."""
+    """Counts messages without checking them, which would cost more than sending them."""
 
     def on_message(self, station: Station, tag: int, payload: bytes) -> None:
         pass
 
 
 def measure(count: int) -> Figures:
-    """Grow one mesh of so many routers."""
+    """Form one mesh of `count` routers."""
     network = _UnguardedNetwork(1, whole="10.32.0.0/12", make_setup=lambda _: InitialRing(peer_count=count))
     network.add(count)
-    begun, spent = network.now, time.process_time()
+    start_time, spent = network.now, time.process_time()
     for number in range(2, count + 1):
         network.connect(number, 1)
 
@@ -48,7 +48,7 @@ def measure(count: int) -> Figures:
         raise BenchError(f"no full mesh of {count} after {_DEADLINE_S:.0f} simulated seconds")
     cpu_s, links = time.process_time() - spent, count * (count - 1) / 2
     return {
-        "full mesh, simulated s": network.now - begun,
+        "full mesh, simulated s": network.now - start_time,
         "CPU of all, s": cpu_s,
         "CPU for each connection, ms": cpu_s * 1000 / links,
         "messages for each connection": network.messages / links,

@@ -1,8 +1,8 @@
-"""Ten thousand names and fewer: bytes of the gossip, time to read and write it, look-ups, memory.
+"""Cost of up to 10,000 DNS names: gossip size, encoding and decoding time, lookups and memory.
 
     python -m tests.bench.bench_names
 
-How each grows from a hundred names to ten thousand is compared with the growth of the names, a hundredfold.
+Each row also shows the growth factor from 100 to 10,000 names.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import tracemalloc
 from collections.abc import Callable
 from typing import Final
 
-from tests.bench.measure import Row, run_alone
+from tests.bench.measure import Row, run_benchmark
 from tests.fakes.directory import Everybody, NoNeighbours
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.registry import NameRegistry
@@ -25,8 +25,8 @@ _LOOKUPS: Final = 100_000
 _NOW: Final = 1_800_000_000.0
 
 
-def take() -> list[Row]:
-    """One row for each property; its columns are the counts of names."""
+def collect() -> list[Row]:
+    """Return one row per metric, with one value per name count."""
     columns = [_measure(count) for count in _COUNTS]
     return [
         Row(
@@ -39,16 +39,16 @@ def take() -> list[Row]:
 
 
 def _measure(count: int) -> dict[str, float]:
-    """Values by what they are, with their units."""
+    """Return values by label; labels include the unit."""
     tracemalloc.start()
     ours = _registry(1, count)
-    held, _ = tracemalloc.get_traced_memory()
+    allocated, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     data = _state(ours, 0)
     others = [_registry(2, 0) for _ in range(_RUNS)]
     first = [_ms(lambda other=other: other.on_gossip(data, _NOW)) for other in others]  # type: ignore[misc]
     return {
-        "memory, kB": held / 1000,
+        "memory, kB": allocated / 1000,
         "gossip, kB": len(data) / 1000,
         "written, ms": statistics.median(_ms(lambda run=run: _state(ours, run)) for run in range(_RUNS)),  # type: ignore[misc]
         "read when new, ms": statistics.median(first),
@@ -60,17 +60,19 @@ def _measure(count: int) -> dict[str, float]:
             _ms(lambda run=run: ours.add("new.weave.local.", f"n{run}", run, _NOW))  # type: ignore[misc]
             for run in range(_RUNS)
         ),
-        "look-ups, 1000/s": _LOOKUPS / _ms(lambda: _look_up(others[0])),
+        "lookups, 1000/s": _LOOKUPS / _ms(lambda: _look_up(others[0])),
     }
 
 
 def _registry(number: int, names: int) -> NameRegistry:
-    """With container ids as long as Docker's."""
+    """Build a registry whose container IDs are as long as Docker's."""
     registry = NameRegistry(name=PeerName(number), domain="weave.local.", directory=Everybody())
     registry.channel = NoNeighbours()
     rng = random.Random(number)
-    for one in range(names):
-        registry.add(f"service-{one}.weave.local.", f"{rng.getrandbits(256):064x}", 0x0A200000 + one, _NOW)
+    for index in range(names):
+        registry.add(
+            f"service-{index}.weave.local.", f"{rng.getrandbits(256):064x}", 0x0A200000 + index, _NOW
+        )
     registry.on_wake(_NOW + 10)
     return registry
 
@@ -87,10 +89,10 @@ def _look_up(registry: NameRegistry) -> None:
 
 
 def _ms(work: Callable[[], object]) -> float:
-    begun = time.perf_counter()
+    start_time = time.perf_counter()
     work()
-    return (time.perf_counter() - begun) * 1000
+    return (time.perf_counter() - start_time) * 1000
 
 
 if __name__ == "__main__":
-    run_alone(take)
+    run_benchmark(collect)

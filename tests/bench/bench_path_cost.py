@@ -19,9 +19,9 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
-from tests.bench.bench_overlay import Path, await_our_rules, path_by_hand, path_in
+from tests.bench.bench_overlay import Path, manual_vxlan_path, path_in, wait_for_weave_rules
 from tests.bench.docker_hosts import Hosts, launch, on_new_hosts
-from tests.bench.measure import Row, alternate, paired_ratio, run_alone
+from tests.bench.measure import Row, alternate, paired_ratio, run_benchmark
 from tests.kernel.namespaces import call_in
 
 _SLICES: Final = 300
@@ -80,7 +80,7 @@ _MEASURES: Final = {
 }
 
 
-def take(hosts: Hosts) -> list[Row]:
+def collect(hosts: Hosts) -> list[Row]:
     launch(hosts)
     plain = hosts[0].neighbor(8), hosts[0].neighbor(9)
     with ExitStack() as stack:
@@ -90,15 +90,15 @@ def take(hosts: Hosts) -> list[Row]:
         mtu = hosts[0].run("cat /sys/class/net/weave/mtu")
         ours = path_in(hosts, "weave")
         for host in hosts:
-            await_our_rules(host)
+            wait_for_weave_rules(host)
         weave = Connection(ours, stack)
         for host in hosts:
             # The baseline must not pay for our rules, and a running router would put them first again.
             host.run("docker pause weave && iptables -I FORWARD -i bridge0 -o bridge0 -j ACCEPT")
             host.run("iptables -I INPUT -p udp --dport 4790 -j ACCEPT")
             stack.callback(host.run, "docker unpause weave")
-        same_hosts = Connection(path_by_hand(hosts, mtu, ours.pids), stack)
-        no_docker = Connection(path_by_hand(plain, mtu), stack)
+        same_hosts = Connection(manual_vxlan_path(hosts, mtu, ours.pids), stack)
+        no_docker = Connection(manual_vxlan_path(plain, mtu), stack)
         stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
         return list(_compare(hosts, weave=weave, same_hosts=same_hosts, no_docker=no_docker))
@@ -114,8 +114,8 @@ def _compare(hosts: Hosts, **connections: Connection) -> Iterator[Row]:
                 yield Row(
                     measure=f"{name}, {label}",
                     value=f"{statistics.median(costs['weave']):.1f} us",
-                    baseline=f"VXLAN by hand, {baseline}: {statistics.median(costs[key]):.1f} us",
-                    compared=f"{paired_ratio(costs['weave'], costs[key]):.2f} of it",
+                    baseline=f"manual VXLAN, {baseline}: {statistics.median(costs[key]):.1f} us",
+                    compared=f"{paired_ratio(costs['weave'], costs[key]):.2f} x baseline",
                 )
 
 
@@ -127,4 +127,4 @@ def _time(operation: Callable[[], None], count: int) -> float:
 
 
 if __name__ == "__main__":
-    run_alone(partial(on_new_hosts, take))
+    run_benchmark(partial(on_new_hosts, collect))

@@ -1,4 +1,4 @@
-"""Docker's API through the proxy beside Docker's own socket: time per call, and bytes per second.
+"""Latency and throughput of Docker's API through the proxy, compared with Docker's own socket.
 
 python -m tests.bench.bench_proxy                # BENCH_PROXY_MB=1000 for a larger image
 """
@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY, Hosts, on_new_hosts, time_on
-from tests.bench.measure import Row, alternate, paired_ratio, run_alone, spread
+from tests.bench.measure import Row, alternate, paired_ratio, run_benchmark, spread
 from tests.lab.hosts import LabHost
 
 _ROUNDS: Final = 7
@@ -25,8 +25,8 @@ _SOCKETS: Final = {"bare": "/var/run/docker.sock", "proxy": "/var/run/weave/weav
 _IMAGE: Final = "/tmp/bench-image.tar"
 
 
-def take(hosts: Hosts) -> list[Row]:
-    """What a call and an byte cost more for going through the proxy."""
+def collect(hosts: Hosts) -> list[Row]:
+    """Measure the proxy's overhead per call and per byte."""
     host, _ = hosts
     host.run("weave launch-proxy")
     host.run(
@@ -35,54 +35,56 @@ def take(hosts: Hosts) -> list[Row]:
         timeout=300,
     )
     rows = [
-        _time_per_call(host, "GET /_ping on a kept line", "/_ping", keeps=True),
-        _time_per_call(host, "GET /containers/json on a new line", "/containers/json", keeps=False),
+        _time_per_call(host, "GET /_ping on a persistent connection", "/_ping", keep_alive=True),
+        _time_per_call(
+            host, "GET /containers/json on a new connection", "/containers/json", keep_alive=False
+        ),
     ]
     commands = {
         f"docker load of {_SIZE_MB} MB": f"load -q -i {_IMAGE}",
         f"docker save of {_SIZE_MB} MB": "save bench:proxy",
     }
-    for name, words in commands.items():
+    for name, arguments in commands.items():
         measures = {
-            side: partial(time_on, host, f"docker -H unix://{path} {words}")
+            side: partial(time_on, host, f"docker -H unix://{path} {arguments}")
             for side, path in _SOCKETS.items()
         }
-        found = alternate(_LOADS, **measures)
-        ratio = paired_ratio(found["bare"], found["proxy"])
+        samples = alternate(_LOADS, **measures)
+        ratio = paired_ratio(samples["bare"], samples["proxy"])
         rows.append(
             Row(
                 measure=name,
-                value=f"{_SIZE_MB * 1000 / statistics.median(found['proxy']):.0f} MB/s",
-                baseline=f"bare socket {_SIZE_MB * 1000 / statistics.median(found['bare']):.0f} MB/s",
-                compared=f"{ratio:.2f} of it",
+                value=f"{_SIZE_MB * 1000 / statistics.median(samples['proxy']):.0f} MB/s",
+                baseline=f"direct {_SIZE_MB * 1000 / statistics.median(samples['bare']):.0f} MB/s",
+                compared=f"{ratio:.2f} x baseline",
             )
         )
     pid = host.run("docker inspect -f '{{.State.Pid}}' weaveproxy").strip()
-    highest_mb = int(host.run(f"grep VmHWM /proc/{pid}/status").split()[1]) / 1000
+    peak_mb = int(host.run(f"grep VmHWM /proc/{pid}/status").split()[1]) / 1000
     rows.append(
         Row(
-            measure="memory of the proxy after all that",
-            value=f"{highest_mb:.0f} MB",
+            measure="peak memory of the proxy",
+            value=f"{peak_mb:.0f} MB",
             target=f"< {_MAX_MB} MB",
-            is_met=highest_mb < _MAX_MB,
+            is_met=peak_mb < _MAX_MB,
         )
     )
     return rows
 
 
-def _time_per_call(host: LabHost, name: str, path: str, *, keeps: bool) -> Row:
+def _time_per_call(host: LabHost, name: str, path: str, *, keep_alive: bool) -> Row:
     def measure(socket_path: str) -> float:
-        words = [sys.executable, "-m", "tests.bench.engine_calls", socket_path, path, str(_CALLS)]
-        return float(host.run(f"cd {REPOSITORY} && {shlex.join(words)}{' keep' if keeps else ''}"))
+        arguments = [sys.executable, "-m", "tests.bench.engine_calls", socket_path, path, str(_CALLS)]
+        return float(host.run(f"cd {REPOSITORY} && {shlex.join(arguments)}{' keep' if keep_alive else ''}"))
 
-    found = alternate(_ROUNDS, **{side: partial(measure, path) for side, path in _SOCKETS.items()})
+    samples = alternate(_ROUNDS, **{side: partial(measure, path) for side, path in _SOCKETS.items()})
     return Row(
         measure=name,
-        value=spread(found["proxy"], "us"),
-        baseline=f"bare socket {spread(found['bare'], 'us')}",
-        compared=f"{paired_ratio(found['proxy'], found['bare']):.2f} times",
+        value=spread(samples["proxy"], "us"),
+        baseline=f"direct {spread(samples['bare'], 'us')}",
+        compared=f"{paired_ratio(samples['proxy'], samples['bare']):.2f} times",
     )
 
 
 if __name__ == "__main__":
-    run_alone(partial(on_new_hosts, take))
+    run_benchmark(partial(on_new_hosts, collect))

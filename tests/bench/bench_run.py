@@ -1,12 +1,12 @@
-"""A container on the mesh, from `docker run` to its end, beside one on a bridge network of Docker's own.
+"""Duration of `docker run` on the weave network, compared with a Docker bridge network.
 
     python -m tests.bench.bench_run
 
-On a plugin's network Docker gives every container a second endpoint, on docker_gwbridge, for the way out; not
-so when the network is `--internal`. The kernel waits 13-20 ms whenever a device changes its namespace. So
-a plugin that does nothing at all, with its devices prepared beforehand, is the second baseline: no plugin
-whose devices Docker moves can be faster. The same plugin without any device tells what of it is Docker's
-second endpoint and its questions. The last row is what ours takes to answer all calls of a container's life.
+On a plugin's network, unless it is `--internal`, Docker gives each container a second endpoint on
+docker_gwbridge for outbound traffic. The kernel also waits 13-20 ms whenever a device changes namespace. The
+second baseline is therefore a no-op plugin with pre-created devices: no plugin whose devices Docker moves can
+be faster. The same plugin without devices shows the cost of the second endpoint and of Docker's plugin calls.
+The last row is the time that our plugin spends on all calls for one container.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from functools import partial
 from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY, Hosts, on_new_hosts, time_on
-from tests.bench.measure import BenchError, Row, alternate, paired_difference, run_alone, spread
+from tests.bench.measure import BenchError, Row, alternate, paired_difference, run_benchmark, spread
 from tests.lab.hosts import LabHost
 
 _PAIRS: Final = 10
-_LIVES: Final = 20
-#: How much longer than with a plugin that does nothing.
+_LIFECYCLES: Final = 20
+#: Allowed overhead compared with the no-op plugin.
 _ABOVE_IDLE_MS: Final = 10.0
 _NETWORKS: Final = {
     "weave": "weave",
@@ -35,8 +35,8 @@ _NETWORKS: Final = {
 _IDLE_SUBNET: Final = "10.99.0.0/16"
 
 
-def take(hosts: Hosts) -> list[Row]:
-    """What a container costs more for being on the mesh."""
+def collect(hosts: Hosts) -> list[Row]:
+    """Measure the overhead of running a container on the weave network."""
     host, _ = hosts
     host.run("weave launch")
     host.run("docker network create bench-bridge")
@@ -47,42 +47,42 @@ def take(hosts: Hosts) -> list[Row]:
     }
     with _idle_network(host, pairs=_PAIRS + 1):
         for run in runs.values():
-            run()  # the first ones pay for what is made once
-        found = alternate(_PAIRS, **runs)
-    calls = host.run(f"cd {REPOSITORY} && {sys.executable} -m tests.bench.plugin_calls {_LIVES}")
-    bridge = f"bridge network {spread(found['bridge'], 'ms')}"
-    more_ms = paired_difference(found["weave"], found["bridge"])
-    idle_ms = paired_difference(found["idle"], found["bridge"])
-    above_ms = paired_difference(found["weave"], found["idle"])
-    bare_ms = paired_difference(found["bare"], found["bridge"])
-    internal_ms = paired_difference(found["internal"], found["bridge"])
+            run()  # the first run includes one-time setup
+        samples = alternate(_PAIRS, **runs)
+    calls = host.run(f"cd {REPOSITORY} && {sys.executable} -m tests.bench.plugin_calls {_LIFECYCLES}")
+    bridge = f"bridge network {spread(samples['bridge'], 'ms')}"
+    more_ms = paired_difference(samples["weave"], samples["bridge"])
+    idle_ms = paired_difference(samples["idle"], samples["bridge"])
+    above_ms = paired_difference(samples["weave"], samples["idle"])
+    bare_ms = paired_difference(samples["bare"], samples["bridge"])
+    internal_ms = paired_difference(samples["internal"], samples["bridge"])
     return [
         Row(
             measure="docker run --rm --net=weave busybox true",
-            value=spread(found["weave"], "ms"),
-            baseline=f"{bridge}, idle plugin {spread(found['idle'], 'ms')}",
+            value=spread(samples["weave"], "ms"),
+            baseline=f"{bridge}, idle plugin {spread(samples['idle'], 'ms')}",
             compared=f"{more_ms:+.0f} ms, idle plugin {idle_ms:+.0f} ms",
         ),
         Row(
-            measure="  more than with a plugin that does nothing",
+            measure="  overhead compared with the idle plugin",
             value=f"{above_ms:+.0f} ms",
             target=f"<= +{_ABOVE_IDLE_MS:.0f} ms",
             is_met=above_ms <= _ABOVE_IDLE_MS,
         ),
         Row(
-            measure="  that plugin without any device to move",
-            value=spread(found["bare"], "ms"),
+            measure="  idle plugin without a device to move",
+            value=spread(samples["bare"], "ms"),
             baseline=bridge,
             compared=f"{bare_ms:+.0f} ms",
         ),
         Row(
             measure="  on an internal network: no docker_gwbridge",
-            value=spread(found["internal"], "ms"),
+            value=spread(samples["internal"], "ms"),
             baseline=bridge,
             compared=f"{internal_ms:+.0f} ms",
         ),
         Row(
-            measure="  of it the plugin's answers, all six calls",
+            measure="  time spent in the plugin, all six calls",
             value=spread([float(line) for line in calls.split()], "ms", 1),
         ),
     ]
@@ -90,14 +90,14 @@ def take(hosts: Hosts) -> list[Row]:
 
 @contextmanager
 def _idle_network(host: LabHost, *, pairs: int) -> Iterator[None]:
-    """Networks bench-idle and bench-bare of a plugin that does nothing; weave's bridge must be there."""
+    """Create the no-op plugin's networks, bench-idle and bench-bare. The weave bridge must exist."""
     command = f"{sys.executable} -m tests.bench.idle_plugin bench-idle {_IDLE_SUBNET} {pairs}"
-    said = "/tmp/bench-idle"
-    pid = host.run(f"cd {REPOSITORY} && {{ setsid {command} >{said} 2>&1 & echo $!; }}")
+    log = "/tmp/bench-idle"
+    pid = host.run(f"cd {REPOSITORY} && {{ setsid {command} >{log} 2>&1 & echo $!; }}")
     try:
-        wait = f"until grep -q ready {said}; do kill -0 {pid} || exit; sleep 0.1; done"
+        wait = f"until grep -q ready {log}; do kill -0 {pid} || exit; sleep 0.1; done"
         if host.sh(f"timeout 30 bash -c '{wait}'").status != 0:
-            raise BenchError(f"the idle plugin did not start: {host.run(f'cat {said}')}")
+            raise BenchError(f"the idle plugin did not start: {host.run(f'cat {log}')}")
         create = f"docker network create --driver bench-idle --ipam-driver bench-idle --subnet {_IDLE_SUBNET}"
         host.run(f"{create} bench-idle")
         host.run(f"{create} --opt bare=yes bench-bare")
@@ -108,4 +108,4 @@ def _idle_network(host: LabHost, *, pairs: int) -> Iterator[None]:
 
 
 if __name__ == "__main__":
-    run_alone(partial(on_new_hosts, take))
+    run_benchmark(partial(on_new_hosts, collect))

@@ -1,13 +1,11 @@
-"""TCP and round trips through overlay sleeve, beside Go's in the same run when WEAVER names its program.
+"""TCP and round trips through the sleeve overlay, compared with the Go router if WEAVER is set.
 
     WEAVER=/path/to/weaver python -m tests.bench.bench_sleeve [--runs 5] [--seconds 3] [--against CHECKOUT]
 
-Two hosts for each pair, in namespaces, with one container each; with Go's program also pairs of one of ours
-and one of Go's, in both directions. Runs take turns, so that other work on the
-machine hits all alike. The CPU column is the time of the processes that carry frames, both ends together,
-and of nothing else: not that of iperf3, and not the kernel's work in interrupts.
-
-With --against, the baseline is our own code in another checkout, to see what a change is worth.
+Each pair is two namespace hosts with one container each. With the Go router, mixed pairs are measured too, in
+both directions. Runs alternate, so that other load affects all pairs equally. The CPU column covers only the
+forwarding processes of both ends: it excludes iperf3 and the kernel's interrupt handling. With --against, the
+baseline is another checkout of this project, to measure the effect of a change.
 """
 
 from __future__ import annotations
@@ -30,7 +28,15 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from tests.bench.measure import BenchError, Row, alternate, paired_ratio, prepare_process, run_alone, spread
+from tests.bench.measure import (
+    BenchError,
+    Row,
+    alternate,
+    paired_ratio,
+    prepare_process,
+    run_benchmark,
+    spread,
+)
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.go_version import WEAVER
 from tests.interop.peers import GoPeer, OurPeer, Peer, wait_for_link
@@ -45,35 +51,35 @@ _PINGS: Final = 40
 # linux/if_packet.h
 _SOL_PACKET: Final = 263
 _PACKET_VNET_HDR: Final = 15
-#: TCP payload that fits every path here, segments in a large one, and how many of these are on their way.
+#: A TCP payload that fits every path here, the payload of a large segment, and large segments in flight.
 _SEGMENT_PAYLOAD: Final = 1360
 _LARGE_PAYLOAD: Final = 44 * _SEGMENT_PAYLOAD
 _WINDOW: Final = 12
-#: The key of our processes, the password of routers.
+#: For each mode: the session key for bare forwarders, and the password for routers.
 _KINDS: Final[dict[str, tuple[bytes | None, str]]] = {
     "plain": (None, ""),
     "password": (bytes(range(32)), "a password of this measurement"),
 }
-#: Who sends to whom.
+#: Sender and receiver.
 _WITH_GO: Final[dict[str, tuple[type[Peer], type[Peer]]]] = {
     "go": (GoPeer, GoPeer),
     "our-go": (OurPeer, GoPeer),
     "go-our": (GoPeer, OurPeer),
 }
-#: Times Go's throughput, plain and with password.
+#: Required multiple of the Go router's throughput.
 _TARGETS: Final = {"plain": 3.0, "password": 2.5}
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
-    """The way from one container to another, and the processes that carry frames on it."""
+class DataPath:
+    """The path between two containers, and the processes that forward frames on it."""
 
     namespaces: tuple[str, str]
     target: str
     pids: tuple[int, ...]
 
     def megabits(self, seconds: int, spent: list[float]) -> float:
-        """Of one TCP stream, at the receiver; the share of a core that the processes used goes to `spent`."""
+        """Return one TCP stream's rate at the receiver. Appends the forwarders' CPU usage to `spent`."""
         sender, receiver = self.namespaces
         enter = ["ip", "netns", "exec"]
         server = subprocess.Popen(
@@ -81,39 +87,39 @@ class Way:
         )
         try:
             self._wait_for_listener()
-            before, begun = self._cpu_seconds(), time.monotonic()
-            said = subprocess.run(
+            before, start_time = self._cpu_seconds(), time.monotonic()
+            result = subprocess.run(
                 [*enter, sender, "iperf3", "-J", "-c", self.target, "-p", str(_PORT), "-t", str(seconds)],
                 capture_output=True,
                 text=True,
                 check=False,
             )
-            spent.append((self._cpu_seconds() - before) / (time.monotonic() - begun))
+            spent.append((self._cpu_seconds() - before) / (time.monotonic() - start_time))
             server.wait(10)
         finally:
             server.kill()
             server.wait()
         try:
-            rate: float = json.loads(said.stdout)["end"]["sum_received"]["bits_per_second"]
+            rate: float = json.loads(result.stdout)["end"]["sum_received"]["bits_per_second"]
         except (ValueError, KeyError) as error:
-            raise BenchError(f"iperf3 to {self.target}: {said.stdout[-300:]}") from error
+            raise BenchError(f"iperf3 to {self.target}: {result.stdout[-300:]}") from error
         return rate / 1e6
 
     def round_trips(self) -> list[float]:
-        """Milliseconds of a few pings."""
-        said = subprocess.run(
+        """Return the round-trip times of a few pings, in milliseconds."""
+        result = subprocess.run(
             ["ip", "netns", "exec", self.namespaces[0], "ping", "-c", str(_PINGS), "-i", "0.01", self.target],
             capture_output=True,
             text=True,
             check=False,
         )
-        return [float(found) for found in re.findall(r"time=([\d.]+) ms", said.stdout)]
+        return [float(value) for value in re.findall(r"time=([\d.]+) ms", result.stdout)]
 
     def cpu_per_gigabit(self, seconds: float) -> float:
-        """CPU seconds of the processes for each Gbit of TCP payload, while there is always enough to do.
+        """Return the forwarders' CPU seconds per Gbit of TCP payload, under saturation.
 
-        Segments are sent as a TCP stack sends them, but nobody answers: so neither the rate nor the size of
-        batches depends on what else runs on the machine.
+        Segments look like those of a TCP stack but are never acknowledged, so neither the rate nor the batch
+        size depends on other load.
         """
         macs = [call_in(namespace, _mac_of_eth0) for namespace in self.namespaces]
         frame = _large_segment(macs[1] + macs[0])
@@ -121,15 +127,15 @@ class Way:
             call_in(self.namespaces[0], _raw_socket) as sender,
             call_in(self.namespaces[1], _counters) as arrived,
         ):
-            before, carried, begun = self._cpu_seconds(), 0, time.monotonic()
-            while time.monotonic() < begun + seconds:
+            before, carried, start_time = self._cpu_seconds(), 0, time.monotonic()
+            while time.monotonic() < start_time + seconds:
                 target = _received_bytes(arrived) + _WINDOW * _LARGE_PAYLOAD
                 for _ in range(_WINDOW):
                     sender.send(frame)
                 deadline = time.monotonic() + 5
                 while _received_bytes(arrived) < target:
                     if time.monotonic() > deadline:
-                        raise BenchError("frames got lost")
+                        raise BenchError("frames were lost")
                     time.sleep(0.001)
                 carried += _WINDOW * _LARGE_PAYLOAD
             return (self._cpu_seconds() - before) / (carried * 8 / 1e9)
@@ -151,7 +157,7 @@ class Way:
 
 
 def _large_segment(macs: bytes) -> bytes:
-    """A virtio header, and a TCP segment that the kernel or a device has to cut; its address is nobody's."""
+    """Build a virtio header and a TCP segment that needs segmentation, to an unassigned address."""
     addresses = bytes((10, 32, 1, 1, 10, 32, 99, 99))
     length = 20 + _LARGE_PAYLOAD
     ip = b"\x45\0" + (20 + length).to_bytes(2, "big") + b"\0\0\x40\0\x40\6\0\0" + addresses
@@ -163,16 +169,16 @@ def _large_segment(macs: bytes) -> bytes:
 
 
 def _raw_socket() -> socket.socket:
-    made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-    made.setsockopt(_SOL_PACKET, _PACKET_VNET_HDR, 1)
-    made.bind(("eth0", 0))
-    return made
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+    sock.setsockopt(_SOL_PACKET, _PACKET_VNET_HDR, 1)
+    sock.bind(("eth0", 0))
+    return sock
 
 
 def _mac_of_eth0() -> bytes:
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as found:
-        found.bind(("eth0", 0))
-        mac: bytes = found.getsockname()[4]
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
+        sock.bind(("eth0", 0))
+        mac: bytes = sock.getsockname()[4]
         return mac
 
 
@@ -186,8 +192,8 @@ def _received_bytes(counters: IO[str]) -> int:
 
 
 @contextmanager
-def our_path(key: bytes | None) -> Iterator[Way]:
-    """Two hosts with sleeve processes of ours."""
+def our_path(key: bytes | None) -> Iterator[DataPath]:
+    """Set up two hosts with our sleeve forwarders."""
     underlay, mesh = Underlay(), SleeveMesh()
     try:
         one, two = (mesh.launch(underlay.host()) for _ in range(2))
@@ -195,18 +201,18 @@ def our_path(key: bytes | None) -> Iterator[Way]:
         mesh.join(one, two, session_key=key)
         mesh.wait_established()
         namespaces = one.host.container(), two.host.container()
-        yield Way(namespaces, "10.32.2.1", (one.process.pid, two.process.pid))
+        yield DataPath(namespaces, "10.32.2.1", (one.process.pid, two.process.pid))
     finally:
         mesh.stop()
         underlay.close()
 
 
 @contextmanager
-def routers_path(kinds: tuple[type[Peer], type[Peer]], password: str) -> Iterator[Way]:
-    """Two hosts with routers of these kinds, the sender's first."""
+def routers_path(kinds: tuple[type[Peer], type[Peer]], password: str) -> Iterator[DataPath]:
+    """Set up two hosts with routers of these kinds; the first is the sender."""
     underlay = Underlay()
-    with tempfile.TemporaryDirectory() as place:
-        one, two = (kind(underlay.host(), Path(place)) for kind in kinds)
+    with tempfile.TemporaryDirectory() as directory:
+        one, two = (kind(underlay.host(), Path(directory)) for kind in kinds)
         try:
             one.start(password=password)
             two.start(one, password=password)
@@ -214,7 +220,7 @@ def routers_path(kinds: tuple[type[Peer], type[Peer]], password: str) -> Iterato
             first, second = Container(one, "first"), Container(two, "second")
             wait_until_reachable(first, second)
             pids = [pid for peer in (one, two) for pid in (peer.pid, *_children(peer.pid))]
-            yield Way((first.namespace, second.namespace), second.address, tuple(pids))
+            yield DataPath((first.namespace, second.namespace), second.address, tuple(pids))
         finally:
             for peer in (one, two):
                 if peer.is_running:
@@ -222,40 +228,40 @@ def routers_path(kinds: tuple[type[Peer], type[Peer]], password: str) -> Iterato
             underlay.close()
 
 
-def take(runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
-    """Throughput, CPU and round trip of ours, and beside Go's if there is one."""
+def collect(runs: int = _RUNS, seconds: int = _SECONDS) -> list[Row]:
+    """Measure throughput, CPU and round-trip time, and compare with the Go router if available."""
     with ExitStack() as stack:
-        paths: dict[str, Way] = {}
+        paths: dict[str, DataPath] = {}
         for kind, (key, password) in _KINDS.items():
             paths[f"our {kind}"] = stack.enter_context(our_path(key))
             if os.environ.get(WEAVER):
                 for name, ends in _WITH_GO.items():
                     paths[f"{name} {kind}"] = stack.enter_context(routers_path(ends, password))
         for path in paths.values():
-            path.megabits(1, [])  # caches, and the MTU of the path
+            path.megabits(1, [])  # warm up caches and discover the path MTU
         spent: dict[str, list[float]] = {name: [] for name in paths}
         measures: dict[str, Callable[[], float]] = {
             name: partial(path.megabits, seconds, spent[name]) for name, path in paths.items()
         }
         rates = alternate(runs, **measures)
-        trips: dict[str, list[float]] = {name: [] for name in paths}
+        round_trip_times: dict[str, list[float]] = {name: [] for name in paths}
         for _ in range(runs):
             for name, path in paths.items():
-                trips[name] += path.round_trips()
-    return [row for kind in _KINDS for row in _rows(kind, rates, spent, trips)]
+                round_trip_times[name] += path.round_trips()
+    return [row for kind in _KINDS for row in _rows(kind, rates, spent, round_trip_times)]
 
 
 def compare(checkout: Path, runs: int, seconds: int) -> list[Row]:
-    """Throughput and CPU of this checkout beside those of another one."""
+    """Compare throughput and CPU usage with another checkout."""
     rows = []
     for kind in _KINDS:
         samples: dict[Path, list[Sample]] = {Path.cwd(): [], checkout: []}
         for _ in range(runs):
-            for place, taken in samples.items():
-                taken.append(_sample_in(place, kind, seconds))
+            for directory, taken in samples.items():
+                taken.append(_sample_in(directory, kind, seconds))
         ours, theirs = samples.values()
-        rates = [[one.megabits for one in taken] for taken in (ours, theirs)]
-        costs = [[one.cpu_per_gigabit for one in taken] for taken in (ours, theirs)]
+        rates = [[sample.megabits for sample in taken] for taken in (ours, theirs)]
+        costs = [[sample.cpu_per_gigabit for sample in taken] for taken in (ours, theirs)]
         for measure, unit, digits, (here, there) in (
             ("TCP, two hosts", "Mbit/s", 0, rates),
             ("CPU of both ends", "s/Gbit", 2, costs),
@@ -280,29 +286,32 @@ class Sample:
 
 
 def print_sample(kind: str, seconds: int) -> None:
-    """What `compare` asks each checkout for."""
+    """Print one sample as JSON. `compare` runs this in each checkout."""
     prepare_process()
     spent: list[float] = []
-    with our_path(_KINDS[kind][0]) as way:
-        way.megabits(1, [])
-        print(json.dumps([way.megabits(seconds, spent), way.cpu_per_gigabit(seconds)]))
+    with our_path(_KINDS[kind][0]) as path:
+        path.megabits(1, [])
+        print(json.dumps([path.megabits(seconds, spent), path.cpu_per_gigabit(seconds)]))
 
 
 def _sample_in(checkout: Path, kind: str, seconds: int) -> Sample:
     command = [sys.executable, "-m", __spec__.name, "--sample", kind, "--seconds", str(seconds)]
-    said = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
-    if said.returncode != 0:
-        raise BenchError(f"in {checkout}: {said.stderr[-300:]}")
-    return Sample(*json.loads(said.stdout))
+    result = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise BenchError(f"in {checkout}: {result.stderr[-300:]}")
+    return Sample(*json.loads(result.stdout))
 
 
 def _children(pid: int) -> list[int]:
-    """Our router carries frames in a child."""
+    """Return the child PIDs; our router forwards frames in a child process."""
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
 def _rows(
-    kind: str, rates: dict[str, list[float]], spent: dict[str, list[float]], trips: dict[str, list[float]]
+    kind: str,
+    rates: dict[str, list[float]],
+    spent: dict[str, list[float]],
+    round_trip_times: dict[str, list[float]],
 ) -> list[Row]:
     our, go = f"our {kind}", f"go {kind}"
     has_go = go in rates
@@ -324,17 +333,17 @@ def _rows(
             + (f", Go {_per_gigabit(spent[go], rates[go]):.2f}" if has_go else ""),
         ),
     ]
-    if not trips[our] or (has_go and not trips[go]):
-        raise BenchError("no ping was answered")
-    middle = statistics.median(trips[our])
+    if not round_trip_times[our] or (has_go and not round_trip_times[go]):
+        raise BenchError("no ping replies")
+    median = statistics.median(round_trip_times[our])
     rows.append(
         Row(
-            measure=f"sleeve {kind}, round trip, {len(trips[our])} pings",
-            value=f"{middle:.3f} ms",
-            baseline=f"Go {statistics.median(trips[go]):.3f} ms" if has_go else "",
-            compared=f"{middle / statistics.median(trips[go]):.2f} of it" if has_go else "",
+            measure=f"sleeve {kind}, round trip, {len(round_trip_times[our])} pings",
+            value=f"{median:.3f} ms",
+            baseline=f"Go {statistics.median(round_trip_times[go]):.3f} ms" if has_go else "",
+            compared=f"{median / statistics.median(round_trip_times[go]):.2f} x baseline" if has_go else "",
             target="<= 1" if has_go else "",
-            is_met=middle <= statistics.median(trips[go]) if has_go else None,
+            is_met=median <= statistics.median(round_trip_times[go]) if has_go else None,
         )
     )
     for name, title in (("our-go", "ours to Go"), ("go-our", "Go to ours")):
@@ -370,6 +379,6 @@ if __name__ == "__main__":
     if arguments.sample:
         print_sample(arguments.sample, arguments.seconds)
     elif arguments.against:
-        run_alone(partial(compare, arguments.against, arguments.runs, arguments.seconds))
+        run_benchmark(partial(compare, arguments.against, arguments.runs, arguments.seconds))
     else:
-        run_alone(partial(take, arguments.runs, arguments.seconds))
+        run_benchmark(partial(collect, arguments.runs, arguments.seconds))

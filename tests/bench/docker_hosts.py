@@ -1,4 +1,4 @@
-"""Two real Docker hosts of the lab for the benches that need them, and commands timed on them."""
+"""Two lab Docker hosts for the benchmarks, and helpers to time commands on them."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from tests.lab.shell import CommandFailed
 
 Hosts = tuple[LabHost, LabHost]
 
-#: Seen by lab hosts at the same place.
+#: Lab hosts see it at the same path.
 REPOSITORY: Final = Path(__file__).resolve().parents[2]
 _WATCH_S: Final = 60.0
 
 
 @contextlib.contextmanager
 def docker_hosts() -> Iterator[Hosts]:
-    """Hosts with our image and nothing launched, gone with the context. Raises BenchError."""
+    """Yield two hosts that have the weave image but are not launched. Raises BenchError."""
     if reason := needs.unmet():
         raise BenchError(reason)
     try:
@@ -38,43 +38,43 @@ def docker_hosts() -> Iterator[Hosts]:
         raise BenchError(str(error)) from error
 
 
-def on_new_hosts(take: Callable[[Hosts], list[Row]]) -> list[Row]:
-    """The rows of a bench that is run alone; raises BenchError."""
+def on_new_hosts(benchmark: Callable[[Hosts], list[Row]]) -> list[Row]:
+    """Run one benchmark on new hosts. Raises BenchError."""
     with docker_hosts() as hosts:
-        return take_on(hosts, take)
+        return run_on_hosts(hosts, benchmark)
 
 
-def take_on(hosts: Hosts, take: Callable[[Hosts], list[Row]]) -> list[Row]:
-    """The rows of one bench; what fails on a host is a BenchError."""
+def run_on_hosts(hosts: Hosts, benchmark: Callable[[Hosts], list[Row]]) -> list[Row]:
+    """Run one benchmark, converting host failures to BenchError."""
     try:
-        return take(hosts)
+        return benchmark(hosts)
     except (CommandFailed, EngineSilent, BoxBroken) as error:
         raise BenchError(str(error)) from error
 
 
-def launch(hosts: Hosts, words: str = "") -> None:
+def launch(hosts: Hosts, options: str = "") -> None:
     """Launch Weave on both and return when they are connected."""
     one, other = hosts
     connected = [Watch(host, "/status/connections", " established ") for host in hosts]
-    one.run(f"weave launch {words}")
-    other.run(f"weave launch {words} {one.ip}")
+    one.run(f"weave launch {options}")
+    other.run(f"weave launch {options} {one.ip}")
     for watch in connected:
-        watch.moment()
+        watch.wait()
 
 
 def restore(hosts: Hosts) -> None:
-    """Bring both hosts back to what docker_hosts gave; raises BenchError."""
+    """Reset both hosts to their initial state. Raises BenchError."""
     try:
         for host in hosts:
             if host.clean():
-                host.run("weave setup", timeout=120)  # it is a new one
+                host.run("weave setup", timeout=120)  # the host was recreated
     except (CommandFailed, EngineSilent, BoxBroken, OSError) as error:
         raise BenchError(f"the host cannot be restored: {error}") from error
 
 
 def time_on(host: LabHost, command: str) -> float:
-    """Milliseconds that a command takes on the host, entering it excluded; raises CommandFailed."""
-    # bash's own clock: a dot or a comma stands before the microseconds.
+    """Time a command on the host in ms, excluding the time to enter the host. Raises CommandFailed."""
+    # Uses bash's clock, whose decimal separator is a dot or a comma.
     spent = host.run(
         f"begun=$EPOCHREALTIME; {command} >/dev/null || exit; ended=$EPOCHREALTIME; "
         "echo $((${ended/[.,]/} - ${begun/[.,]/}))"
@@ -83,24 +83,24 @@ def time_on(host: LabHost, command: str) -> float:
 
 
 class Watch:
-    """Looks from now on for the moment at which the host's router says something."""
+    """Polls the host's router in the background and records when a response first contains `word`."""
 
     def __init__(self, host: LabHost, path: str, word: str) -> None:
-        self._what = f"{path} {word!r} on {host.name}"
+        self._description = f"{path} {word!r} on {host.name}"
         command = shlex.join([sys.executable, "-m", "tests.bench.await_page", path, word])
-        self._found: list[float] = []
+        self._matches: list[float] = []
 
-        def look() -> None:
+        def poll() -> None:
             with contextlib.suppress(CommandFailed, BoxBroken):
-                self._found.append(float(host.run(f"cd {REPOSITORY} && {command}", timeout=_WATCH_S)))
+                self._matches.append(float(host.run(f"cd {REPOSITORY} && {command}", timeout=_WATCH_S)))
 
-        # A daemon: it must not hold up the end, at which its host goes and it with that.
-        self._thread = threading.Thread(target=look, daemon=True)
+        # A daemon thread must not delay exit; its command ends when the host is removed.
+        self._thread = threading.Thread(target=poll, daemon=True)
         self._thread.start()
 
-    def moment(self) -> float:
-        """The Unix time at which it did; raises BenchError when it did not in time."""
+    def wait(self) -> float:
+        """Wait for the match and return its Unix time. Raises BenchError on timeout."""
         self._thread.join()
-        if not self._found:
-            raise BenchError(f"not seen: {self._what}")
-        return self._found[0]
+        if not self._matches:
+            raise BenchError(f"not seen: {self._description}")
+        return self._matches[0]

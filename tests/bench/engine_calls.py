@@ -1,4 +1,4 @@
-"""Microseconds of one call to Docker's API, the median of many; to be run on the host that Docker is on.
+"""Print the median microseconds per Docker API call. Run on the Docker host.
 
 python -m tests.bench.engine_calls SOCKET PATH COUNT [keep]
 """
@@ -12,28 +12,28 @@ import sys
 import time
 
 
-def main(words: list[str]) -> None:
-    """keep: all on one connection."""
-    path, target, count, *rest = words
-    keeps = bool(rest)
-    line = _open(path)
-    spent: list[float] = []
+def main(arguments: list[str]) -> None:
+    """With `keep`, all calls share one connection."""
+    path, target, count, *rest = arguments
+    keep_alive = bool(rest)
+    connection = _open(path)
+    durations: list[float] = []
     for _ in range(int(count)):
-        begun = time.perf_counter()
-        if not keeps:
-            line.close()
-            line = _open(path)
-        line.request("GET", target)
-        line.getresponse().read()
-        spent.append((time.perf_counter() - begun) * 1e6)
-    print(f"{statistics.median(spent):.1f}")
+        start_time = time.perf_counter()
+        if not keep_alive:
+            connection.close()
+            connection = _open(path)
+        connection.request("GET", target)
+        connection.getresponse().read()
+        durations.append((time.perf_counter() - start_time) * 1e6)
+    print(f"{statistics.median(durations):.1f}")
 
 
 def _open(path: str) -> http.client.HTTPConnection:
-    line = http.client.HTTPConnection("docker")
-    line.sock = socket.socket(socket.AF_UNIX)
-    line.sock.connect(path)
-    return line
+    connection = http.client.HTTPConnection("docker")
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.connect(path)
+    return connection
 
 
 if __name__ == "__main__":

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-#: Values by what they are, with their units.
+#: Values by label; labels include the unit.
 Figures = dict[str, float]
 
 
 def render_growth(title: str, columns: Mapping[str, Figures]) -> str:
-    """A line for each figure of the first column."""
+    """Render one line for each figure of the first column."""
     lines = [(title, *columns)]
     for name in next(iter(columns.values())):
         lines.append((name, *(_format(figures.get(name)) for figures in columns.values())))

@@ -1,9 +1,9 @@
-"""One HTTP client that does nothing but ask, one request after the other on one connection.
+"""A minimal HTTP load generator: sequential requests on one connection.
 
     python -m tests.bench.http_load IP:PORT METHOD PATH COUNT
 
-{} in PATH becomes 0, 1, 2 ... Prints requests per second; ends with an error at the first answer that is no
-success. Raw sockets: any HTTP library would measure itself.
+{} in PATH becomes 0, 1, 2 ... Prints requests per second, or fails at the first non-2xx response. Uses raw
+sockets, because an HTTP library would dominate the measurement.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ def main(address: str, method: str, path: str, count: int) -> float:
     ]
     with socket.create_connection((host, int(port))) as connection:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        begun = time.perf_counter()
+        start_time = time.perf_counter()
         for request in requests:
             connection.sendall(request)
-            answer = connection.recv(4096)
-            while not _is_complete(answer):
-                more = connection.recv(4096)
-                if not more:
-                    sys.exit(f"the connection ended after {answer!r}")
-                answer += more
-            if not answer.startswith(b"HTTP/1.1 2"):
-                sys.exit(f"{request!r}: {answer!r}")
-        return count / (time.perf_counter() - begun)
+            response = connection.recv(4096)
+            while not _is_complete(response):
+                chunk = connection.recv(4096)
+                if not chunk:
+                    sys.exit(f"the connection ended after {response!r}")
+                response += chunk
+            if not response.startswith(b"HTTP/1.1 2"):
+                sys.exit(f"{request!r}: {response!r}")
+        return count / (time.perf_counter() - start_time)
 
 
-def _is_complete(answer: bytes) -> bool:
-    head, blank, body = answer.partition(b"\r\n\r\n")
+def _is_complete(response: bytes) -> bool:
+    head, blank, body = response.partition(b"\r\n\r\n")
     if not blank:
         return False
-    _, named, rest = head.partition(b"Content-Length: ")
-    return len(body) == int(rest.partition(b"\r\n")[0]) if named else True
+    _, has_length, rest = head.partition(b"Content-Length: ")
+    return len(body) == int(rest.partition(b"\r\n")[0]) if has_length else True
 
 
 if __name__ == "__main__":

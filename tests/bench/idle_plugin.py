@@ -1,11 +1,10 @@
-"""A network plugin that does nothing: the least that any plugin can cost. Run inside a lab host.
+"""A no-op network plugin, which shows the minimum cost of any plugin. Run inside a lab host.
 
     python -m tests.bench.idle_plugin DRIVER SUBNET PAIRS [leaving]
 
-`leaving`: it goes without taking its socket along, as many plugins do. Each endpoint gets one of PAIRS pairs
-of devices that were made before, and every answer is ready when the question comes. Says `ready`; SIGTERM
-ends it, and what it made goes with it. Raw sockets, a thread for each connection: an HTTP library would cost
-more than the answers.
+Each endpoint gets one of PAIRS pre-created veth pairs, so no request has to wait. Prints `ready` once it
+listens, and cleans up on SIGTERM. With `leaving` it exits without removing its socket, as many plugins do.
+Uses raw sockets and a thread per connection, because an HTTP library would dominate the cost.
 """
 
 from __future__ import annotations
@@ -21,10 +20,11 @@ from contextlib import suppress
 from typing import Any, BinaryIO
 
 from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY
-from weave_cli.host.devices.veth import create_endpoint_veth, delete_link
+from weave_cli.host.devices.veth import create_endpoint_veth
+from weave_cli.host.netlink.messages import remove_link
 from weave_cli.net.addresses import format_address, parse_subnet
 
-Answer = dict[str, Any]
+JsonObject = dict[str, Any]
 
 
 class _IdlePlugin:
@@ -42,9 +42,9 @@ class _IdlePlugin:
         with suppress(FileNotFoundError):
             os.unlink(self._path)
         for name in self._names:
-            delete_link(f"{name}l")  # of a life that ended in a crash
-            made = create_endpoint_veth(f"{name}l", f"{name}g")
-            self._ready.put((f"{name}g", made.mac))
+            remove_link(f"{name}l")  # left over from a crash
+            veth = create_endpoint_veth(f"{name}l", f"{name}g")
+            self._ready.put((f"{name}g", veth.mac))
         os.makedirs(PLUGIN_SOCKET_DIRECTORY, exist_ok=True)
         listener = socket.socket(socket.AF_UNIX)
         listener.bind(self._path)
@@ -55,17 +55,19 @@ class _IdlePlugin:
         with suppress(FileNotFoundError):
             os.unlink(self._path)
         for name in self._names:
-            delete_link(f"{name}l")
+            remove_link(f"{name}l")
 
     def serve(self, connection: socket.socket) -> None:
-        """Answer on one connection until it ends."""
-        with connection, connection.makefile("rb") as asked:
-            while question := _read(asked):
-                method, body = question
-                answer = json.dumps(self._answer(method, body)).encode()
-                connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(answer) + answer)
+        """Serve one connection until it closes."""
+        with connection, connection.makefile("rb") as stream:
+            while request := _read(stream):
+                method, body = request
+                response = json.dumps(self._handle(method, body)).encode()
+                connection.sendall(
+                    b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(response) + response
+                )
 
-    def _answer(self, method: str, body: Answer) -> Answer:
+    def _handle(self, method: str, body: JsonObject) -> JsonObject:
         match method:
             case "Plugin.Activate":
                 return {"Implements": ["NetworkDriver", "IpamDriver"]}
@@ -105,18 +107,18 @@ class _IdlePlugin:
                 return {}
 
 
-def _read(asked: BinaryIO) -> tuple[str, Answer] | None:
-    """Method and body of the next request; None at the end."""
-    words = asked.readline().split()
-    if not words:
+def _read(stream: BinaryIO) -> tuple[str, JsonObject] | None:
+    """Return the method and body of the next request, or None at EOF."""
+    request_line = stream.readline().split()
+    if not request_line:
         return None
     length = 0
-    while (line := asked.readline().strip()) != b"":
+    while (line := stream.readline().strip()) != b"":
         name, _, value = line.partition(b":")
         if name.lower() == b"content-length":
             length = int(value)
-    body = asked.read(length)
-    return words[1].decode().removeprefix("/"), json.loads(body) if body else {}
+    body = stream.read(length)
+    return request_line[1].decode().removeprefix("/"), json.loads(body) if body else {}
 
 
 def main(driver: str, subnet: str, pairs: int, *, leaves_socket: bool) -> None:

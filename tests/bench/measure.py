@@ -1,6 +1,6 @@
-"""What all benches share: paired runs, medians, the table, and an end without leftovers.
+"""Shared benchmark code: paired runs, medians, the result table and signal handling.
 
-The machine is seldom ours alone, so each measure takes turns with its baseline, and what counts is the
+Other work often shares the machine, so each measurement alternates with its baseline and the result is the
 comparison of the two.
 """
 
@@ -19,18 +19,18 @@ from types import FrameType
 from typing import Final
 
 NOISE: Final = (
-    "Other work may share this machine: timings are noisy. Values are medians (lowest-highest), the\n"
-    "baseline is of the same run, taken in turns. What misses its target narrowly is worth another run."
+    "Other work may share this machine: timings are noisy. Values are medians (lowest-highest).\n"
+    "Baselines alternate with the measurements. Repeat a benchmark that narrowly misses its target."
 )
 
 
 class BenchError(Exception):
-    """A measure could not be taken; says why."""
+    """A benchmark could not run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """One line of the table, as text. is_met: whether the target is reached; None: there is none."""
+    """One line of the table. `is_met` is None if the row has no target."""
 
     measure: str
     value: str
@@ -41,42 +41,42 @@ class Row:
 
 
 def alternate(runs: int, **measures: Callable[[], float]) -> dict[str, list[float]]:
-    """Take each measure `runs` times, in turns."""
-    found: dict[str, list[float]] = {name: [] for name in measures}
+    """Run each measurement `runs` times, alternating between them."""
+    samples: dict[str, list[float]] = {name: [] for name in measures}
     for _ in range(runs):
         for name, measure in measures.items():
-            found[name].append(measure())
-    return found
+            samples[name].append(measure())
+    return samples
 
 
 def paired_ratio(values: Sequence[float], baseline: Sequence[float]) -> float:
-    """The median of the ratios of runs that were neighbours in time."""
+    """Return the median ratio of adjacent runs."""
     return statistics.median(value / base for value, base in zip(values, baseline, strict=True))
 
 
 def paired_difference(values: Sequence[float], baseline: Sequence[float]) -> float:
-    """The median of the differences of runs that were neighbours in time."""
+    """Return the median difference of adjacent runs."""
     return statistics.median(value - base for value, base in zip(values, baseline, strict=True))
 
 
 def spread(values: Sequence[float], unit: str, digits: int = 0) -> str:
     """`12 (11-15) ms`: median, lowest and highest."""
-    middle, lowest, highest = statistics.median(values), min(values), max(values)
-    return f"{middle:.{digits}f} ({lowest:.{digits}f}-{highest:.{digits}f}) {unit}"
+    median, lowest, highest = statistics.median(values), min(values), max(values)
+    return f"{median:.{digits}f} ({lowest:.{digits}f}-{highest:.{digits}f}) {unit}"
 
 
 def time_command(command: Sequence[str]) -> float:
-    """Milliseconds from start to end of a command that must succeed; raises BenchError."""
-    begun = time.perf_counter()
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    spent_ms = (time.perf_counter() - begun) * 1000
-    if done.returncode != 0:
-        raise BenchError(f"{' '.join(command)}: status {done.returncode}: {done.stderr.strip()}")
+    """Return the run time of a command in milliseconds. Raises BenchError if it fails."""
+    start_time = time.perf_counter()
+    result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    spent_ms = (time.perf_counter() - start_time) * 1000
+    if result.returncode != 0:
+        raise BenchError(f"{' '.join(command)}: status {result.returncode}: {result.stderr.strip()}")
     return spent_ms
 
 
 def render(rows: Sequence[Row]) -> str:
-    """The table."""
+    """Format the rows as an aligned table."""
     titles = ("measure", "measured", "baseline", "compared", "target", "")
     marks = {None: "", True: "met", False: "MISSED"}
     lines = [titles] + [
@@ -89,39 +89,41 @@ def render(rows: Sequence[Row]) -> str:
     )
 
 
-def run_alone(take: Callable[[], list[Row]]) -> None:
-    """The main of one bench: measure, print the table."""
+def run_benchmark(benchmark: Callable[[], list[Row]]) -> None:
+    """Entry point of a single benchmark: measure and print the table."""
     prepare_process()
     try:
-        rows = take()
+        rows = benchmark()
     except BenchError as error:
         raise SystemExit(f"not measured: {error}") from error
     print(render(rows))
     print(NOISE)
 
 
-def run_streams(take: Callable[[int, int], list[Row]], *, description: str | None, runs: int) -> None:
-    """The main of a bench that takes turns with TCP streams; `take` gets their number and seconds."""
+def run_stream_benchmark(
+    benchmark: Callable[[int, int], list[Row]], *, description: str | None, runs: int
+) -> None:
+    """Entry point of a TCP stream benchmark. `benchmark` receives the number of runs and their duration."""
     parser = argparse.ArgumentParser(
         description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--runs", type=int, default=runs)
     parser.add_argument("--seconds", type=int, default=1, help="length of each iperf3 run")
     arguments = parser.parse_args()
-    run_alone(partial(take, arguments.runs, arguments.seconds))
+    run_benchmark(partial(benchmark, arguments.runs, arguments.seconds))
 
 
 def prepare_process() -> None:
-    """Make the first Ctrl-C or SIGTERM leave through all context managers; later ones do nothing.
+    """Make the first Ctrl-C or SIGTERM unwind all context managers, and ignore later ones.
 
-    Programs keep their compiled code, as installed ones do: some shells forbid Python to write it.
+    Also allow bytecode caching, which some shells disable, so that programs start as installed ones do.
     """
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
     def end(number: int, frame: FrameType | None) -> None:
-        for one in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(one, signal.SIG_IGN)
+        for handled in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(handled, signal.SIG_IGN)
         raise KeyboardInterrupt
 
-    for one in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(one, end)
+    for handled in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(handled, end)

@@ -1,9 +1,9 @@
-"""Says to the plugin of this host what Docker says in the life of a container: run inside a lab host.
+"""Send the local plugin the calls that Docker makes for a container. Run inside a lab host.
 
     python -m tests.bench.plugin_calls COUNT
 
-Prints the milliseconds that the plugin took for each life, one to a line. Its veth pairs are never moved into
-a container, and the plugin deletes them itself.
+Prints the milliseconds spent on each container, one per line. The veth pairs are never moved into a
+container, and the plugin deletes them.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ class _Plugin(http.client.HTTPConnection):
 
     def call(self, method: str, **body: Any) -> dict[str, Any]:
         self.request("POST", f"/{method}", json.dumps(body))
-        answer: dict[str, Any] = json.loads(self.getresponse().read())
-        if answer.get("Err"):
-            sys.exit(f"{method}: {answer['Err']}")
-        return answer
+        response: dict[str, Any] = json.loads(self.getresponse().read())
+        if response.get("Err"):
+            sys.exit(f"{method}: {response['Err']}")
+        return response
 
 
 def main(count: int) -> None:
@@ -39,12 +39,12 @@ def main(count: int) -> None:
     pool = plugin.call("IpamDriver.RequestPool", AddressSpace="weavelocal")["PoolID"]
     network = secrets.token_hex(32)
     for _ in range(count):
-        begun = time.perf_counter()
-        _live(plugin, pool, network, secrets.token_hex(32))
-        print((time.perf_counter() - begun) * 1000)
+        start_time = time.perf_counter()
+        _run_lifecycle(plugin, pool, network, secrets.token_hex(32))
+        print((time.perf_counter() - start_time) * 1000)
 
 
-def _live(plugin: _Plugin, pool: str, network: str, endpoint: str) -> None:
+def _run_lifecycle(plugin: _Plugin, pool: str, network: str, endpoint: str) -> None:
     address = plugin.call("IpamDriver.RequestAddress", PoolID=pool, Address="", Options={})["Address"]
     names = {"NetworkID": network, "EndpointID": endpoint}
     interface = {"Address": address, "AddressIPv6": "", "MacAddress": ""}

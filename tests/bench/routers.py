@@ -1,7 +1,7 @@
 """Routers as plain processes in network namespaces of their own, on one link; no Docker.
 
-Namespaces and directories carry the process id of the bench, so that what a killed one left is found and
-removed by the next.
+Namespace and directory names include the benchmark's PID, so that the next run can remove the leftovers of a
+killed one.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from weave_cli.router_api.sync import RouterClient, RouterUnreachable
 T = TypeVar("T")
 
 _NAMESPACES: Final = Path("/run/netns")
-#: On a disk: /tmp may be memory.
+#: Must be on disk; /tmp may be a tmpfs.
 _STATE: Final = Path("/var/tmp")
 _PREFIX: Final = "weave-bench-"
 _START_S: Final = 20.0
 _CONNECT_S: Final = 30.0
 _POLL_S: Final = 0.005
-_FEW: Final = 20
+_MAX_DYNAMIC_NEIGHBOURS: Final = 20
 #: aiohttp reads all CA certificates when it is imported, and the image has none.
 _AS_IN_THE_IMAGE: Final = ("env", f"SSL_CERT_FILE={os.devnull}")
 
@@ -50,7 +50,7 @@ class Node:
 
     @property
     def entry(self) -> list[str]:
-        """What to put before a command to run it here."""
+        """The command prefix that runs a program in this namespace."""
         return ["ip", "netns", "exec", self.name, *_AS_IN_THE_IMAGE]
 
     @property
@@ -62,12 +62,12 @@ class Node:
 
     @property
     def log(self) -> str:
-        """What the router said."""
+        """The router's output."""
         return (self.directory / "log").read_text()
 
     def start_router(self, *peers: str) -> int:
-        """Start a router on the state of the one before; its process id."""
-        # `ip netns exec` and `env` become the program, so this is the router's own process id.
+        """Start a router, reusing any existing state, and return its PID."""
+        # `ip netns exec` and `env` exec the program, so this is the router's own PID.
         options = [f"--name=7a:00:00:00:00:{self._number:02x}", f"--nickname={self.name}"]
         options += ["--dns-listen-address=127.0.0.1:53"]
         with open(self.directory / "log", "wb") as log:
@@ -83,14 +83,14 @@ class Node:
     def _program(self) -> list[str]:
         return [sys.executable, "-m", "weave_cli.router", f"--state-dir={self.directory}"]
 
-    def ask(self, call: Call[T]) -> T:
-        """What the router's API answers."""
+    def request(self, call: Call[T]) -> T:
+        """Send a request to the router's API."""
         return call_in(self.name, lambda: RouterClient(HTTP_ADDRESS).send(call))
 
     def wait_until_ready(self) -> tuple[float, float]:
-        """When its API answered first and when it said that all is up, by time.perf_counter.
+        """Return the time.perf_counter values of the first API response and of readiness.
 
-        Raises BenchError with the router's last words.
+        Raises BenchError with the end of the router's log.
         """
         client = RouterClient(HTTP_ADDRESS)
         deadline = time.monotonic() + _START_S
@@ -121,7 +121,7 @@ class Node:
             time.sleep(0.1)
 
     def stop_router(self) -> None:
-        """End the router, which must obey."""
+        """Stop the router; kill it after 10 s."""
         if self._router is not None:
             self._router.terminate()
             try:
@@ -132,19 +132,19 @@ class Node:
             self._router = None
 
     def kill_router(self) -> None:
-        """End the router as a crash does."""
+        """Kill the router to simulate a crash."""
         if self._router is not None:
             self._router.kill()
 
     def remove(self) -> None:
-        """Leave nothing."""
+        """Stop the router and remove the namespace and the directory."""
         self.stop_router()
         subprocess.run(["ip", "netns", "delete", self.name], check=False, capture_output=True)
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
 class GoNode(Node):
-    """The same with the Go router that WEAVER names, 2.0 or later."""
+    """A node that runs the Go router at $WEAVER, version 2.0 or later."""
 
     def _program(self) -> list[str]:
         return [
@@ -157,14 +157,14 @@ class GoNode(Node):
 
 @contextlib.contextmanager
 def nodes(count: int, kind: type[Node] = Node) -> Iterator[list[Node]]:
-    """Namespaces on one bridge, gone with the context; raises BenchError when it cannot."""
+    """Yield namespaces on one bridge, and remove them on exit. Raises BenchError."""
     if os.geteuid() != 0:
         raise BenchError("needs root, for network namespaces")
     _remove_stale()
     hub = f"{_PREFIX}{os.getpid()}-hub"
-    made = [kind(number) for number in range(1, count + 1)]
+    created = [kind(number) for number in range(1, count + 1)]
     try:
-        for node in made:
+        for node in created:
             node.directory.mkdir()
             _ip("netns", "add", node.name)
             _ip("-n", node.name, "link", "set", "lo", "up")
@@ -172,27 +172,27 @@ def nodes(count: int, kind: type[Node] = Node) -> Iterator[list[Node]]:
             _ip("netns", "add", hub)
             _ip("-n", hub, "link", "add", "hub", "type", "bridge")
             _ip("-n", hub, "link", "set", "hub", "up")
-        for number, node in enumerate(made if count > 1 else (), 1):
+        for number, node in enumerate(created if count > 1 else (), 1):
             port = f"port{number}"
             _ip(*f"-n {node.name} link add eth0 type veth peer name {port} netns {hub}".split())
             _ip(*f"-n {hub} link set {port} master hub up".split())
             _ip(*f"-n {node.name} address add {node.address}/24 dev eth0".split())
             _ip(*f"-n {node.name} link set eth0 address {_mac(number)} up".split())
-        for node in made if count > _FEW else ():
-            # All namespaces share one table of neighbours, with room for 1024 that are not fixed.
+        for node in created if count > _MAX_DYNAMIC_NEIGHBOURS else ():
+            # All namespaces share one neighbour table, limited to 1024 dynamic entries.
             table = "".join(
                 f"neigh replace {other.address} lladdr {_mac(number)} dev eth0 nud permanent\n"
-                for number, other in enumerate(made, 1)
+                for number, other in enumerate(created, 1)
                 if other is not node
             )
             batch = ["ip", "-n", node.name, "-batch", "-"]
             subprocess.run(batch, input=table, check=True, text=True, capture_output=True)
-        yield made
+        yield created
     finally:
-        # All at once: those that are left would be busy with each one that goes.
-        for node in made:
+        # Kill all first; otherwise the remaining routers would process each departure.
+        for node in created:
             node.kill_router()
-        for node in made:
+        for node in created:
             node.remove()
         subprocess.run(["ip", "netns", "delete", hub], check=False, capture_output=True)
 
@@ -201,14 +201,14 @@ def _mac(number: int) -> str:
     return f"02:00:00:00:01:{number:02x}"
 
 
-def _ip(*words: str) -> None:
-    done = subprocess.run(["ip", *words], check=False, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise BenchError(f"ip {' '.join(words)}: {done.stderr.strip()}")
+def _ip(*arguments: str) -> None:
+    result = subprocess.run(["ip", *arguments], check=False, capture_output=True, text=True)
+    if result.returncode != 0:
+        raise BenchError(f"ip {' '.join(arguments)}: {result.stderr.strip()}")
 
 
 def _remove_stale() -> None:
-    """Remove what benches left that are no longer alive."""
+    """Remove the leftovers of benchmarks that are no longer running."""
     for path in (*_NAMESPACES.glob(f"{_PREFIX}*"), *_STATE.glob(f"{_PREFIX}*")):
         owner = path.name.removeprefix(_PREFIX).partition("-")[0]
         if owner.isdigit() and not Path(f"/proc/{owner}").exists():

@@ -1,4 +1,4 @@
-"""Two hosts in namespaces with a container each: with routers, and with the same network made by hand."""
+"""Two namespace hosts with one container each, connected by routers or by an equivalent manual setup."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from tests.bench.bench_sleeve import Way
+from tests.bench.bench_sleeve import DataPath
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.peers import OurPeer
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.kernel.programs import eventually
 
-_HAND: Final = "byhand"
+_PREFIX: Final = "byhand"
 _CLEAR_MTU: Final = 1450
 _TUNNEL_MTU: Final = 1390
 
 
 @contextmanager
-def our_way(*options: str, overlay: str, password: str = "") -> Iterator[Way]:
-    """Two hosts with routers, which use this overlay."""
+def weave_path(*options: str, overlay: str, password: str = "") -> Iterator[DataPath]:
+    """Set up two hosts whose routers use this overlay."""
     underlay = Underlay()
-    with tempfile.TemporaryDirectory() as place:
-        one, two = (OurPeer(underlay.host(), Path(place)) for _ in range(2))
+    with tempfile.TemporaryDirectory() as directory:
+        one, two = (OurPeer(underlay.host(), Path(directory)) for _ in range(2))
         try:
             one.start(password=password, options=options)
             two.start(one, password=password, options=options)
@@ -37,7 +37,7 @@ def our_way(*options: str, overlay: str, password: str = "") -> Iterator[Way]:
                 Container(peer, name, has_offloads=True) for peer, name in ((one, "first"), (two, "second"))
             )
             wait_until_reachable(first, second)
-            yield Way((first.namespace, second.namespace), second.address, (one.pid, two.pid))
+            yield DataPath((first.namespace, second.namespace), second.address, (one.pid, two.pid))
         finally:
             for peer in (one, two):
                 if peer.is_running:
@@ -46,8 +46,8 @@ def our_way(*options: str, overlay: str, password: str = "") -> Iterator[Way]:
 
 
 @contextmanager
-def way_by_hand(*, is_encrypted: bool, host_rules: str = "", container_rules: str = "") -> Iterator[Way]:
-    """Two hosts without routers; with a WireGuard device below their VXLAN devices if it `is_encrypted`.
+def manual_path(*, is_encrypted: bool, host_rules: str = "", container_rules: str = "") -> Iterator[DataPath]:
+    """Set up two hosts without routers. If `is_encrypted`, VXLAN runs over WireGuard.
 
     The rules are for `iptables-restore`, in the hosts and in the containers.
     """
@@ -56,8 +56,8 @@ def way_by_hand(*, is_encrypted: bool, host_rules: str = "", container_rules: st
         one, two = underlay.host(), underlay.host()
         if is_encrypted:
             keys = [call_in(host.namespace, _make_wireguard) for host in (one, two)]
-            _admit(one, two, keys[1])
-            _admit(two, one, keys[0])
+            _add_wireguard_peer(one, two, keys[1])
+            _add_wireguard_peer(two, one, keys[0])
         containers = _connect(one, two, is_encrypted), _connect(two, one, is_encrypted)
         for rules, namespaces in (
             (host_rules, (one.namespace, two.namespace)),
@@ -66,25 +66,25 @@ def way_by_hand(*, is_encrypted: bool, host_rules: str = "", container_rules: st
             for namespace in namespaces if rules else ():
                 enter = ["ip", "netns", "exec", namespace]
                 subprocess.run([*enter, "iptables-restore"], input=rules, text=True, check=True)
-        yield Way(containers, f"10.99.0.{two.number}", ())
+        yield DataPath(containers, f"10.99.0.{two.number}", ())
     finally:
         underlay.close()
 
 
 def _make_wireguard() -> bytes:
-    """A device with a key; returns the public one."""
+    """Create a WireGuard device and return its public key."""
     from pyroute2 import IPRoute, WireGuard
 
     with IPRoute() as netlink, WireGuard() as wireguard:
-        netlink.link("add", ifname=f"{_HAND}-wg", kind="wireguard")
-        wireguard.set(f"{_HAND}-wg", private_key=b64encode(os.urandom(32)), listen_port=51820)
-        (message,) = wireguard.info(f"{_HAND}-wg")
+        netlink.link("add", ifname=f"{_PREFIX}-wg", kind="wireguard")
+        wireguard.set(f"{_PREFIX}-wg", private_key=b64encode(os.urandom(32)), listen_port=51820)
+        (message,) = wireguard.info(f"{_PREFIX}-wg")
         public_key: bytes = message.get_attr("WGDEVICE_A_PUBLIC_KEY")
         return public_key
 
 
-def _admit(host: Host, other: Host, public_key: bytes) -> None:
-    """Let the WireGuard devices speak with each other."""
+def _add_wireguard_peer(host: Host, other: Host, public_key: bytes) -> None:
+    """Add `other` as a WireGuard peer of `host`."""
     from pyroute2 import WireGuard
 
     peer = {
@@ -94,27 +94,27 @@ def _admit(host: Host, other: Host, public_key: bytes) -> None:
         "allowed_ips": [f"10.98.0.{other.number}/32"],
     }
 
-    def admit() -> None:
+    def add_peer() -> None:
         with WireGuard() as wireguard:
-            wireguard.set(f"{_HAND}-wg", peer=peer)
+            wireguard.set(f"{_PREFIX}-wg", peer=peer)
 
-    call_in(host.namespace, admit)
-    host.run(f"ip address add 10.98.0.{host.number}/24 dev {_HAND}-wg")
-    host.run(f"ip link set {_HAND}-wg mtu 1440 up")
+    call_in(host.namespace, add_peer)
+    host.run(f"ip address add 10.98.0.{host.number}/24 dev {_PREFIX}-wg")
+    host.run(f"ip link set {_PREFIX}-wg mtu 1440 up")
 
 
 def _connect(host: Host, other: Host, is_encrypted: bool) -> str:
-    """A container on a bridge with a VXLAN device; returns its namespace."""
+    """Create a container on a bridge with a VXLAN device, and return its namespace."""
     ends = f"local 10.98.0.{host.number} remote 10.98.0.{other.number}"
     mtu = _TUNNEL_MTU if is_encrypted else _CLEAR_MTU
     container = host.underlay.namespace(f"h{host.number}c")
     for command in (
-        f"ip link add {_HAND} type bridge",
-        f"ip link add {_HAND}-vxlan type vxlan id 4242 dstport 4790 "
+        f"ip link add {_PREFIX} type bridge",
+        f"ip link add {_PREFIX}-vxlan type vxlan id 4242 dstport 4790 "
         f"{ends if is_encrypted else f'remote {other.address}'}",
-        f"ip link add {_HAND}-port type veth peer name eth0 netns {container}",
-        *(f"ip link set {_HAND}-{part} mtu {mtu} master {_HAND} up" for part in ("vxlan", "port")),
-        f"ip link set {_HAND} mtu {mtu} up",
+        f"ip link add {_PREFIX}-port type veth peer name eth0 netns {container}",
+        *(f"ip link set {_PREFIX}-{part} mtu {mtu} master {_PREFIX} up" for part in ("vxlan", "port")),
+        f"ip link set {_PREFIX} mtu {mtu} up",
     ):
         host.run(command)
     host.underlay.run_in(container, f"ip address add 10.99.0.{host.number}/24 dev eth0")

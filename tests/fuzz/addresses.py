@@ -1,4 +1,4 @@
-"""The allocator's messages at an allocator with a ring and at one without."""
+"""IPAM messages, sent to an allocator with a ring and to one without."""
 
 from __future__ import annotations
 

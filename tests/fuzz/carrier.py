@@ -1,4 +1,4 @@
-"""Packets from the network and frames from the bridge, at the carrier of the sleeve process."""
+"""Network packets and bridge frames, sent to the sleeve forwarder."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ def seeds() -> list[bytes]:
     ping = b"\xff" * 6 + bytes.fromhex("020000000001") + bytes.fromhex("0800") + bytes(60)
     lists = [encode_frames([PeerFrame(source, A, ping)]) for source in (A, B, C)]
     return [
-        *(bytes((0, size)) + pack_peer_name(A) + one for one in lists for size in (0, 60)),
-        *(bytes((1, 0)) + pack_peer_name(A) + bytes(8) + one for one in lists),
+        *(bytes((0, size)) + pack_peer_name(A) + item for item in lists for size in (0, 60)),
+        *(bytes((1, 0)) + pack_peer_name(A) + bytes(8) + item for item in lists),
         bytes((2, 0)) + ping,
-        *(bytes((0,)) + one for one in sleeve.seeds()),
+        *(bytes((0,)) + item for item in sleeve.seeds()),
     ]
 
 
@@ -36,5 +36,5 @@ def check(data: bytes) -> None:
     assert all(len(frame) >= ETHERNET_HEADER_LEN for frame in host.bridge.written)
     if choice != 1:
         for _, _, frames in host.sent():
-            assert sum(len(one.frame) + 14 for one in frames) <= _MAX_PAYLOAD
-            assert all(one.source != A or one.destination != A for one in frames)
+            assert sum(len(item.frame) + 14 for item in frames) <= _MAX_PAYLOAD
+            assert all(item.source != A or item.destination != A for item in frames)

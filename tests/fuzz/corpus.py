@@ -1,4 +1,4 @@
-"""The kept inputs of each parser: one text file per parser, one input per line, in hex digits."""
+"""The stored corpus: one text file per parser, one hex-encoded input per line."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ PARSERS: Final = (
 
 
 class Parser(Protocol):
-    """What the module of a parser has."""
+    """The interface of a fuzz target module."""
 
     def seeds(self) -> list[bytes]:
-        """Bytes to start from."""
+        """Return the initial inputs."""
         ...
 
     def check(self, data: bytes) -> None:
-        """Raise when the parser does what it must not."""
+        """Raise if the parser misbehaves on this input."""
         ...
 
 
@@ -45,12 +45,12 @@ def parser(name: str) -> Parser:
 
 
 def kept(name: str) -> list[bytes]:
-    """The inputs that earlier runs found worth keeping."""
+    """Load the stored corpus of a parser."""
     path = _CORPUS / f"{name}.hex"
     return [bytes.fromhex(line) for line in path.read_text().splitlines()] if path.exists() else []
 
 
 def keep(name: str, inputs: Iterable[bytes]) -> None:
-    """Replace the kept inputs; the shortest come first."""
-    lines = [one.hex() for one in sorted(set(inputs), key=lambda one: (len(one), one))]
+    """Replace the stored corpus, shortest inputs first."""
+    lines = [data.hex() for data in sorted(set(inputs), key=lambda data: (len(data), data))]
     (_CORPUS / f"{name}.hex").write_text("".join(f"{line}\n" for line in lines))

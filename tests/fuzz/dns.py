@@ -1,4 +1,4 @@
-"""DNS queries: every answer is one that a client can read, and not larger than it may be."""
+"""DNS queries: every response is parseable and within the size limit."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def check(data: bytes) -> None:
     answerer = Answerer(
         _Names(), domain="weave.local.", ttl=1, rng=random.Random(0), is_complete=lambda: True
     )
-    answer = answerer.prepare(packet, is_limited=is_limited, find_subnets=tuple)
-    if isinstance(answer, Ready):
-        body = next(answer.bodies)
+    response = answerer.prepare(packet, is_limited=is_limited, find_subnets=tuple)
+    if isinstance(response, Ready):
+        body = next(response.bodies)
         reply = parse_query(packet[:2] + body)
         if len(body) + 2 > HEADER_LENGTH:
             query = parse_query(packet)

@@ -1,4 +1,4 @@
-"""Tags 4, 5 and 6 at a node with neighbours: delivered, relayed, or the end of one connection."""
+"""Messages with tags 4, 5 and 6 at a node with neighbours: delivered, relayed, or the connection closes."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def _node_with_neighbours() -> MeshNode:
 
 
 def _check_relayed(node: MeshNode) -> None:
-    """What goes on to others must be something that they can read."""
+    """Check that relayed messages can be decoded."""
     for tag, payload in node.send_pending(3, 60.0):
         if tag == Tag.UNICAST:
             decode_unicast(payload)

@@ -1,9 +1,9 @@
-"""Gob streams of every kind of type; what was read is written and read again."""
+"""Gob streams of every kind of type; decoded values must survive a round trip."""
 
 from __future__ import annotations
 
 from tests.fuzz.seeds import recorded, with_choice
-from tests.unit.router.wire.test_gob import INNER, KEY, SAMPLE
+from tests.unit.router.wire.gob_samples import INNER, KEY, SAMPLE
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BYTES, STRING, UINT, GobError, GobType, MapOf, SliceOf

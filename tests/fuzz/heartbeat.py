@@ -1,4 +1,4 @@
-"""Heartbeats and acknowledgements of overlay vxlan, at a connection that has just begun."""
+"""VXLAN heartbeats and acknowledgements, sent to a new connection."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _US, _THEM = PeerName(1), PeerName(2)
 
 
 def seeds() -> list[bytes]:
-    found = []
+    inputs = []
     for kind in HeartbeatKind:
         beat = Heartbeat(kind=kind, uid=3, sender=_THEM, destination=_US, number=1)
-        found += [b"\x01" + encode_heartbeat(beat, size) for size in (0, 100)]
-        found.append(b"\x00\x00" + encode_acknowledgement(beat))
-    return found
+        inputs += [b"\x01" + encode_heartbeat(beat, size) for size in (0, 100)]
+        inputs.append(b"\x00\x00" + encode_acknowledgement(beat))
+    return inputs
 
 
 def check(data: bytes) -> None:

@@ -1,4 +1,4 @@
-"""Messages of channel `weave-inquiry` at a service that has asked a peer; what it tells then is JSON."""
+"""`weave-inquiry` messages, sent to a service with a pending request. Its result must be valid JSON."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ _loop = asyncio.new_event_loop()
 atexit.register(_loop.close)
 
 
-class _Fixed(random.SystemRandom):
-    """A source that chooses the number which the seeds answer."""
+class _FixedRandom(random.SystemRandom):
+    """Always returns the request number that the seeds respond to."""
 
     def randrange(self, *_: Any) -> int:
         return _NUMBER
 
 
 class _Channel:
-    """Keeps what is said; always finds its peer."""
+    """Records unicasts, and always reports the peer as reachable."""
 
     def __init__(self) -> None:
-        self.said: list[bytes] = []
+        self.sent: list[bytes] = []
 
     def unicast(self, destination: PeerName, data: bytes) -> bool:
-        self.said.append(data)
+        self.sent.append(data)
         return True
 
     def broadcast(self, data: Any) -> None:
-        raise AssertionError("nobody broadcasts here")
+        raise AssertionError("unexpected broadcast")
 
     def gossip(self, data: Any) -> None:
         raise AssertionError("there is no state to gossip")
@@ -52,11 +52,11 @@ def seeds() -> list[bytes]:
         {"time": "noon", "kernel": {"release": "6.1"}},
         {"time": True, "problem": "none"},
     ]
-    raw = [b'{"answer": 42, "content": {"time": %s}}' % one for one in (b"1e999", b"NaN", b"9" * 400)]
+    raw = [b'{"answer": 42, "content": {"time": %s}}' % value for value in (b"1e999", b"NaN", b"9" * 400)]
     raw.append(b'{"answer": 42, "content": {"kernel": [Infinity]}}')
     return [
         *(encode_message(Question(number=7, want=want)) for want in (FACTS, "unheard-of", "")),
-        *(encode_message(Answer(number=_NUMBER, content=one)) for one in contents),
+        *(encode_message(Answer(number=_NUMBER, content=value)) for value in contents),
         encode_message(Answer(number=9)),
         *raw,
         b"[" * 900,
@@ -69,35 +69,35 @@ def check(data: bytes) -> None:
 
 async def _check(data: bytes) -> None:
     channel = _Channel()
-    service = InquiryService({FACTS: _tell}, lambda: [_THEM], lambda: 1_450_000_000.0, lambda: None)
+    service = InquiryService({FACTS: _facts}, lambda: [_THEM], lambda: 1_450_000_000.0, lambda: None)
     service.channel = channel
-    service._rng = _Fixed()
-    asking = asyncio.ensure_future(service.ask_all(FACTS))
+    service._rng = _FixedRandom()
+    pending = asyncio.ensure_future(service.ask_all(FACTS))
     await asyncio.sleep(0)
     try:
         service.on_unicast(_THEM, data, 1_450_000_001.0)
         message = decode_message(data)
-        await _check_reaction(service, channel, asking, message)
+        await _check_reaction(service, channel, pending, message)
     except RemoteProtocolError:
         return
     finally:
-        asking.cancel()
-        await asyncio.wait((asking,))
+        pending.cancel()
+        await asyncio.wait((pending,))
 
 
 async def _check_reaction(
-    service: InquiryService, channel: _Channel, asking: asyncio.Future[Any], message: Question | Answer
+    service: InquiryService, channel: _Channel, pending: asyncio.Future[Any], message: Question | Answer
 ) -> None:
     assert decode_message(encode_message(message)).number == message.number
     await service._tasks.ended()
     if isinstance(message, Question):
-        (answer,) = channel.said[1:]
-        assert decode_message(answer).number == message.number
+        (response,) = channel.sent[1:]
+        assert decode_message(response).number == message.number
     elif message.number == _NUMBER:
-        told = (await asking)[_THEM]
-        assert told is not None
-        assert isinstance(told.get("skewS", 0.0), float) and json.dumps(told, allow_nan=False)
+        result = (await pending)[_THEM]
+        assert result is not None
+        assert isinstance(result.get("skewS", 0.0), float) and json.dumps(result, allow_nan=False)
 
 
-async def _tell() -> Mapping[str, Any]:
+async def _facts() -> Mapping[str, Any]:
     return {"kernel": "6.1"}

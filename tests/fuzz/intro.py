@@ -1,4 +1,4 @@
-"""The protocol header of a peer, and the features by which it introduces itself."""
+"""A peer's protocol header and feature list."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The nameserver's gossip at a registry with names of its own; what it says then is fit for a Go peer."""
+"""Nameserver gossip, sent to a registry with local names. Its output must be valid for a Go peer."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NOW = 1_450_000_000.0
 
 def seeds() -> list[bytes]:
     recordings = recorded("nameserver-gossip", "nameserver-merge")
-    moved = [encode_message(int(_NOW), decode_message(one)[1]) for one in recordings if _is_message(one)]
+    moved = [encode_message(int(_NOW), decode_message(item)[1]) for item in recordings if _is_message(item)]
     far = Entry(container_id="c2", origin=PeerName(2), address=0xFD << 120 | 1, hostname="db.weave.local.")
     return [*with_choice([*recordings, *moved], 2), b"\x02" + encode_message(int(_NOW), [far])]
 
@@ -27,15 +27,15 @@ def check(data: bytes) -> None:
     is_ipv6 = bool(data and data[0] & 2)
     try:
         if is_ipv6:
-            passed_on = registry.ipv6.on_gossip(data[1:], _NOW)
+            relayed = registry.ipv6.on_gossip(data[1:], _NOW)
         elif data and data[0] & 1:
-            passed_on = registry.on_broadcast(PeerName(2), data[1:], _NOW)
+            relayed = registry.on_broadcast(PeerName(2), data[1:], _NOW)
         else:
-            passed_on = registry.on_gossip(data[1:], _NOW)
-            _check_again(registry, data[1:])
+            relayed = registry.on_gossip(data[1:], _NOW)
+            _check_known_state_cache(registry, data[1:])
     except RemoteProtocolError:
         return
-    for gossip in (passed_on, registry.complete_state(_NOW, ipv6=is_ipv6)):
+    for gossip in (relayed, registry.complete_state(_NOW, ipv6=is_ipv6)):
         if gossip is None:
             continue
         _, entries = decode_message(gossip.encode(_NOW), ipv6=is_ipv6)
@@ -53,19 +53,19 @@ def _registry() -> NameRegistry:
     return registry
 
 
-def _check_again(registry: NameRegistry, data: bytes) -> None:
-    """A state that is known again must do what it does to a registry that reads everything."""
+def _check_known_state_cache(registry: NameRegistry, data: bytes) -> None:
+    """Check that the cache of known states does not change the result of receiving a state again."""
     plain = _registry()
     plain.on_gossip(data, _NOW)
     for later in (0, 1, 800):
         plain._known_states = KnownStates()
-        answers: list[bool | str] = []
-        for one in (registry, plain):
+        results: list[bool | str] = []
+        for item in (registry, plain):
             try:
-                answers.append(one.on_gossip(data, _NOW + later) is None)
+                results.append(item.on_gossip(data, _NOW + later) is None)
             except RemoteProtocolError as error:
-                answers.append(error.message)
-        assert answers[0] == answers[1]
+                results.append(error.message)
+        assert results[0] == results[1]
         assert registry.entries() == plain.entries()
 
 

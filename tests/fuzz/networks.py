@@ -1,6 +1,4 @@
-"""News of channel `networks` at a router that has an isolated network and a network; what it says then,
-others take.
-"""
+"""Updates on channel `networks`, sent to a router with local networks. Its output must stay decodable."""
 
 from __future__ import annotations
 
@@ -18,19 +16,19 @@ _NOW = 1_450_000_000.0
 
 
 class _Listener:
-    """Keeps what is broadcast, which peers have to take."""
+    """Records broadcasts."""
 
     def __init__(self) -> None:
-        self.heard: list[bytes] = []
+        self.broadcasts: list[bytes] = []
 
     def unicast(self, destination: PeerName, data: bytes) -> bool:
-        raise AssertionError("nobody is spoken to alone")
+        raise AssertionError("unexpected unicast")
 
     def gossip(self, data: GossipData) -> None:
-        raise AssertionError("news go to everybody")
+        raise AssertionError("updates must be broadcast")
 
     def broadcast(self, data: GossipData) -> None:
-        self.heard.append(data.encode(_NOW))
+        self.broadcasts.append(data.encode(_NOW))
 
 
 def seeds() -> list[bytes]:
@@ -44,7 +42,7 @@ def seeds() -> list[bytes]:
         NetworkNews({}, {"own": Definition(version=LARGEST_VERSION, subnet="10.32.7.0/24")}),
     ]
     raw = [b"{}", b"[]", b'{"peers": [1]}', b'{"later": 1}', b'{"peers": ' + b"[" * 900]
-    return with_choice([*(one.encode(_NOW) for one in news), *raw], 3)
+    return with_choice([*(update.encode(_NOW) for update in news), *raw], 3)
 
 
 def check(data: bytes) -> None:
@@ -58,26 +56,28 @@ def check(data: bytes) -> None:
     try:
         if choice == b"\0":
             channel.on_unicast(_THEM, raw, _NOW)
-            passed_on = None
+            relayed = None
         else:
-            receive = channel.on_gossip if choice == b"\1" else lambda *one: channel.on_broadcast(_THEM, *one)
-            passed_on = receive(raw, _NOW)
-        told = decode_news(raw)
+            receive = (
+                channel.on_gossip if choice == b"\1" else lambda *args: channel.on_broadcast(_THEM, *args)
+            )
+            relayed = receive(raw, _NOW)
+        received = decode_news(raw)
     except RemoteProtocolError:
         return
-    assert channel.on_gossip(raw, _NOW) is None, "what is known is no news"
-    assert told.merge(told) == told
+    assert channel.on_gossip(raw, _NOW) is None, "a known update must not be relayed"
+    assert received.merge(received) == received
     state = channel.complete_state(_NOW)
     assert state is not None
-    for one in (told, passed_on, state):
-        if one is not None:
-            assert decode_news(one.encode(_NOW)) == one
-    # Whatever they said, our own word still counts here, and can be heard by others.
+    for update in (received, relayed, state):
+        if update is not None:
+            assert decode_news(update.encode(_NOW)) == update
+    # Whatever the peer sent, local changes still take effect and can be decoded by others.
     assert channel.holders(9) >= {_US}
     channel.set_ours({9, 10}, _NOW)
     channel.define("own", own, _NOW)
     assert channel.holders(10) >= {_US}
     channel.members()
-    for said in listener.heard:
-        decode_news(said)
+    for message in listener.broadcasts:
+        decode_news(message)
     channel.peers_forgotten([_THEM])

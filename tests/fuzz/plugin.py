@@ -1,6 +1,6 @@
-"""Requests of Docker to the plugin: read, or refused with a sentence.
+"""Docker's requests to the plugin: each is parsed, or rejected with an error message.
 
-The JSON is made here out of the bytes, since a fuzzer cannot see into Python's own reader of JSON.
+The JSON value is built from the bytes here, because the fuzzer cannot instrument Python's JSON parser.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _KEYS: Final = (
     "MacAddress",
     "SandboxKey",
 )
-_DEEPEST: Final = 4
+_MAX_DEPTH: Final = 4
 _TEXT, _OBJECT, _LIST = 3, 4, 5
 
 
@@ -89,7 +89,7 @@ def check(data: bytes) -> None:
 
 
 def _value(data: Iterator[int], depth: int) -> Any:
-    """What JSON may hold: kind, then number or count or length, then content."""
+    """Build a JSON value from bytes: the kind, then a number, count or length, then the content."""
     kind, number = next(data, 0), next(data, 0)
     match kind % 6:
         case 0:
@@ -99,10 +99,10 @@ def _value(data: Iterator[int], depth: int) -> Any:
         case 2:
             return number if number < 128 else number * 1e300
         case 3:
-            # JSON can name half of a surrogate pair, so text need not be text.
+            # JSON strings can contain lone surrogates, so they need not be valid Unicode.
             return bytes(islice(data, number)).decode("utf-8", "surrogateescape")
-        case 4 if depth < _DEEPEST:
+        case 4 if depth < _MAX_DEPTH:
             return {_KEYS[next(data, 0) % len(_KEYS)]: _value(data, depth + 1) for _ in range(number % 8)}
-        case 5 if depth < _DEEPEST:
+        case 5 if depth < _MAX_DEPTH:
             return [_value(data, depth + 1) for _ in range(number % 8)]
     return []

@@ -1,4 +1,4 @@
-"""What fuzzing starts from: bytes recorded from Go routers, out of the test vectors."""
+"""Fuzzing seeds: bytes recorded from Go routers, taken from the test vectors."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from tests.vectors.load import load
 
 
 def recorded(*vectors: str) -> list[bytes]:
-    """All bytes that stand as hex digits anywhere in these vectors."""
+    """Return every hex string in these vectors, decoded."""
     return sorted({data for vector in vectors for data in _bytes_in(load(vector))})
 
 
 def with_choice(seeds: list[bytes], choices: int) -> list[bytes]:
-    """Each seed behind each value of the first byte, by which a check chooses what to do."""
+    """Prefix each seed with each value of the first byte, which selects what a check does."""
     return [bytes((choice,)) + seed for seed in seeds for choice in range(choices)]
 
 
 def _bytes_in(value: Any) -> Iterator[bytes]:
     match value:
         case dict():
-            for one in value.values():
-                yield from _bytes_in(one)
+            for item in value.values():
+                yield from _bytes_in(item)
         case list():
-            for one in value:
-                yield from _bytes_in(one)
+            for item in value:
+                yield from _bytes_in(item)
         case str() if value and len(value) % 2 == 0 and not set(value) - set("0123456789abcdef"):
             yield bytes.fromhex(value)

@@ -1,4 +1,4 @@
-"""What may come to the UDP port of the mesh: packets, sealed ones, the frames in them, and special frames."""
+"""Input on the mesh's UDP port: plain and encrypted packets, their frames, and special frames."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def seeds() -> list[bytes]:
         PeerFrame(_THEM, _US, encode_heartbeat(_CONNECTION_UID)),
         PeerFrame(_THEM, _US, zero_frame(100)),
     ]
-    lists = [encode_frames(frames[:count]) for count in range(5)] + [encode_frames([one]) for one in frames]
+    lists = [encode_frames(frames[:count]) for count in range(5)] + [encode_frames([item]) for item in frames]
     sealed = PacketSealer(_KEY, is_initiator=True, sender=b"\0\0\0\0\0\2").seal(lists[1], dont_fragment=True)
     return with_choice([*lists, sealed, *recorded("sleeve-packets")], 3)
 
@@ -69,7 +69,7 @@ def check(data: bytes) -> None:
 
 
 def _receive(frames: list[PeerFrame]) -> None:
-    """As the sleeve process and the router do."""
+    """Process frames as the forwarder and the router do."""
     assert decode_frames(encode_frames(frames)) == frames
     neighbour = Neighbour(
         conn_id=1, uid=_CONNECTION_UID, name=_THEM, nickname="them", address="10.0.0.2", udp_port=6783
@@ -78,14 +78,14 @@ def _receive(frames: list[PeerFrame]) -> None:
     connection.start(0.0)
     switch = FrameSwitch(_US)
     switch.set_routes({_US: PeerName(0), _THEM: _THEM, _BEHIND: _THEM}, (_THEM,))
-    for now, one in enumerate(frames, 1):
-        if is_special(one.frame):
-            connection.receive_special(one.frame, ("10.0.0.2", 6783), float(now))
-        elif len(one.frame) >= ETHERNET_HEADER_LEN:
-            switch.received(_THEM, one.source, one.destination, one.frame[:12], float(now))
-            switch.captured(one.frame[:6], one.frame[6:12], float(now))
-            _check_too_big(one.frame)
-        connection.receive_control(now % 5, one.frame, float(now))
+    for now, item in enumerate(frames, 1):
+        if is_special(item.frame):
+            connection.receive_special(item.frame, ("10.0.0.2", 6783), float(now))
+        elif len(item.frame) >= ETHERNET_HEADER_LEN:
+            switch.received(_THEM, item.source, item.destination, item.frame[:12], float(now))
+            switch.captured(item.frame[:6], item.frame[6:12], float(now))
+            _check_too_big(item.frame)
+        connection.receive_control(now % 5, item.frame, float(now))
         connection.on_wake(float(now * 11))
     while connection.next_event():
         pass
@@ -95,17 +95,17 @@ def _receive(frames: list[PeerFrame]) -> None:
 
 
 def _check_too_big(frame: bytes) -> None:
-    """The pieces of an IPv4 packet are packets, and together they are it; a refusal is a packet too."""
+    """Check that fragments are valid packets that reassemble to the original, and the ICMP error is valid."""
     header = ip_header_length(frame)
     if header is None:
         return
-    pieces = fragment_frame(frame, header, header + 64)
-    headers = [ip_header_length(piece) for piece in pieces]
+    fragments = fragment_frame(frame, header, header + 64)
+    headers = [ip_header_length(fragment) for fragment in fragments]
     total = int.from_bytes(frame[16:18], "big")
-    assert headers == [header] * len(pieces)
-    content = b"".join(piece[ETHERNET_HEADER_LEN + header :] for piece in pieces)
+    assert headers == [header] * len(fragments)
+    content = b"".join(fragment[ETHERNET_HEADER_LEN + header :] for fragment in fragments)
     assert content == frame[ETHERNET_HEADER_LEN + header : ETHERNET_HEADER_LEN + total]
-    answer = fragmentation_needed(frame, header, 576)
-    if answer is not None:
-        assert ip_header_length(answer) == 20
-        assert internet_checksum(answer[14:34]) == 0 and internet_checksum(answer[34:]) == 0
+    icmp_error = fragmentation_needed(frame, header, 576)
+    if icmp_error is not None:
+        assert ip_header_length(icmp_error) == 20
+        assert internet_checksum(icmp_error[14:34]) == 0 and internet_checksum(icmp_error[34:]) == 0

@@ -1,4 +1,4 @@
-"""The few inputs that reach as much as many do; libFuzzer's own way cannot start Python again."""
+"""Corpus minimization. libFuzzer's own merge mode cannot re-execute Python."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ _Step = tuple[str, int, int]
 
 
 def smallest(check: Callable[[bytes], None], inputs: Iterable[bytes]) -> list[bytes]:
-    """Inputs, short ones first, each of which makes a step in weave_cli that none before it made."""
+    """Select, shortest first, the inputs that each cover a new line transition in weave_cli."""
     reached: set[_Step] = set()
     chosen = []
-    for one in sorted(set(inputs), key=lambda data: (len(data), data)):
-        steps = _steps_of(check, one)
+    for candidate in sorted(set(inputs), key=lambda data: (len(data), data)):
+        steps = _steps_of(check, candidate)
         if not steps <= reached:
             reached |= steps
-            chosen.append(one)
+            chosen.append(candidate)
     return chosen
 
 

@@ -14,7 +14,7 @@ with atheris.instrument_imports(include=["weave_cli"]):
 
 
 def main() -> None:
-    """Never comes back: libFuzzer ends the process."""
+    """Never returns: libFuzzer exits the process."""
     logging.disable()
     atheris.Setup([sys.argv[0], *sys.argv[2:]], _PARSER.check)
     atheris.Fuzz()

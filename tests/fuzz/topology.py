@@ -1,4 +1,4 @@
-"""Updates of the topology: the quick reader against the plain one, applied to a table, encoded again."""
+"""Topology updates: compare the fast decoder with a reference decoder, apply the result, and re-encode it."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ def seeds() -> list[bytes]:
 
 
 def check(data: bytes) -> None:
-    plain = _decode_plainly(data)
+    expected = _decode_reference(data)
     try:
         peers = decode_peers(data)
     except RemoteProtocolError:
-        assert plain is None
+        assert expected is None
         return
-    assert peers == plain
+    assert peers == expected
     assert decode_peers(encode_peers(peers)) == peers
     table = PeerTable(Peer(name=PeerName(0x7A0000000001), nickname="us", uid=1, links=(_LINK,)))
     table.apply(peers)
@@ -39,8 +39,8 @@ def check(data: bytes) -> None:
     encode_peers(table)
 
 
-def _decode_plainly(data: bytes) -> list[Peer] | None:
-    """As the specification says, value after value; None when it is no update."""
+def _decode_reference(data: bytes) -> list[Peer] | None:
+    """Decode value by value, as the specification describes. Returns None for an invalid update."""
     decoder = GobDecoder(data)
     peers = []
     try:

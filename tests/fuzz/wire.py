@@ -1,4 +1,4 @@
-"""A whole TCP connection: what comes of it must not depend on how its bytes were cut."""
+"""A whole TCP connection: the resulting events must not depend on how the stream is split."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from weave_cli.router.wire.session_keys import Secret
 _OURS: Final = Features(name=PeerName(1), nickname="us", uid=1, conn_id=1, overlays=("vxlan", "sleeve"))
 _THEIRS: Final = Features(name=PeerName(2), nickname="them", uid=2, conn_id=2, short_id=2)
 
-# Bits of the first byte; the second one tells how many bytes come at once.
+# Flags in the first byte. The second byte is the chunk size.
 _INITIATOR, _PASSWORD, _INTRODUCED, _VERSION_1 = 1, 2, 4, 8
 
 
 def seeds() -> list[bytes]:
     messages = b"".join(map(frame_message, (b"\x00", b"\x04gossip", b"\x07\x00\x01", b"")))
-    found = [bytes((choice, 1)) + messages for choice in range(16) if choice & _INTRODUCED]
+    results = [bytes((choice, 1)) + messages for choice in range(16) if choice & _INTRODUCED]
     for data in recorded("intro"):
-        found += [bytes((choice, cut)) + data for choice in range(4) for cut in (0, 3)]
-    return found
+        results += [bytes((choice, cut)) + data for choice in range(4) for cut in (0, 3)]
+    return results
 
 
 def check(data: bytes) -> None:
@@ -34,33 +34,33 @@ def check(data: bytes) -> None:
         return
     choice, cut, raw = data[0], data[1], data[2:]
     if choice & _INTRODUCED:
-        raw = _introduced(choice & 15, raw)
+        raw = _after_handshake(choice & 15, raw)
     whole = len(raw) or 1
     assert _events(choice, raw, cut or whole) == _events(choice, raw, whole)
 
 
-def _introduced(choice: int, data: bytes) -> bytes:
-    """What an honest peer says first, then the bytes: as one message when they must be sealed."""
+def _after_handshake(choice: int, data: bytes) -> bytes:
+    """Return a valid handshake followed by `data`, which becomes one message if it must be encrypted."""
     if choice & _VERSION_1:
         secret, ours = _secret(choice, b"\x02"), _secret(choice, b"\x01")
         if secret is None or ours is None:
             return b"weave\x01\x01" + _THEIRS.encode_version_1(None) + data
         seal = secret.agree(ours.public_key, initiator=not choice & _INITIATOR)
-        said = b"weave\x01\x01" + _THEIRS.encode_version_1(secret.public_key)
+        sent = b"weave\x01\x01" + _THEIRS.encode_version_1(secret.public_key)
         # The first sealed message is the proof of the password.
-        return said + b"".join(encode_stream((BYTES, seal.seal(message))) for message in (b"\0", data))
+        return sent + b"".join(encode_stream((BYTES, seal.seal(message))) for message in (b"\0", data))
     if not choice & _PASSWORD:
-        return _greeting(choice) + data
+        return _handshake_bytes(choice) + data
     us, them = _pair(choice)
-    said = _talk(us, them)
+    sent = _run_handshake(us, them)
     them.send(data[0] if data else 0, data[1:], 0.0)
-    return said + them.data_to_send()
+    return sent + them.data_to_send()
 
 
 @cache
-def _greeting(choice: int) -> bytes:
+def _handshake_bytes(choice: int) -> bytes:
     us, them = _pair(choice)
-    return _talk(us, them)
+    return _run_handshake(us, them)
 
 
 def _pair(choice: int) -> tuple[WireConnection, WireConnection]:
@@ -80,25 +80,25 @@ def _secret(choice: int, byte: bytes) -> Secret | None:
     return Secret(password=b"secret", private_key=byte * 32) if choice & _PASSWORD else None
 
 
-def _talk(us: WireConnection, them: WireConnection) -> bytes:
-    """Let both introduce themselves; everything that the other side said."""
-    said = b""
+def _run_handshake(us: WireConnection, them: WireConnection) -> bytes:
+    """Run the handshake and return everything that the remote side sent."""
+    sent = b""
     while theirs := them.data_to_send():
-        said += theirs
+        sent += theirs
         us.receive(theirs, 0.0)
         them.receive(us.data_to_send(), 0.0)
-    return said
+    return sent
 
 
 def _events(choice: int, data: bytes, step: int) -> list[WireEvent]:
     connection = _us(choice)
-    found = []
+    results = []
     for at in range(0, len(data), step):
         connection.receive(data[at : at + step], 0.0)
         while event := connection.next_event():
-            found.append(event)
+            results.append(event)
             if isinstance(event, Introduced):
                 connection.send(4, b"ours", 0.0)
         connection.data_to_send()
     connection.on_wake(1000.0)
-    return found
+    return results

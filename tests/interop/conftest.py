@@ -1,4 +1,4 @@
-"""Fixtures of the interop tier: an underlay, peers of both kinds, and the end of all of them."""
+"""Fixtures of the interop tier: an underlay, and peers of both kinds."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ MakePeer = Callable[[str], Peer]
 
 @pytest.fixture
 def underlay() -> Iterator[Underlay]:
-    made = Underlay()
-    yield made
-    made.close()
+    created = Underlay()
+    yield created
+    created.close()
 
 
 @pytest.fixture
 def make_peer(underlay: Underlay, tmp_path: Path) -> Iterator[MakePeer]:
-    """Makes peers, `go` or `our`, each on a host of its own; no Go process may have ended by itself."""
-    made: list[Peer] = []
+    """Create `go` or `our` peers, each on its own host. Fails if a peer exited unexpectedly."""
+    created: list[Peer] = []
 
     def make(kind: str) -> Peer:
-        made.append(KINDS[kind](underlay.host(), tmp_path))
-        return made[-1]
+        created.append(KINDS[kind](underlay.host(), tmp_path))
+        return created[-1]
 
     yield make
-    died = [peer.log() for peer in made if peer.has_died]
-    for peer in made:
+    died = [peer.log() for peer in created if peer.has_died]
+    for peer in created:
         if peer.is_running:
             peer.kill()
     assert not died, died

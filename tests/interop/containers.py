@@ -1,4 +1,4 @@
-"""Containers of the tests: namespaces on a router's bridge, with an address of its allocator."""
+"""Test containers: namespaces on a router's bridge, with an address from its allocator."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _ETHTOOL_SET_TX_CHECKSUM: Final = 0x17
 _IP_MTU_DISCOVER: Final = 10
 _NEVER_DF: Final = 0
 _ALWAYS_DF: Final = 2
-#: Of IPv4 and UDP.
+#: IPv4 and UDP header sizes.
 _HEADERS: Final = 28
 _IP_MTU: Final = 14
 _WAIT_S: Final = 20
@@ -33,7 +33,7 @@ class Container:
     """A namespace attached to the bridge of a peer; `ident` is its container id for the API."""
 
     def __init__(self, peer: Peer, ident: str, *, has_offloads: bool = False) -> None:
-        """Beside Go routers there are no offloads: `has_offloads` is for those that meet none."""
+        """Go routers do not support offloads, so set `has_offloads` only in meshes without them."""
         self.peer = peer
         self.ident = ident
         self.cidr = peer.allocate(ident)
@@ -49,15 +49,15 @@ class Container:
         underlay.run_in(self.namespace, "ip link set eth0 up")
 
     def call(self, function: Callable[[], object]) -> None:
-        """Do it in the container."""
+        """Call a function in the container's namespace."""
         call_in(self.namespace, function)
 
     def device_mtu(self) -> int:
-        """Bytes of the largest packet that the container's own device takes."""
+        """Return the MTU of the container's interface."""
         return int(self.peer.host.underlay.run_in(self.namespace, "cat /sys/class/net/eth0/mtu"))
 
     def checksum_errors(self) -> int:
-        """Packets that the container's kernel refused for their TCP, UDP or ICMP checksum."""
+        """Count the packets that the container dropped for a bad TCP, UDP or ICMP checksum."""
         table = self.peer.host.underlay.run_in(self.namespace, "cat /proc/net/snmp").splitlines()
         total = 0
         for names, values in zip(table[::2], table[1::2], strict=True):
@@ -75,7 +75,7 @@ def _compute_checksums(device: str) -> None:
 
 
 def send_datagram(sender: Container, receiver: Container, size: int) -> bool:
-    """Send so many bytes by UDP, in fragments where they must be: did the very bytes arrive?"""
+    """Send `size` bytes by UDP, fragmented if necessary. Returns whether they arrived intact."""
     inbox = call_in(receiver.namespace, lambda: _udp_inbox(receiver.address))
     content = os.urandom(size)
 
@@ -88,14 +88,14 @@ def send_datagram(sender: Container, receiver: Container, size: int) -> bool:
         try:
             call_in(sender.namespace, send)
             return inbox.recv(65536) == content
-        except OSError:  # unreachable as yet, or silence
+        except OSError:  # not reachable yet, or timed out
             return False
 
 
 def find_path_mtu(sender: Container, receiver: Container) -> int:
-    """Send ever smaller datagrams that must not be fragmented: what the sender's kernel takes for the path.
+    """Return the path MTU that the sender's kernel discovers, by sending shrinking datagrams with DF set.
 
-    The first that arrives is as large as the path MTU; larger ones were answered with ICMP.
+    The first datagram that arrives has the size of the path MTU; larger ones cause ICMP errors.
     """
     inbox = call_in(receiver.namespace, lambda: _udp_inbox(receiver.address))
 
@@ -111,8 +111,8 @@ def find_path_mtu(sender: Container, receiver: Container) -> int:
                     outbox.send(bytes(size))
                     if len(inbox.recv(65536)) == size:
                         return mtu
-                except OSError:  # refused with an MTU, or silence; the next round asks the kernel anew
-                    assert time.monotonic() < deadline, f"datagrams of {size} bytes vanish"
+                except OSError:  # too large, or timed out; the next round reads the MTU again
+                    assert time.monotonic() < deadline, f"datagrams of {size} bytes are silently dropped"
 
     with inbox:
         return call_in(sender.namespace, send)
@@ -128,14 +128,14 @@ def wait_until_reachable(sender: Container, receiver: Container, timeout_s: floa
 
 
 def _udp_inbox(address: str) -> socket.socket:
-    made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    made.settimeout(1)
-    made.bind((address, 0))
-    return made
+    sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    sock.settimeout(1)
+    sock.bind((address, 0))
+    return sock
 
 
 def exchange_by_tcp(one: Container, other: Container, size: int) -> None:
-    """Send so many bytes both ways at once over one connection; every byte must arrive unchanged."""
+    """Send `size` bytes in both directions at once over one connection, and verify them."""
     listener = call_in(other.namespace, lambda: _listener(other.address))
     endpoint = listener.getsockname()
 
@@ -167,12 +167,12 @@ def exchange_by_tcp(one: Container, other: Container, size: int) -> None:
                 thread.start()
             for thread in work:
                 thread.join()
-            assert received == digests, f"{one.address} and {other.address} got other bytes than were sent"
+            assert received == digests, f"{one.address} and {other.address} received corrupted data"
 
 
 def _listener(address: str) -> socket.socket:
-    made = socket.socket()
-    made.settimeout(_WAIT_S)
-    made.bind((address, 0))
-    made.listen(8)
-    return made
+    sock = socket.socket()
+    sock.settimeout(_WAIT_S)
+    sock.bind((address, 0))
+    sock.listen(8)
+    return sock

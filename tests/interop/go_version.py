@@ -1,7 +1,4 @@
-"""Which Go router is judged by, and what its version means for those who start it and ask it.
-
-Facts from the specification: cli (what the launch script did for which version), http-api, ipam 7.
-"""
+"""The version of the Go router under test, and how versions differ in startup and API."""
 
 from __future__ import annotations
 
@@ -13,13 +10,13 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Final
 
-#: Names the Go router.
+#: The environment variable with the path of the Go router.
 WEAVER: Final = "WEAVER"
 
-#: It would ask its makers for news of versions.
+#: Disables the Go router's online version check.
 ENVIRONMENT: Final[Mapping[str, str]] = {"CHECKPOINT_DISABLE": "1"}
 
-_WORDS: Final = re.compile(r"weave (?:router )?(\d+)\.(\d+)\.(\d+)")
+_VERSION_LINE: Final = re.compile(r"weave (?:router )?(\d+)\.(\d+)\.(\d+)")
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -31,33 +28,33 @@ class GoVersion:
     patch: int
 
     @property
-    def makes_its_bridge(self) -> bool:
-        """Before, the launch script made it, and gave the router an interface."""
+    def creates_bridge(self) -> bool:
+        """In older versions the launch script created the bridge and passed an interface to the router."""
         return self >= GoVersion(2, 0, 0)
 
     @property
     def keeps_addresses(self) -> bool:
-        """Before, a router that was started again knew none, and the launch script claimed them anew.
+        """Older versions forgot their addresses on restart, and the launch script claimed them again.
 
-        Its API knew no prefix lengths when addresses were claimed, and said nothing of what it took over.
+        Their API took no prefix length in claims, and did not report what a takeover transferred.
         """
         return self >= GoVersion(1, 5, 0)
 
     @property
     def halves_ranges(self) -> bool:
-        """Before, those who agreed divided the range into equal parts; ours halve it again and again."""
+        """Older versions split the initial range into equal parts; ours halves it repeatedly."""
         return self >= GoVersion(1, 6, 0)
 
     @property
     def lists_addresses(self) -> bool:
-        """Whether its API tells all addresses that it gave."""
+        """Whether the API can list all allocated addresses."""
         return self >= GoVersion(2, 0, 0)
 
 
 @cache
 def go_version() -> GoVersion:
-    """What the program that WEAVER names says of itself."""
-    said = subprocess.run(
+    """Return the version that the program at $WEAVER reports."""
+    output = subprocess.run(
         [os.environ[WEAVER], "--version"],
         env={**os.environ, **ENVIRONMENT},
         capture_output=True,
@@ -65,6 +62,6 @@ def go_version() -> GoVersion:
         timeout=10,
         check=True,
     ).stdout
-    found = _WORDS.match(said)
-    assert found, f"{os.environ[WEAVER]} is no Weave Net router: it says {said!r}"
-    return GoVersion(*map(int, found.groups()))
+    match = _VERSION_LINE.match(output)
+    assert match, f"{os.environ[WEAVER]} is not a Weave Net router: it printed {output!r}"
+    return GoVersion(*map(int, match.groups()))

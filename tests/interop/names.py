@@ -1,4 +1,4 @@
-"""Names as containers ask for them: from the weaveDNS of a peer, by UDP."""
+"""DNS lookups as containers do them: by UDP, from a peer's weaveDNS."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from tests.kernel.programs import eventually
 
 
 def resolve(peer: Peer, name: str, kind: str = "A") -> set[str]:
-    """The answers of the peer's server; empty when it knows none."""
+    """Return the records in the peer's answer; empty if the name is unknown."""
     query = dns.message.make_query(name, kind)
-    answer = call_in(peer.host.namespace, lambda: dns.query.udp(query, "127.0.0.1", timeout=5))
-    return {record.to_text() for found in answer.answer for record in found}
+    response = call_in(peer.host.namespace, lambda: dns.query.udp(query, "127.0.0.1", timeout=5))
+    return {record.to_text() for rrset in response.answer for record in rrset}
 
 
 def wait_for_name(peer: Peer, name: str, addresses: set[str], *others: Peer) -> None:
-    """Wait until exactly these addresses are known; a failure shows the logs of all that are named."""
+    """Wait until the name resolves to exactly these addresses. On failure, show all given peers' logs."""
     eventually(lambda: resolve(peer, name) == addresses, lambda: logs_of(peer, *others), 45)

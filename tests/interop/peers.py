@@ -1,4 +1,4 @@
-"""Routers of both kinds in namespaces, with the same verbs: ours, and the Go program that `WEAVER` names."""
+"""Routers in namespaces behind one interface: ours, and the Go router at $WEAVER."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ class Peer(Program, ABC):
 
     kind: ClassVar[str]
 
-    def __init__(self, host: Host, place: Path) -> None:
+    def __init__(self, host: Host, directory: Path) -> None:
         self.nickname = f"{self.kind}{host.number}"
         self.name = f"7a:00:00:00:00:{host.number:02x}"
-        super().__init__(host, place / self.nickname)
+        super().__init__(host, directory / self.nickname)
         (self.state / "resolv.conf").touch()
 
     def start(
         self, *targets: Peer, password: str = "", address_range: str = RANGE, options: tuple[str, ...] = ()
     ) -> None:
-        """Start and wait until it answers. After an earlier life the targets are those that it remembers."""
+        """Start the router and wait until it responds. After an earlier run, it uses its stored targets."""
         command = self._command(address_range)
-        words, environment = self._password(password) if password else ([], {})
+        password_options, environment = self._password(password) if password else ([], {})
         addresses = [target.host.address for target in targets]
-        self.run([*command, *words, *options, *addresses], environment)
+        self.run([*command, *password_options, *options, *addresses], environment)
         self.wait_until_ready()
 
     @abstractmethod
@@ -46,52 +46,52 @@ class Peer(Program, ABC):
 
     @abstractmethod
     def _password(self, password: str) -> tuple[list[str], dict[str, str]]:
-        """How the program takes a password: options and environment."""
+        """Return the options and environment that pass the password."""
 
-    def forget_everything(self) -> None:
-        """What `weave reset` does to the host: the next start is the first one."""
+    def reset_state(self) -> None:
+        """Delete the stored state, as `weave reset` does."""
         shutil.rmtree(self.state)
         self.state.mkdir()
         (self.state / "resolv.conf").touch()
 
-    # What its API says
+    # API queries
 
     def report(self) -> dict[str, Any]:
         """The whole report."""
         status, body = self.ask("GET", "/report", headers={"Accept": "application/json"})
         assert status == 200, (status, body, self.log())
-        found: dict[str, Any] = json.loads(body)
-        return found
+        report: dict[str, Any] = json.loads(body)
+        return report
 
     def connection_lines(self) -> str:
         return self.ask("GET", "/status/connections")[1]
 
     def states(self) -> dict[str, str]:
         """Address and state of all connections and targets."""
-        return {one["Address"]: one["State"] for one in self.report()["Router"]["Connections"] or ()}
+        return {entry["Address"]: entry["State"] for entry in self.report()["Router"]["Connections"] or ()}
 
     def established_with(self) -> set[str]:
-        """The names of the peers that the router has an established connection with."""
+        """Return the names of the peers with an established connection to this router."""
         peers = self.report()["Router"]["Peers"]
         ours = next(peer for peer in peers if peer["Name"] == self.name)
-        return {one["Name"] for one in ours["Connections"] or () if one["Established"]}
+        return {entry["Name"] for entry in ours["Connections"] or () if entry["Established"]}
 
     def known_peers(self) -> set[str]:
         return {peer["Name"] for peer in self.report()["Router"]["Peers"]}
 
     def is_connected_to(self, other: Peer) -> bool:
-        """True when both ends call their connection established, and this one knows it of the other."""
+        """Return whether this peer sees its connection to `other` as established at both ends."""
         return self.knows_link(self, other)
 
     def knows_link(self, one: Peer, other: Peer) -> bool:
-        """True when, as far as this peer knows, both ends call the connection of those two established."""
+        """Return whether this peer sees the connection between two peers as established at both ends."""
         peers = {peer["Name"]: peer["Connections"] or () for peer in self.report()["Router"]["Peers"]}
         return all(
             any(link["Name"] == there and link["Established"] for link in peers.get(here, ()))
             for here, there in ((one.name, other.name), (other.name, one.name))
         )
 
-    # What it is asked to do
+    # API commands
 
     def connect(self, other: Peer) -> None:
         assert self.ask("POST", f"/connect?peer={other.host.address}")[0] == 200
@@ -100,7 +100,7 @@ class Peer(Program, ABC):
         assert self.ask("POST", f"/forget?peer={other.host.address}")[0] == 200
 
     def allocate(self, ident: str, subnet: str = "", timeout_s: float = 20) -> str:
-        """An address with its prefix length for that container id."""
+        """Allocate an address for the container ID and return it in CIDR notation."""
         status, body = self.ask("POST", f"/ip/{ident}{'/' if subnet else ''}{subnet}", timeout_s)
         assert status == 200, (status, body, self.connection_lines(), self.log())
         return body
@@ -109,21 +109,21 @@ class Peer(Program, ABC):
         assert self.ask("DELETE", f"/ip/{ident}")[0] == 204
 
     def claim(self, ident: str, cidr: str) -> int:
-        """Say that the container has that address already; status 204 when nobody else has it."""
+        """Claim an address for the container. Returns the HTTP status: 204 if the address was free."""
         return self.ask("PUT", f"/ip/{ident}/{cidr}")[0]
 
-    def claim_again(self, held: Mapping[str, str]) -> None:
-        """What the launch script did after a start, where the router itself remembers no addresses."""
+    def reclaim(self, held: Mapping[str, str]) -> None:
+        """Reclaim addresses after a restart, as the launch script did for routers that do not store them."""
 
-    def agreement(self, count: int) -> tuple[str, ...]:
-        """The option by which more than half of so many peers must agree on the first division."""
+    def consensus_options(self, count: int) -> tuple[str, ...]:
+        """Return the option that requires a majority of `count` peers for the initial ring."""
         return "--ipalloc-init", f"consensus={count}"
 
     def owned(self) -> dict[str, list[str]]:
         """All addresses by container id."""
         status, body = self.ask("GET", "/ip")
         assert status == 200, body
-        return {one["containerid"]: one["addrs"] for one in json.loads(body)["owned"] or ()}
+        return {entry["containerid"]: entry["addrs"] for entry in json.loads(body)["owned"] or ()}
 
     def add_name(self, fqdn: str, ident: str, address: str) -> None:
         assert self.ask("PUT", f"/name/{ident}/{address}?fqdn={fqdn}")[0] == 204
@@ -132,13 +132,13 @@ class Peer(Program, ABC):
         assert self.ask("DELETE", f"/name/{ident}/{address}?fqdn={fqdn}")[0] == 204
 
     def take_over(self, other: Peer) -> None:
-        """What `weave rmpeer` does."""
+        """Take over the ranges of another peer, as `weave rmpeer` does."""
         status, body = self.ask("DELETE", f"/peer/{other.name}")
         assert status == 200, body
         assert "taken over" in body, body
 
     def leave(self) -> Answer:
-        """What `weave reset` asks the router for before it ends it: give all space to others."""
+        """Hand all address space to other peers, as `weave reset` does before stopping the router."""
         return self.ask("DELETE", "/peer")
 
 
@@ -162,14 +162,14 @@ class OurPeer(Peer):
 
 
 class GoPeer(Peer):
-    """The Go router with its frames carried by sleeve, as on a host without its kernel module."""
+    """The Go router with the sleeve overlay, as on a host without its kernel module."""
 
     kind = "go"
 
-    def __init__(self, host: Host, place: Path) -> None:
-        super().__init__(host, place)
+    def __init__(self, host: Host, directory: Path) -> None:
+        super().__init__(host, directory)
         self.version = go_version()
-        if not self.version.makes_its_bridge:
+        if not self.version.creates_bridge:
             host.run("ip link add weave type bridge")
             host.run("ip link add vethwe-bridge type veth peer name vethwe-pcap")
             host.run("ip link set vethwe-bridge master weave")
@@ -182,7 +182,7 @@ class GoPeer(Peer):
             *("--port", "6783", "--name", self.name, "--nickname", self.nickname),
             *("--datapath", "", "--docker-api", "", "--http-addr", "127.0.0.1:6784"),
             *("--dns-listen-address", "0.0.0.0:53", "--ipalloc-range", address_range),
-            *(self._own_bridge() if self.version.makes_its_bridge else ("--iface", "vethwe-pcap")),
+            *(self._own_bridge() if self.version.creates_bridge else ("--iface", "vethwe-pcap")),
         ]
 
     def _own_bridge(self) -> tuple[str, ...]:
@@ -201,15 +201,15 @@ class GoPeer(Peer):
         path = cidr if self.version.keeps_addresses else cidr.partition("/")[0]
         return self.ask("PUT", f"/ip/{ident}/{path}")[0]
 
-    def claim_again(self, held: Mapping[str, str]) -> None:
+    def reclaim(self, held: Mapping[str, str]) -> None:
         if not self.version.keeps_addresses:
             for ident, cidr in held.items():
                 path = f"/ip/{ident}/{cidr.partition('/')[0]}?noErrorOnUnknown=true"
                 assert self.ask("PUT", path)[0] == 204
 
-    def agreement(self, count: int) -> tuple[str, ...]:
+    def consensus_options(self, count: int) -> tuple[str, ...]:
         if self.version.keeps_addresses:
-            return super().agreement(count)
+            return super().consensus_options(count)
         return "--init-peer-count", str(count)
 
     def take_over(self, other: Peer) -> None:
@@ -223,15 +223,15 @@ KINDS: Final[dict[str, type[Peer]]] = {"go": GoPeer, "our": OurPeer}
 
 
 def wait_for_mesh(*peers: Peer, timeout_s: float = 30) -> None:
-    """Wait until each is connected to each, and all know it."""
+    """Wait until the peers form a full mesh."""
     for one in peers:
         for other in peers:
             if one is not other:
                 wait_for_link(one, other, timeout_s)
 
 
-def meet(one: Peer, two: Peer, address_range: str = RANGE) -> None:
-    """Start both, the second one given the first, and wait until they know each other."""
+def start_pair(one: Peer, two: Peer, address_range: str = RANGE) -> None:
+    """Start both peers, the second with the first as its target, and wait until they know each other."""
     one.start(address_range=address_range)
     two.start(one, address_range=address_range)
     eventually(
@@ -240,12 +240,12 @@ def meet(one: Peer, two: Peer, address_range: str = RANGE) -> None:
 
 
 def wait_for_link(one: Peer, other: Peer, timeout_s: float = 30) -> None:
-    """Wait until the one knows of an established connection with the other."""
+    """Wait until `one` sees an established connection with `other`."""
     eventually(lambda: one.is_connected_to(other), lambda: logs_of(one, other), timeout_s)
 
 
 def wait_for_chain(chain: Sequence[Peer], timeout_s: float = 60) -> None:
-    """Wait until every peer knows of all links of a line."""
+    """Wait until every peer knows all links of the chain."""
     links = list(itertools.pairwise(chain))
     eventually(
         lambda: all(peer.knows_link(*link) for peer in chain for link in links),
@@ -255,5 +255,5 @@ def wait_for_chain(chain: Sequence[Peer], timeout_s: float = 60) -> None:
 
 
 def logs_of(*peers: Peer) -> str:
-    """What a failed test shows."""
+    """Format the peers' connections and logs for a failure message."""
     return "\n".join(f"--- {peer.nickname}\n{peer.connection_lines()}{peer.log()}" for peer in peers)

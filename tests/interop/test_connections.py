@@ -1,4 +1,4 @@
-"""A router of ours and a Go router find each other, however they start and end."""
+"""Our router and a Go router connect, however they start and stop."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from collections.abc import Callable
 import pytest
 
 from tests.interop.conftest import MakePeer
+from tests.interop.parameters import PAIRS, PASSWORDS
 from tests.interop.peers import Peer, logs_of, wait_for_link, wait_for_mesh
 from tests.kernel.programs import eventually
-
-PAIRS = pytest.mark.parametrize(("dialled", "dialler"), [("go", "our"), ("our", "go")])
-PASSWORDS = pytest.mark.parametrize("password", ["", "correct horse"], ids=["plain", "password"])
 
 
 @PAIRS
 @PASSWORDS
-def test_two_routers_are_established(make_peer: MakePeer, dialled: str, dialler: str, password: str) -> None:
+def test_two_routers_establish_a_connection(
+    make_peer: MakePeer, dialled: str, dialler: str, password: str
+) -> None:
     one, two = make_peer(dialled), make_peer(dialler)
     one.start(password=password)
     two.start(one, password=password)
@@ -42,7 +42,7 @@ def test_a_wrong_password_is_refused_and_the_right_one_is_not(
 @PAIRS
 @pytest.mark.parametrize("end", [Peer.stop, Peer.kill], ids=["stopped", "killed"])
 @PASSWORDS
-def test_either_side_comes_back(
+def test_either_side_reconnects_after_a_restart(
     make_peer: MakePeer, dialled: str, dialler: str, end: Callable[[Peer], object], password: str
 ) -> None:
     one, two = make_peer(dialled), make_peer(dialler)
@@ -76,7 +76,7 @@ def test_routers_of_both_kinds_discover_each_other(make_peer: MakePeer) -> None:
     wait_for_mesh(first, *others, timeout_s=120)
 
 
-def test_forgotten_and_connected_again(make_peer: MakePeer) -> None:
+def test_a_forgotten_peer_can_reconnect(make_peer: MakePeer) -> None:
     ours, theirs = make_peer("our"), make_peer("go")
     ours.start()
     theirs.start()

@@ -19,7 +19,7 @@ def test_a_go_router_stays_in_a_mesh_that_uses_ipv6(make_peer: MakePeer) -> None
     assert theirs.established_with() == {first.name, second.name}
 
 
-def test_a_go_router_is_refused_by_ipv6_with_the_remedy(make_peer: MakePeer) -> None:
+def test_connecting_to_a_go_router_over_ipv6_suggests_ipv4(make_peer: MakePeer) -> None:
     ours, theirs = peers = make_peer("our"), make_peer("go")
     _, address = (peer.host.add_ipv6() for peer in peers)
     theirs.start()

@@ -1,11 +1,11 @@
-"""Names told by one kind of router and asked from the other."""
+"""DNS names registered on one kind of router and resolved on the other."""
 
 from __future__ import annotations
 
 from tests.interop.conftest import MakePeer
 from tests.interop.names import resolve, wait_for_name
-from tests.interop.peers import meet
-from tests.interop.test_connections import PAIRS
+from tests.interop.parameters import PAIRS
+from tests.interop.peers import start_pair
 
 WEB = "web.weave.local."
 DB = "db.weave.local."
@@ -16,7 +16,7 @@ def test_names_are_known_on_both_sides_and_gone_after_removal(
     make_peer: MakePeer, dialled: str, dialler: str
 ) -> None:
     one, two = make_peer(dialled), make_peer(dialler)
-    meet(one, two)
+    start_pair(one, two)
     one.add_name(WEB, "c1", "10.32.0.1")
     two.add_name(WEB, "c2", "10.32.0.2")
     two.add_name(DB, "c2", "10.32.0.2")
@@ -35,11 +35,11 @@ def test_names_are_known_on_both_sides_and_gone_after_removal(
 
 
 @PAIRS
-def test_names_of_a_dead_peer_go_and_come_back_with_it(
+def test_names_of_a_dead_peer_are_removed_and_can_be_registered_again(
     make_peer: MakePeer, dialled: str, dialler: str
 ) -> None:
     one, two = make_peer(dialled), make_peer(dialler)
-    meet(one, two)
+    start_pair(one, two)
     one.add_name(WEB, "c1", "10.32.0.1")
     two.add_name(DB, "c2", "10.32.0.2")
     wait_for_name(two, WEB, {"10.32.0.1"}, one, two)
@@ -48,7 +48,7 @@ def test_names_of_a_dead_peer_go_and_come_back_with_it(
     wait_for_name(one, DB, set(), one, two)
     two.start(one)
     wait_for_name(two, WEB, {"10.32.0.1"}, one, two)
-    # A new incarnation does not know the names of its predecessor; it tells them anew, as the tools do.
+    # A restarted router has lost its names; register them again, as the tools do.
     two.add_name(DB, "c2", "10.32.0.3")
     wait_for_name(one, DB, {"10.32.0.3"}, one, two)
     wait_for_name(two, DB, {"10.32.0.3"}, one, two)
@@ -57,7 +57,7 @@ def test_names_of_a_dead_peer_go_and_come_back_with_it(
 @PAIRS
 def test_a_thousand_names(make_peer: MakePeer, dialled: str, dialler: str) -> None:
     one, two = make_peer(dialled), make_peer(dialler)
-    meet(one, two)
+    start_pair(one, two)
     for number in range(500):
         one.add_name(f"a{number}.weave.local", f"a{number}", f"10.32.1.{number % 250}")
         two.add_name(f"b{number}.weave.local", f"b{number}", f"10.32.2.{number % 250}")

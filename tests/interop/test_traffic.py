@@ -15,12 +15,12 @@ from tests.interop.containers import (
     wait_until_reachable,
 )
 from tests.interop.names import wait_for_name
+from tests.interop.parameters import PAIRS, PASSWORDS
 from tests.interop.peers import wait_for_chain, wait_for_mesh
-from tests.interop.test_connections import PAIRS, PASSWORDS
 
-#: What sleeve leaves of an underlay of 1500 bytes (docs/protocol/overlay.md).
+#: Sleeve's MTU on a 1500-byte underlay (docs/protocol/overlay.md).
 PLAIN_MTU = 1438
-SEALED_MTU = 1414
+ENCRYPTED_MTU = 1414
 NARROW_LINK = 1400
 
 
@@ -37,18 +37,18 @@ def test_tcp_both_ways_and_datagrams_of_all_sizes(
     wait_until_reachable(here, there)
     exchange_by_tcp(here, there, 8_000_000)
     exchange_by_tcp(there, here, 8_000_000)
-    whole = SEALED_MTU if password else PLAIN_MTU
+    sleeve_mtu = ENCRYPTED_MTU if password else PLAIN_MTU
     for sender, receiver in ((here, there), (there, here)):
         for size in (0, 1, 1000, 1400, 1500, 4000, 9000, 20000, 40000, 65000):
             assert send_datagram(sender, receiver, size), f"{size} bytes from {sender.namespace}"
-        # The device of a container of ours may itself be narrower.
-        assert find_path_mtu(sender, receiver) == min(whole, sender.device_mtu(), receiver.device_mtu())
+        # The interface of a container on our router may have a lower MTU.
+        assert find_path_mtu(sender, receiver) == min(sleeve_mtu, sender.device_mtu(), receiver.device_mtu())
     assert here.checksum_errors() == there.checksum_errors() == 0
 
 
 @PAIRS
 @PASSWORDS
-def test_a_narrow_link_is_found_and_told_to_senders(
+def test_a_low_link_mtu_is_discovered_and_reported_to_senders(
     make_peer: MakePeer, dialled: str, dialler: str, password: str
 ) -> None:
     one, two = make_peer(dialled), make_peer(dialler)
@@ -59,9 +59,9 @@ def test_a_narrow_link_is_found_and_told_to_senders(
     here, there = Container(one, "c1"), Container(two, "c2")
     wait_until_reachable(here, there)
     exchange_by_tcp(here, there, 2_000_000)
-    whole = (SEALED_MTU if password else PLAIN_MTU) - (1500 - NARROW_LINK)
+    sleeve_mtu = (ENCRYPTED_MTU if password else PLAIN_MTU) - (1500 - NARROW_LINK)
     for sender, receiver in ((here, there), (there, here)):
-        assert find_path_mtu(sender, receiver) == min(whole, sender.device_mtu(), receiver.device_mtu())
+        assert find_path_mtu(sender, receiver) == min(sleeve_mtu, sender.device_mtu(), receiver.device_mtu())
         assert send_datagram(sender, receiver, 20000)
 
 

@@ -1,4 +1,4 @@
-"""Fixtures of the kernel tier: an underlay of namespaces, and data planes that are surely ended."""
+"""Fixtures of the kernel tier: an underlay of namespaces, and data planes and routers with cleanup."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.kernel.routers import Router
 
 @pytest.fixture
 def underlay() -> Iterator[Underlay]:
-    made = Underlay()
-    yield made
-    made.close()
+    created = Underlay()
+    yield created
+    created.close()
 
 
 @pytest.fixture
 def launch(underlay: Underlay) -> Iterator[Callable[..., Plane]]:
-    """Starts a data plane on a host and waits until it is ready; ended before the namespaces go."""
+    """Start a data plane on a host and wait until it is ready. Stops it before the namespaces are removed."""
     planes: list[Plane] = []
 
     def start(host: Host, **settings: float) -> Plane:
@@ -37,15 +37,15 @@ def launch(underlay: Underlay) -> Iterator[Callable[..., Plane]]:
 
 @pytest.fixture
 def router(underlay: Underlay, tmp_path: Path) -> Iterator[Callable[..., Router]]:
-    """Makes routers on hosts of the underlay; all are ended."""
-    made: list[Router] = []
+    """Create routers on hosts of the underlay, and kill them after the test."""
+    created: list[Router] = []
 
     def make(state: Path | None = None) -> Router:
         host = underlay.host()
-        made.append(Router(host, state or tmp_path / f"host{host.number}"))
-        return made[-1]
+        created.append(Router(host, state or tmp_path / f"host{host.number}"))
+        return created[-1]
 
     yield make
-    for one in made:
+    for instance in created:
         with contextlib.suppress(AssertionError):
-            one.kill()
+            instance.kill()

@@ -1,4 +1,4 @@
-"""A machine by hand: `python -m tests.machines ROW` opens a shell on it, with a SCRIPT it runs that."""
+"""Boot one machine and open a shell on it, or run SCRIPT."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from tests.machines.user_mode import make_machine
 
 
 def main(arguments: list[str]) -> int:
-    """Boot it, and end it with the shell or the script, whose exit status this is."""
+    """Run the machine until the shell or script ends, and return its exit status."""
     rows = {str(row): row for row in (*ROWS, SELINUX)}
     parser = argparse.ArgumentParser(prog="python -m tests.machines", description=__doc__)
     parser.add_argument("row", choices=rows, help="one of %(choices)s", metavar="ROW")
-    parser.add_argument("script", nargs="?", type=Path, help="a file for bash; default: a shell")
-    parser.add_argument("--peer", action="store_true", help="start a host of the lab beside it: $HOST2")
-    chosen = parser.parse_args(arguments)
+    parser.add_argument("script", nargs="?", type=Path, help="a bash script; default: an interactive shell")
+    parser.add_argument("--peer", action="store_true", help="also start a lab host, $HOST2")
+    options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, _terminated)
     with Lab(engines.prepare(engines.DEFAULT)) as lab:
-        if chosen.peer:
+        if options.peer:
             peer = lab.host(2)
-            sys.stderr.write(f"{peer.name} is entered by: {shlex.join(peer.entry())}\n")
-        return _use(rows[chosen.row], lab, chosen.script)
+            sys.stderr.write(f"to enter {peer.name}, run: {shlex.join(peer.entry())}\n")
+        return _use(rows[options.row], lab, options.script)
 
 
 def _use(row: Row, lab: Lab, script: Path | None) -> int:
@@ -41,11 +41,11 @@ def _use(row: Row, lab: Lab, script: Path | None) -> int:
             sys.stdout.write(result.stdout)
             sys.stderr.write(result.stderr)
             return result.status
-        return _converse(machine)
+        return _run_shell(machine)
 
 
-def _converse(machine: Machine) -> int:
-    """Each line is a command of its own, in a new shell."""
+def _run_shell(machine: Machine) -> int:
+    """Run each input line as a command in a new shell."""
     while True:
         try:
             line = input(f"{machine.name}# ")

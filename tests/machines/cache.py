@@ -14,7 +14,7 @@ MACHINES: Final = CACHE / "machines"
 
 @contextmanager
 def locked(name: str) -> Iterator[None]:
-    """Let nobody else make the same thing meanwhile."""
+    """Hold a file lock, so that no other process builds the same item concurrently."""
     MACHINES.mkdir(parents=True, exist_ok=True)
     with open(MACHINES / f"{name}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -1,4 +1,4 @@
-"""Fixtures of the machines tier: one machine with a lab host beside it, both new for each test."""
+"""Fixtures of the machines tier: a new machine and a new lab host for each test."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.machines.user_mode import make_machine
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add to a failure what the machine and the host have to say, before they end."""
+    """Attach diagnostics of the machine and the host to a failure report, before they stop."""
     report = yield
     if call.when == "call" and report.failed:
         for name in ("machine", "peer"):
@@ -31,27 +31,27 @@ def pytest_runtest_makereport(
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """The switch that both are on."""
+    """The lab whose switch connects the machine and the peer."""
 
     def terminated(number: int, frame: FrameType | None) -> None:
         raise KeyboardInterrupt
 
     before = signal.signal(signal.SIGTERM, terminated)
     try:
-        with Lab(engines.prepare(engines.DEFAULT)) as made:
-            yield made
+        with Lab(engines.prepare(engines.DEFAULT)) as instance:
+            yield instance
     finally:
         signal.signal(signal.SIGTERM, before)
 
 
 @pytest.fixture
 def peer(lab: Lab) -> LabHost:
-    """host2: another Docker host, with the kernel and the engine of this machine, and without a firewall."""
+    """host2: a lab host with the test machine's kernel and engine, and no firewall."""
     return lab.host(2)
 
 
 @pytest.fixture
 def machine(row: Row, lab: Lab) -> Iterator[Machine]:
     """host1: the machine of the test's parameter `row`."""
-    with make_machine(row, lab) as made:
-        yield made
+    with make_machine(row, lab) as instance:
+        yield instance

@@ -1,7 +1,7 @@
-"""Disks of machines: a Debian release with Docker and all firewalls, the product, and the images it needs.
+"""Machine disks: a Debian release with Docker, all firewalls, weave and the required images.
 
-What changes seldom, the release, is unpacked once and kept in the cache. The product of this checkout is
-installed on top, at full speed; the disk is kept until either changes. A machine never writes to it.
+The release rarely changes, so it is unpacked once and cached. This checkout is installed on top without
+emulation, and the disk is cached until either changes. Machines never write to it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _UNUSED_FOR_S: Final = 24 * 3600.0
 
 
 def prepare(userland: Userland) -> Path:
-    """The disk of the userland with the product as it is in this checkout. Raises PackagesMissing."""
+    """Return a disk of this userland with the current checkout installed. Raises PackagesMissing."""
     release = _prepare_release(userland)
     key = _digest(release.name, *_sources())
     disk = MACHINES / "disks" / f"{userland.name}-{key}.img"
@@ -55,9 +55,9 @@ def prepare(userland: Userland) -> Path:
         disk.parent.mkdir(exist_ok=True)
         if not disk.exists():
             _make_disk(release, userland, disk)
-        # Not the disk's own time: machines in user mode refuse a disk that has changed.
+        # Use a separate file: user-mode Linux rejects a disk whose mtime has changed.
         disk.with_suffix(".used").touch()
-        for used in disk.parent.glob("*.used"):  # one that runs keeps its disk
+        for used in disk.parent.glob("*.used"):  # a running machine keeps its deleted disk open
             if time.time() - used.stat().st_mtime > _UNUSED_FOR_S:
                 used.with_suffix(".img").unlink(missing_ok=True)
                 used.unlink()
@@ -85,7 +85,7 @@ def _prepare_release(userland: Userland) -> Path:
 
 
 def _copy_apt_settings(target: Path) -> None:
-    """How this machine reaches the archive, and how old its lists may be."""
+    """Copy this machine's apt settings for reaching the archive and for the age of its lists."""
     with open(target, "w") as file:
         subprocess.run(["apt-config", "dump", "Acquire"], check=True, stdout=file)
 
@@ -107,7 +107,7 @@ def _make_disk(release: Path, userland: Userland, disk: Path) -> None:
 
 
 def _collect_packages(python: str, target: Path) -> None:
-    """The product and what it requires, for that version of Python; our own pip knows where from."""
+    """Collect wheels of weave and its dependencies for that Python, using this machine's pip settings."""
     pip = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
     _run(*pip, "wheel", "--no-deps", "--wheel-dir", target, _REPOSITORY)
     (product,) = target.glob("*.whl")
@@ -115,14 +115,14 @@ def _collect_packages(python: str, target: Path) -> None:
 
 
 def _sources() -> list[Path]:
-    """What the disk is made from, besides the release."""
+    """List the files that go into the disk, besides the release."""
     package = (path for path in (_REPOSITORY / "weave_cli").rglob("*") if "__pycache__" not in path.parts)
     ours = (_HERE / "install.sh", _HERE / "whole_seconds.py", *_GUEST.glob("[!_]*"))
     return sorted((*ours, _REPOSITORY / "pyproject.toml", *filter(Path.is_file, package)))
 
 
 def _digest(*parts: str | Path) -> str:
-    """Of words and of files' contents."""
+    """Hash strings and file contents."""
     texts = (part.read_bytes() if isinstance(part, Path) else part.encode() for part in parts)
     return hashlib.sha256(b"\0".join(hashlib.sha256(text).digest() for text in texts)).hexdigest()[:16]
 

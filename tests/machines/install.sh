@@ -1,8 +1,8 @@
 # Installs the product on a Debian release and writes the disk: install.sh RELEASE WORK DISK
 #
-# Runs in new mount, network and process namespaces. WORK/packages has the wheels, busybox.tar and guest/. The
-# release stays as it is: what changes is put above it. Docker runs here so that the machine, which is slow, finds
-# its images made.
+# Runs in new mount, network and PID namespaces. WORK/packages has the wheels, busybox.tar and guest/. Changes
+# go to an overlay, so the release is not modified. Docker runs here so that the slow machine does not have to
+# build the images.
 set -euo pipefail
 release=$1 work=$2 disk=$3
 root=$work/root
@@ -19,7 +19,7 @@ mkdir "$root/run/packages" "$root/run/outside"
 mount --bind "$work/packages" "$root/run/packages"
 ip link set lo up
 
-# A root of its own rather than chroot, in which Docker cannot unpack images.
+# Uses pivot_root, because Docker cannot unpack images in a chroot.
 unshare --mount env -i HOME=/root PATH=/opt/weave/bin:/usr/sbin:/usr/bin:/sbin:/bin bash -euo pipefail -c '
 cd "$1"
 pivot_root . run/outside
@@ -31,7 +31,8 @@ tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id # without one systemd wou
 rm -f /etc/hostname /etc/resolv.conf
 echo 127.0.0.1 localhost >/etc/hosts
 mkdir -p /usr/lib/modules
-# Firewalls and NetworkManager are there, but off. The network is configured by ip= on the kernel command line.
+# Firewalls and NetworkManager are installed but disabled. ip= on the kernel command line configures the
+# network.
 systemctl --quiet disable firewalld ufw nftables NetworkManager
 systemctl --quiet enable agent systemd-networkd systemd-network-generator docker
 

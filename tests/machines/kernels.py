@@ -17,10 +17,10 @@ _WHOLE_XSTATE: Final = Path(__file__).with_name("whole_xstate.c")
 _IMAGE: Final = "?reverse-depends(?exact-name(linux-image-amd64))"
 #: Since Debian 14 the image is a package without files, which depends on those that have them.
 _NEWEST: Final = f'?or({_IMAGE}, ?and(?reverse-depends({_IMAGE}), ?name("^linux-(base|binary|modules)-")))'
-#: What it takes to mount the disks; all others are on the second disk.
-_FIRST_MODULES: Final = ("virtio_pci", "virtio_blk", "ext4")
-#: For devices that no machine has: two thirds of the size.
-_LEFT_OUT: Final = ("drivers/gpu", "drivers/media", "drivers/infiniband", "drivers/staging", "sound")
+#: Modules needed to mount the disks; all others are on the second disk.
+_BOOT_MODULES: Final = ("virtio_pci", "virtio_blk", "ext4")
+#: Drivers for devices that no machine has; they are two thirds of the size.
+_EXCLUDED: Final = ("drivers/gpu", "drivers/media", "drivers/infiniband", "drivers/staging", "sound")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +33,7 @@ class Kernel:
 
 
 def prepare(suite: str) -> Kernel:
-    """The newest kernel of this Debian release. Raises PackagesMissing."""
+    """Prepare the newest kernel of this Debian release. Raises PackagesMissing."""
     root = MACHINES / "kernels" / suite
     with locked(f"kernel-{suite}"):
         if not root.exists():
@@ -50,7 +50,7 @@ def prepare(suite: str) -> Kernel:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UserModeKernel:
-    """A kernel that is a program, with what it starts from. preload: a library for new processors."""
+    """A user-mode Linux kernel and its boot files. `preload` is a workaround for CPUs with AMX."""
 
     program: Path
     preload: Path
@@ -59,7 +59,7 @@ class UserModeKernel:
 
 
 def prepare_user_mode(suite: str) -> UserModeKernel:
-    """That of this Debian release. Raises PackagesMissing."""
+    """Prepare the user-mode kernel of this Debian release. Raises PackagesMissing."""
     root = MACHINES / "kernels" / f"{suite}-user-mode"
     with locked(f"kernel-{suite}-user-mode"):
         if not root.exists():
@@ -89,33 +89,33 @@ def _fetch(suite: str, work: Path) -> None:
     if not (tree / "lib").exists():  # since trixie modules are in /usr/lib, where depmod does not look
         (tree / "lib").symlink_to("usr/lib")
     (modules,) = (tree / "lib/modules").iterdir()
-    for directory in _LEFT_OUT:
+    for directory in _EXCLUDED:
         shutil.rmtree(modules / "kernel" / directory, ignore_errors=True)
-    # Emulated, each would take long to uncompress.
+    # Decompressing modules under emulation would be slow.
     packed = [str(path) for path in modules.rglob("*.ko.xz")]
     if packed:
         subprocess.run(["xz", "--decompress", "--threads=0", *packed], check=True)
     subprocess.run(["depmod", "-b", tree, modules.name], check=True)
-    _copy_first_modules(tree, modules.name, work / "first-modules")
-    images = (*(tree / "boot").glob("vmlinuz-*"), *modules.glob("vmlinuz"))  # there since Debian 14
+    _copy_boot_modules(tree, modules.name, work / "first-modules")
+    images = (*(tree / "boot").glob("vmlinuz-*"), *modules.glob("vmlinuz"))  # the latter since Debian 14
     shutil.copy(images[0], work / "vmlinuz")
     make_disk(modules.parent, work / "modules.img", "1G")
     shutil.rmtree(tree)
     shutil.rmtree(work / "apt")
 
 
-def _copy_first_modules(tree: Path, version: str, target: Path) -> None:
-    """In the order in which they have to be loaded."""
+def _copy_boot_modules(tree: Path, version: str, target: Path) -> None:
+    """Copy the boot modules, numbered in load order."""
     target.mkdir()
     files: dict[str, None] = {}
-    for module in _FIRST_MODULES:
-        said = subprocess.run(
+    for module in _BOOT_MODULES:
+        output = subprocess.run(
             ["modprobe", "-d", tree, "-S", version, "--show-depends", module],
             check=True,
             capture_output=True,
             text=True,
         ).stdout
-        files |= dict.fromkeys(line.split()[1] for line in said.splitlines() if line.startswith("insmod "))
+        files |= dict.fromkeys(line.split()[1] for line in output.splitlines() if line.startswith("insmod "))
     for number, file in enumerate(files):
         shutil.copy(file, target / f"{number:02}-{Path(file).name}")
 
@@ -136,5 +136,5 @@ def _make_initrd(modules: Path, initrd: Path) -> None:
 
 
 def make_disk(tree: Path, disk: Path, size: str) -> None:
-    """An ext4 file system with the files of a directory."""
+    """Create an ext4 image with the contents of a directory."""
     subprocess.run(["mkfs.ext4", "-q", "-d", tree, disk, size], check=True)

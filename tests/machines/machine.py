@@ -1,4 +1,4 @@
-"""A whole machine under QEMU, with its own kernel and systemd, on the lab's switch beside lab hosts."""
+"""A QEMU machine with its own kernel and systemd, attached to the lab's switch."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from tests.lab.shell import CommandFailed, Result
 from tests.machines import disks, kernels
 from tests.machines.matrix import Row
 
-#: Nothing here takes less than ten times as long as on the machine that runs it.
-_PATIENCE_S: Final = 600.0
+#: Everything takes at least ten times as long under emulation.
+_TIMEOUT_S: Final = 600.0
 _BOOT_S: Final = 900.0
 _MEMORY: Final = "2G"
 
 
 class MachineBroken(Exception):
-    """The machine does not boot or does not answer; says what its console shows."""
+    """The machine did not boot or respond. The message includes its console output."""
 
 
 class Machine:
     """One Docker host, `name` (host1) with the address `ip` on the lab's switch.
 
-    `sh`, `run` and what they raise are those of a LabHost. Use as a context manager: nothing stays.
+    `sh` and `run` behave like those of LabHost. Use as a context manager, which cleans up on exit.
     """
 
     def __init__(
@@ -39,17 +39,17 @@ class Machine:
         lab: Lab,
         number: int = 1,
         *,
-        is_alone: bool = False,
+        is_isolated: bool = False,
         boot_options: tuple[str, ...] = (),
     ) -> None:
-        """`is_alone`: it talks to nobody outside, so its clock may skip the time in which it only waits."""
+        """`is_isolated`: the machine has no external peers, so its clock may skip idle time."""
         self.row = row
         self.name = f"host{number}"
         self.number = number
         self.ip = lab.switch.address(number)
         self.console: Path = lab.slot.directory / f"{self.name}.console"
         self._lab = lab
-        self._is_alone = is_alone
+        self._is_isolated = is_isolated
         self._boot_options = boot_options
         self._environment = lab.environment() | {"PATH": "/opt/weave/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         self._socket = lab.slot.directory / f"{self.name}.agent"
@@ -66,12 +66,12 @@ class Machine:
         self.end()
 
     def start(self) -> None:
-        """Switch it on, on a fresh disk, and wait until it has booted. Raises MachineBroken."""
+        """Power on with a fresh disk and wait for the boot to finish. Raises MachineBroken."""
         self._power_on(disks.prepare(self.row.userland))
         self._wait_for_boot()
 
     def end(self) -> None:
-        """Pull the plug and throw the disk away."""
+        """Power off and discard the disk."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -82,49 +82,49 @@ class Machine:
         self._socket.unlink(missing_ok=True)
         self._lab.switch.detach(self.number)
 
-    def sh(self, command: str, *, timeout: float = _PATIENCE_S, stdin: str = "") -> Result:
-        """Type a command into this machine's shell as root; any exit status is an answer.
+    def sh(self, command: str, *, timeout: float = _TIMEOUT_S, stdin: str = "") -> Result:
+        """Run a shell command as root and return its result, whatever the exit status.
 
-        Raises CommandFailed when it is not done after `timeout` seconds; it is killed then.
+        Kills the command and raises CommandFailed after `timeout` seconds.
         """
-        self._ask(command, timeout, stdin)
-        deadline = time.monotonic() + timeout + _PATIENCE_S
-        answer = self._receive(deadline)
-        while answer.get("number") != self._requests:
-            if "boot" in answer:
-                raise MachineBroken(f"{self.name} booted while this ran: {command}\n{self.screen()}")
-            answer = self._receive(deadline)
+        self._send_command(command, timeout, stdin)
+        deadline = time.monotonic() + timeout + _TIMEOUT_S
+        response = self._receive(deadline)
+        while response.get("number") != self._requests:
+            if "boot" in response:
+                raise MachineBroken(f"{self.name} rebooted while running: {command}\n{self.console_tail()}")
+            response = self._receive(deadline)
         result = Result(
             host=self.name,
             command=command,
-            stdout=answer["stdout"],
-            stderr=answer["stderr"],
-            status=answer["status"],
+            stdout=response["stdout"],
+            stderr=response["stderr"],
+            status=response["status"],
         )
-        if answer["timed_out"]:
-            raise CommandFailed(f"not done after {timeout:g} s: {result}")
+        if response["timed_out"]:
+            raise CommandFailed(f"timed out after {timeout:g} s: {result}")
         return result
 
-    def run(self, command: str, *, timeout: float = _PATIENCE_S, stdin: str = "") -> str:
-        """Type a command that must succeed; what it printed, right-stripped. Raises CommandFailed."""
+    def run(self, command: str, *, timeout: float = _TIMEOUT_S, stdin: str = "") -> str:
+        """Run a command that must succeed and return its right-stripped stdout. Raises CommandFailed."""
         result = self.sh(command, timeout=timeout, stdin=stdin)
         if result.status != 0:
             raise CommandFailed(str(result))
         return result.stdout.rstrip()
 
     def reboot(self) -> None:
-        """Shut down in good order and boot again, on the same disk. Raises MachineBroken."""
-        self._ask("systemctl --no-block reboot", _PATIENCE_S)  # its answer may be cut off
+        """Reboot cleanly, keeping the disk. Raises MachineBroken."""
+        self._send_command("systemctl --no-block reboot", _TIMEOUT_S)  # the response may be cut off
         self._wait_for_boot()
 
-    def screen(self, lines: int = 30) -> str:
-        """The end of what the kernel and systemd have written to the console."""
+    def console_tail(self, lines: int = 30) -> str:
+        """Return the last lines of the console."""
         written = self.console.read_text(errors="replace") if self.console.exists() else ""
         return "\n".join(written.splitlines()[-lines:])
 
     def describe(self) -> str:
-        """What one wants to see of the machine when a test has failed."""
-        questions = (
+        """Collect diagnostics for a failed test."""
+        commands = (
             "uname -r; systemctl --failed --no-legend",
             "docker ps -a",
             "docker logs --tail 40 weave",
@@ -133,9 +133,9 @@ class Machine:
             "journalctl --no-pager -n 30 -u docker -u weave-router -u weave-plugin",
         )
         try:
-            return "\n".join(str(self.sh(question)) for question in questions) + f"\n{self.screen()}"
+            return "\n".join(str(self.sh(command)) for command in commands) + f"\n{self.console_tail()}"
         except (CommandFailed, MachineBroken, OSError) as error:
-            return f"{error}\n{self.screen()}"
+            return f"{error}\n{self.console_tail()}"
 
     def _power_on(self, disk: Path) -> None:
         """Start QEMU and connect to the agent."""
@@ -149,9 +149,9 @@ class Machine:
             *("ip", "netns", "exec", self._lab.switch.namespace),
             *("setpriv", "--pdeathsig", "KILL"),
             *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-user-config"),
-            # Its clock counts instructions, so that no time limit ends early when others use the processor.
+            # The clock counts instructions, so that load on the test machine cannot cause timeouts.
             *("-accel", "tcg,thread=single"),
-            *("-icount", f"shift=2,sleep={'off' if self._is_alone else 'on'}"),
+            *("-icount", f"shift=2,sleep={'off' if self._is_isolated else 'on'}"),
             *("-cpu", "Nehalem,+rdrand", "-smp", "1", "-m", _MEMORY),
             *("-uuid", str(uuid.uuid4())),
             *("-kernel", str(kernel.image), "-initrd", str(kernel.initrd), "-append", " ".join(settings)),
@@ -173,7 +173,7 @@ class Machine:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                # Where it keeps what is written to the disk.
+                # QEMU keeps the disk snapshot there.
                 env={**os.environ, "TMPDIR": str(self._lab.slot.directory)},
                 start_new_session=True,
             )
@@ -192,11 +192,11 @@ class Machine:
             *more,
         ]
 
-    def _ask(self, command: str, timeout: float, stdin: str = "") -> None:
+    def _send_command(self, command: str, timeout: float, stdin: str = "") -> None:
         self._requests += 1
         request = {
             "number": self._requests,
-            # Hosts whose clocks differ by minutes do not connect, and that of a busy machine is slow.
+            # Hosts whose clocks differ by minutes do not connect, and a busy machine's clock lags.
             "command": f"date --set=@{time.time():.3f} >/dev/null; {command}",
             "stdin": stdin,
             "timeout": timeout,
@@ -205,7 +205,7 @@ class Machine:
         self._send(request)
 
     def _connect(self) -> None:
-        deadline = time.monotonic() + _PATIENCE_S
+        deadline = time.monotonic() + _TIMEOUT_S
         self._agent = socket.socket(socket.AF_UNIX)
         while True:
             try:
@@ -219,7 +219,7 @@ class Machine:
                 time.sleep(0.05)
 
     def _wait_for_boot(self) -> None:
-        """Until all services have started or failed."""
+        """Wait until all services have started or failed."""
         deadline = time.monotonic() + _BOOT_S
         while "boot" not in self._receive(deadline):
             pass
@@ -227,20 +227,20 @@ class Machine:
 
     def _send(self, message: dict[str, Any]) -> None:
         assert self._agent is not None, f"{self.name} is switched off"
-        self._agent.settimeout(_PATIENCE_S)
+        self._agent.settimeout(_TIMEOUT_S)
         self._agent.sendall(json.dumps(message).encode() + b"\n")
 
     def _receive(self, deadline: float) -> dict[str, Any]:
-        """The next message of the agent. Raises MachineBroken."""
+        """Return the agent's next message. Raises MachineBroken."""
         assert self._agent is not None, f"{self.name} is switched off"
         while b"\n" not in self._received:
             self._agent.settimeout(max(0.1, deadline - time.monotonic()))
             try:
                 received = self._agent.recv(1 << 20)
             except TimeoutError as error:
-                raise MachineBroken(f"{self.name} does not answer:\n{self.screen()}") from error
+                raise MachineBroken(f"{self.name} does not respond:\n{self.console_tail()}") from error
             if not received:
-                raise MachineBroken(f"{self.name} is gone:\n{self.screen()}")
+                raise MachineBroken(f"{self.name} has exited:\n{self.console_tail()}")
             self._received += received
         line, _, self._received = self._received.partition(b"\n")
         with contextlib.suppress(json.JSONDecodeError):  # a line that a shutdown cut off

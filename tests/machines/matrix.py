@@ -1,4 +1,4 @@
-"""Which machines the scenario runs on. A new row is a new line here."""
+"""The machines that the tests run on."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final, Literal
 
 Firewall = Literal["none", "legacy", "firewalld", "ufw", "nftables"]
-"""legacy: none, but iptables-legacy makes the rules. Such machines are user-mode Linux, which is faster."""
+"""legacy: no firewall, with iptables-legacy. These machines run as user-mode Linux, which is faster."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -18,7 +18,7 @@ class Userland:
     python: str
     engine: str
     packages: tuple[str, ...] = ("docker-cli",)
-    """Beside those that all releases have."""
+    """Installed in addition to the common packages."""
     selinux: bool = False
     """Files and containers are labelled. The mode is permissive: the kernel logs what it would deny."""
 

@@ -1,4 +1,4 @@
-"""IPv6 behind the firewalls of whole machines, and kernels that have none."""
+"""IPv6 behind the firewalls of virtual machines, and kernels without IPv6."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ import pytest
 
 from tests.lab.checks import is_refused, until
 from tests.lab.hosts import Lab, LabHost
+from tests.machines.checks import find_problems, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, Row
-from tests.machines.test_everyday_use import answers, find_wrong
 
 _FIREWALLS: Final = (
     Row(userland=DEBIAN_12, kernel="bookworm", firewall="firewalld"),
@@ -18,12 +18,12 @@ _FIREWALLS: Final = (
 )
 
 
-def meet(machine: Machine, peer: LabHost, option: str) -> None:
+def check_connectivity(machine: Machine, peer: LabHost, option: str) -> None:
     for host, name in ((machine, "near"), (peer, "far")):
         host.run(f"docker run -d --init --net=weave --name {name} $(weave dns-args) busybox sleep 1d")
     until(lambda: "established vxlan" in peer.run("weave status connections"), 300, "VXLAN carries frames")
-    answers(peer, f"docker exec far ping {option} -c1 -W5 -s 3000 -q near")
-    answers(machine, f"docker exec near ping {option} -c1 -W5 -s 3000 -q far")
+    wait_for_ping(peer, f"docker exec far ping {option} -c1 -W5 -s 3000 -q near")
+    wait_for_ping(machine, f"docker exec near ping {option} -c1 -W5 -s 3000 -q far")
 
 
 @pytest.mark.timeout(3600)
@@ -36,16 +36,16 @@ def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: La
     )
     has_filter = machine.row.firewall == "firewalld"
     assert ("reverse path filter" in machine.run("weave launch --ipv6 2>&1")) == has_filter
-    found = {code: mend for code, mend in find_wrong(machine).items() if code.startswith("firewall.")}
-    assert set(found) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
-    for mend in found.values():
-        machine.run(mend.partition(" (")[0])
+    fixes = {code: fix for code, fix in find_problems(machine).items() if code.startswith("firewall.")}
+    assert set(fixes) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
+    for fix in fixes.values():
+        machine.run(fix.partition(" (")[0])
     peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
-    meet(machine, peer, "-6")
+    check_connectivity(machine, peer, "-6")
 
 
 @pytest.mark.timeout(3600)
-def test_a_kernel_without_ipv6_is_in_a_mesh_that_uses_it(lab: Lab, peer: LabHost) -> None:
+def test_a_kernel_without_ipv6_joins_an_ipv6_mesh(lab: Lab, peer: LabHost) -> None:
     row = Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")
     lab.set_families(peer, 4, 6)
     lab.set_families(third := lab.host(3), 6)
@@ -54,8 +54,6 @@ def test_a_kernel_without_ipv6_is_in_a_mesh_that_uses_it(lab: Lab, peer: LabHost
     with Machine(row, lab, boot_options=("ipv6.disable=1",)) as machine:
         is_refused(machine.sh("weave launch --ipv6"), "the kernel of this host has no IPv6")
         machine.run("weave launch $HOST2")
-        until(
-            lambda: machine.run("cat /sys/class/net/weave/mtu") == "1430", 300, "it has the MTU of the others"
-        )
-        meet(machine, peer, "-4")
+        until(lambda: machine.run("cat /sys/class/net/weave/mtu") == "1430", 300, "the MTU matches the peers")
+        check_connectivity(machine, peer, "-4")
         assert "WARN" not in machine.run("docker logs weave 2>&1")

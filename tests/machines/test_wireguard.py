@@ -1,6 +1,6 @@
-"""Frames between hosts with a password, encrypted by the kernel's WireGuard: namespaces of one machine.
+"""WireGuard encryption between hosts with a password. The hosts are namespaces of one virtual machine.
 
-The kernel of the machine that runs the tests may not have WireGuard.
+A virtual machine is used because the test machine's kernel may lack WireGuard.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.machines.matrix import DEBIAN_12, DEBIAN_13, DEBIAN_UNSTABLE, Row
 
 _HERE: Final = Path(__file__).parent
 _REPOSITORY: Final = _HERE.parents[1]
-#: What runs inside the machine.
+#: Copied into the machine and run there.
 _FILES: Final = (
     _REPOSITORY / "tests/kernel/namespaces.py",
     _REPOSITORY / "tests/kernel/forged_frames.py",
@@ -34,11 +34,11 @@ _ROWS: Final = (
 
 @pytest.fixture
 def machine(row: Row, lab: Lab) -> Iterator[Machine]:
-    with Machine(row, lab, is_alone=True) as made:
+    with Machine(row, lab, is_isolated=True) as guest:
         for file in _FILES:
             copy = Path("/run/scenarios") / file.relative_to(_REPOSITORY)
-            made.run(f"mkdir -p {copy.parent}; cat >{copy}", stdin=file.read_text())
-        yield made
+            guest.run(f"mkdir -p {copy.parent}; cat >{copy}", stdin=file.read_text())
+        yield guest
 
 
 @pytest.mark.timeout(4 * 3600)

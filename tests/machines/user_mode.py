@@ -1,4 +1,4 @@
-"""A machine whose kernel is a program of this one, user-mode Linux: nothing is emulated."""
+"""A machine that runs as user-mode Linux, without emulation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _SHUTDOWN_S: Final = 600.0
 
 
 def make_machine(row: Row, lab: Lab) -> Machine:
-    """The machine of this row, switched off."""
+    """Create the machine for this row, powered off."""
     return UserModeMachine(row, lab) if row.firewall == "legacy" else Machine(row, lab)
 
 
@@ -27,9 +27,9 @@ class UserModeMachine(Machine):
     """Debian's user-mode kernels have no nftables for IP: rules are made with iptables-legacy."""
 
     def reboot(self) -> None:
-        """Shut down in good order and start again, on the same disk. Raises MachineBroken."""
+        """Reboot cleanly, keeping the disk. Raises MachineBroken."""
         assert self._process is not None and self._agent is not None
-        self._ask("systemctl --no-block poweroff", _SHUTDOWN_S)  # its answer may be cut off
+        self._send_command("systemctl --no-block poweroff", _SHUTDOWN_S)  # the response may be cut off
         self._process.wait(_SHUTDOWN_S)
         self._agent.close()
         self._received = b""
@@ -37,10 +37,10 @@ class UserModeMachine(Machine):
         self.start()
 
     def end(self) -> None:
-        """Pull the plug and throw the disk away."""
+        """Power off and discard the disk."""
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(self._process.pid, signal.SIGKILL)  # its programs are processes, too
+                os.killpg(self._process.pid, signal.SIGKILL)  # guest processes are host processes
         super().end()
 
     def _power_on(self, disk: Path) -> None:

@@ -1,6 +1,6 @@
-"""Cuts the times of files to whole seconds, as mkfs.ext4 does: whole_seconds.py DIRECTORY...
+"""Truncate file timestamps to whole seconds, as mkfs.ext4 does: whole_seconds.py DIRECTORY...
 
-The product recognises its image, and Python its compiled modules, by the times of files.
+weave identifies its image, and Python its bytecode, by file timestamps.
 """
 
 import os

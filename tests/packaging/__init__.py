@@ -1,1 +1,1 @@
-"""The ways to install weave, tried on Docker hosts of the lab: `make packaging`."""
+"""Tests of the installation methods on lab hosts: `make packaging`."""

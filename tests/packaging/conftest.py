@@ -14,12 +14,12 @@ from tests.packaging.hosts import REPOSITORY
 
 @pytest.fixture
 def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
-    with Lab(engines.prepare(request.config.getoption("--engine"))) as made:
-        yield made
+    with Lab(engines.prepare(request.config.getoption("--engine"))) as new_lab:
+        yield new_lab
 
 
 @pytest.fixture
 def package() -> Path:
-    found = list(REPOSITORY.glob("dist/weave-cli_*.deb"))
-    assert len(found) == 1, "dist/ must hold one package: run `make deb`"
-    return found[0]
+    packages = list(REPOSITORY.glob("dist/weave-cli_*.deb"))
+    assert len(packages) == 1, "dist/ must hold one package: run `make deb`"
+    return packages[0]

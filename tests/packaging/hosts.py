@@ -1,4 +1,4 @@
-"""Lab hosts that programs can be installed on without a change to this machine."""
+"""Lab hosts on which programs can be installed without changing the test machine."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ REPOSITORY: Final = Path(__file__).resolve().parents[2]
 #: For commands that unpack or copy a whole installation.
 SLOW_S: Final = 600
 
-#: What installers write to, besides the /etc and /var/lib that each lab host has for itself.
+#: Directories that installers write to, besides /etc and /var/lib, which are private to each lab host.
 _WRITTEN: Final = ("/usr", "/opt", "/root", "/var/cache", "/var/log")
 
 
@@ -29,7 +29,7 @@ def prepare_host(lab: Lab, number: int) -> LabHost:
 
 
 def mount_release(host: LabHost, release: Path) -> str:
-    """A root directory with the files of `bootstrap`, and the host's Docker, kernel and /tmp."""
+    """Mount a root directory with a release from `bootstrap`, sharing the host's Docker, kernel and /tmp."""
     root = "/mnt"
     _mount_overlay(host, release, root)
     for directory in ("dev", "proc", "run", "sys", "tmp"):
@@ -47,7 +47,7 @@ def _mount_overlay(host: LabHost, lower: Path, target: str) -> None:
 
 
 def bootstrap(suite: str) -> Path:
-    """A minimal Debian release without Python, made once."""
+    """Return a cached minimal Debian release without Python."""
     root = CACHE / "releases" / suite
     if not root.exists():
         work = root.with_suffix(".new")

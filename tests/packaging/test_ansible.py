@@ -1,4 +1,4 @@
-"""The play in docs/ansible brings up three hosts, and changes only what is not as it should be."""
+"""The playbook in docs/ansible sets up three hosts and is idempotent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.packaging.hosts import REPOSITORY, prepare_host
 
 
 def _add_to_inventory(host: LabHost, directory: Path, **variables: object) -> None:
-    """Lab hosts have no SSH server: a script in the place of ssh runs its last argument on the host."""
+    """Lab hosts have no SSH server, so a replacement for ssh runs its last argument on the host."""
     ssh = directory / f"ssh-{host.name}"
     entry = shlex.join([*host.entry(), "env", "-i", *map("=".join, host.environment.items())])
     ssh.write_text(f'#!/bin/bash\nexec {entry} sh -c "${{@: -1}}"\n')
@@ -36,9 +36,9 @@ def _add_to_inventory(host: LabHost, directory: Path, **variables: object) -> No
 
 
 def _play(directory: Path, package: Path) -> list[int]:
-    """How many tasks changed something, for each host."""
+    """Run the playbook and return the number of changed tasks for each host."""
     variables = json.dumps({"weave_package": str(package), "weave_password": "Jq1/8mZ0pXw4+Tb7 it's $long"})
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "ansible", "playbook", "-i", "inventory.ini", "weave.yml", "-e", variables],
         cwd=directory,
         env=os.environ | {"ANSIBLE_HOME": str(directory), "LC_ALL": "C.UTF-8"},
@@ -47,9 +47,9 @@ def _play(directory: Path, package: Path) -> list[int]:
         text=True,
         check=False,
     )
-    sys.stdout.write(done.stdout + done.stderr)
-    assert done.returncode == 0
-    return [int(count) for count in re.findall(r" changed=(\d+)", done.stdout)]
+    sys.stdout.write(result.stdout + result.stderr)
+    assert result.returncode == 0
+    return [int(count) for count in re.findall(r" changed=(\d+)", result.stdout)]
 
 
 @pytest.mark.timeout(1800)

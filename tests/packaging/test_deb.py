@@ -19,8 +19,8 @@ _RUN_FOO: Final = "docker run -d --init --name foo --net=weave {dns} busybox sle
 _ROUTER_PID: Final = "systemctl show --property=MainPID --value weave-router"
 
 
-def _list_traces(host: LabHost) -> set[str]:
-    """All that has weave in its name, and Docker's containers, images and volumes."""
+def _list_leftovers(host: LabHost) -> set[str]:
+    """List files and rules with weave in their name, and Docker's containers, images and volumes."""
     written = f"{host.disk}/overlays {host.disk}/etc {host.disk}/varlib /run /tmp /sys/class/net"
     return set(
         host.run(
@@ -32,7 +32,7 @@ def _list_traces(host: LabHost) -> set[str]:
 
 def test_containers_run_and_a_purge_leaves_nothing(lab: Lab, package: Path) -> None:
     host = prepare_host(lab, 1)
-    before = _list_traces(host)
+    before = _list_leftovers(host)
     host.run(f"apt-get install -y {package}", timeout=SLOW_S)
     assert host.run("docker ps -aq") == ""
     assert "--password-file" in host.run("man -l $(man -w weave)")  # -l: no copy in the cache of man
@@ -49,7 +49,7 @@ def test_containers_run_and_a_purge_leaves_nothing(lab: Lab, package: Path) -> N
 
     host.run("docker rm -f foo bar && weave stop")
     host.run(_PURGE, timeout=SLOW_S)
-    assert _list_traces(host) == before
+    assert _list_leftovers(host) == before
 
 
 def test_a_purge_without_docker_removes_the_services(lab: Lab, package: Path) -> None:
@@ -65,13 +65,13 @@ def test_a_purge_without_docker_removes_the_services(lab: Lab, package: Path) ->
 def test_services_follow_an_upgrade_and_a_purge(lab: Lab, package: Path) -> None:
     host = prepare_host(lab, 1)
     bring_systemd(host)
-    before = _list_traces(host)
+    before = _list_leftovers(host)
     host.run(f"dpkg -i {package} && weave launch && weave install-service", timeout=SLOW_S)
     old = host.run(_ROUTER_PID)
     host.run(f"dpkg -i {package} && weave status", timeout=SLOW_S)
     assert host.run(_ROUTER_PID) not in (old, "0")
     host.run(_PURGE, timeout=SLOW_S)
-    assert _list_traces(host) == before
+    assert _list_leftovers(host) == before
 
 
 def test_a_purge_spares_another_installation(lab: Lab, package: Path) -> None:

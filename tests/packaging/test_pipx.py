@@ -1,4 +1,4 @@
-"""README.md from its installation to its ping, as root on one host and in the group docker on the other."""
+"""README.md from installation to ping, as root on one host and as a docker group member on the other."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.packaging.hosts import REPOSITORY, SLOW_S, prepare_host
 
 
 @pytest.mark.timeout(1800)
-def test_a_new_reader_gets_to_the_ping(lab: Lab) -> None:
+def test_the_readme_works_from_installation_to_ping(lab: Lab) -> None:
     (install,) = re.findall(r"^.*pipx install \.$", (REPOSITORY / "README.md").read_text(), re.MULTILINE)
     wheels = lab.slot.directory / "wheels"  # lab hosts reach no package index
     wanted = (str(REPOSITORY), "hatchling", "pip", "setuptools", "wheel")

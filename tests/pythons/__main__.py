@@ -1,6 +1,6 @@
-"""Unit and surface tests on other Pythons, with the newest and the oldest dependencies that are admitted.
+"""Run the unit and surface tests on other Python versions, with the newest and oldest allowed dependencies.
 
-Needs root, as the programs of another Debian release run below their own root directory.
+Needs root, because programs of other Debian releases run in a chroot.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ _PIP: Final = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-ch
 
 
 class PythonMissing(Exception):
-    """No such Python can be had here; says why."""
+    """The requested Python version is not available."""
 
 
 def main(arguments: list[str]) -> int:
-    """Run the chosen rows, all without a choice; the number of those that failed."""
+    """Run the selected rows, or all by default, and return the number of failures."""
     rows = {str(row): row for row in ROWS}
     parser = argparse.ArgumentParser(prog="python -m tests.pythons", description=__doc__)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"of {', '.join(rows)}; default: all")
-    parser.add_argument("--pytest", default="-n 2", metavar="OPTIONS", help="for pytest (%(default)s)")
-    chosen = parser.parse_args(arguments)
-    if unknown := set(chosen.rows) - set(rows):
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"any of {', '.join(rows)}; default: all")
+    parser.add_argument("--pytest", default="-n 2", metavar="OPTIONS", help="pytest options (%(default)s)")
+    options = parser.parse_args(arguments)
+    if unknown := set(options.rows) - set(rows):
         parser.error(f"unknown: {', '.join(sorted(unknown))}")
     try:
-        results = {name: _run(rows[name], shlex.split(chosen.pytest)) for name in chosen.rows or rows}
+        results = {name: _run(rows[name], shlex.split(options.pytest)) for name in options.rows or rows}
     except (PythonMissing, debian.PackagesMissing) as error:
         parser.exit(1, f"{error}\n")
     for name, (status, seconds) in results.items():
@@ -46,38 +46,40 @@ def main(arguments: list[str]) -> int:
 
 
 def _run(row: Row, options: list[str]) -> tuple[int, float]:
-    """Its exit status, and how long it took."""
+    """Run one row and return its exit status and duration."""
     sys.stdout.write(f"== {row}\n")
     sys.stdout.flush()
-    begin = time.monotonic()
+    start_time = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="weave-pythons-") as packages:
         root, python = _find_python(row)
         _collect_packages(row, Path(packages))
-        done = subprocess.run(
+        result = subprocess.run(
             ["unshare", "--mount", "--pid", "--fork", "--kill-child", "bash",
              Path(__file__).with_name("run.sh"), root, python, packages, REPOSITORY, *options],
             check=False,
             stdin=subprocess.DEVNULL,
         )  # fmt: skip
-    return done.returncode, time.monotonic() - begin
+    return result.returncode, time.monotonic() - start_time
 
 
 def _find_python(row: Row) -> tuple[Path, str]:
-    """The root directory of a system with that Python, and its program there. Raises PythonMissing."""
+    """Return the root directory and the path of the row's Python. Raises PythonMissing."""
     name = f"python{row.python}"
     if row.suite is not None:
         return _prepare_release(row.suite, name), f"/usr/bin/{name}"
-    # First Debian's, as users have it: its 3.11.2 lacks what came with later patch releases. Then those of
-    # pyenv, for its `python3.12` in the PATH runs only what it is set to.
-    of_pyenv = Path.home().glob(f".pyenv/versions/{row.python}.*/bin/{name}")
-    found = shutil.which(name, path="/usr/bin") or next(map(str, of_pyenv), None) or shutil.which(name)
-    if found is None:
+    # Prefer Debian's build, which users have: its 3.11.2 lacks later fixes. Then look in pyenv's directories,
+    # because its `python3.12` shim in PATH runs only the selected version.
+    pyenv_programs = Path.home().glob(f".pyenv/versions/{row.python}.*/bin/{name}")
+    program = (
+        shutil.which(name, path="/usr/bin") or next(map(str, pyenv_programs), None) or shutil.which(name)
+    )
+    if program is None:
         raise PythonMissing(f"{name} is not on this machine: install it, with pyenv for example")
-    return Path("/"), found
+    return Path("/"), program
 
 
 def _prepare_release(suite: str, python: str) -> Path:
-    """The release with that Python, made anew when it is a month old: unstable has new ones by then."""
+    """Return the release with that Python. Rebuilds it after a month, because unstable changes."""
     root = CACHE / "pythons" / f"{suite}-{python}"
     if root.exists() and time.time() - root.stat().st_mtime < 30 * 24 * 3600:
         return root
@@ -85,12 +87,12 @@ def _prepare_release(suite: str, python: str) -> Path:
     shutil.rmtree(work, ignore_errors=True)
     root.parent.mkdir(parents=True, exist_ok=True)
     packages = ",".join((python, f"{python}-venv", *_PACKAGES))
-    # An archive that is a snapshot of some day needs this machine's own setting for it.
-    asked = ["apt-config", "dump", "Acquire::Check-Valid-Until"]
-    of_archive = subprocess.run(asked, check=True, capture_output=True, text=True).stdout.strip()
+    # A snapshot archive needs this machine's Check-Valid-Until setting.
+    command = ["apt-config", "dump", "Acquire::Check-Valid-Until"]
+    validity = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
     subprocess.run(
         ["mmdebstrap", "--quiet", "--variant=essential", "--dpkgopt=force-unsafe-io",
-         f"--aptopt={of_archive}", f"--include={packages}", suite, work, debian.archive()],
+         f"--aptopt={validity}", f"--include={packages}", suite, work, debian.archive()],
         check=True,
         stdin=subprocess.DEVNULL,
     )  # fmt: skip
@@ -101,7 +103,7 @@ def _prepare_release(suite: str, python: str) -> Path:
 
 
 def _collect_packages(row: Row, target: Path) -> None:
-    """The product and what it and its tests require, for that Python; our own pip knows where from."""
+    """Collect wheels of weave, its dependencies and its test dependencies for that Python."""
     subprocess.run([*_PIP, "wheel", "--no-deps", "--wheel-dir", target, REPOSITORY], check=True)
     (product,) = target.glob("*.whl")
     constraints = target / "constraints.txt"

@@ -1,4 +1,4 @@
-"""The Pythons that unit and surface tests run on, and with which releases of what the product requires."""
+"""The Python versions and dependency versions that the unit and surface tests run with."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ REPOSITORY: Final = Path(__file__).parents[2]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """`suite`: the Debian release that this Python is taken from; None: it is looked for on this machine."""
+    """`suite` is the Debian release that provides this Python; if None, it is found on this machine."""
 
     python: str
     suite: str | None = None
     oldest: bool = False
-    """With the oldest releases that pyproject.toml admits, rather than the newest."""
+    """Use the oldest dependency versions that pyproject.toml allows, instead of the newest."""
 
     def __str__(self) -> str:
         return f"{self.python}-{'oldest' if self.oldest else 'newest'}"

@@ -14,7 +14,7 @@ fi
 mount -t tmpfs tmpfs "$root/mnt"
 mkdir "$root/mnt/packages" "$root/mnt/checkout"
 mount --bind "$packages" "$root/mnt/packages"
-# A copy: who edits the checkout meanwhile does not change what is tested.
+# Copy the checkout, so that edits during the run do not affect it.
 tar -C "$repository" --exclude=./.git --exclude=./.venv --exclude=./.mypy_cache -cf - . | tar -C "$root/mnt/checkout" -xf -
 mount -t tmpfs -o mode=1777 tmpfs "$root/tmp"
 

@@ -1,4 +1,4 @@
-"""What the tests here share. None depends on which Docker the person who runs it has chosen."""
+"""Shared fixtures of the unit tests. No test depends on the user's Docker configuration."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def no_docker_of_the_user(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> No
 
 @pytest.fixture
 def heard_signals(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Signals are heard as in a command, also where a shell has started the tests in the background."""
+    """Handle signals as a command does, even if a shell started the tests in the background."""
     before = {number: signal.signal(number, signal.SIG_DFL) for number in interrupts.SIGNALS}
-    # `listen` makes a new one; what is left in that must not interrupt later tests.
+    # `listen` replaces the state; restore it so that pending signals do not interrupt later tests.
     monkeypatch.setattr(interrupts, "_state", interrupts._state)
     interrupts.listen()
     yield
@@ -34,19 +34,19 @@ def heard_signals(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """ca.pem, cert.pem and key.pem: one certificate that is its own authority."""
-    made = tmp_path_factory.mktemp("certificates")
-    words = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=lab"
-    files = ["-addext", "subjectAltName=IP:127.0.0.1", "-keyout", str(made / "key.pem")]
-    run = ["openssl", *words.split(), *files, "-out", str(made / "cert.pem")]
+    """A directory with ca.pem, cert.pem and key.pem for one self-signed certificate."""
+    directory = tmp_path_factory.mktemp("certificates")
+    options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=lab"
+    files = ["-addext", "subjectAltName=IP:127.0.0.1", "-keyout", str(directory / "key.pem")]
+    run = ["openssl", *options.split(), *files, "-out", str(directory / "cert.pem")]
     subprocess.run(run, check=True, capture_output=True)
-    (made / "ca.pem").write_bytes((made / "cert.pem").read_bytes())
-    return made
+    (directory / "ca.pem").write_bytes((directory / "cert.pem").read_bytes())
+    return directory
 
 
 @pytest.fixture
 def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeRouterApi]:
-    """A router that has nothing to tell, where commands look for one."""
+    """A fake router API without any routes, at the address that commands use."""
     with serving({}) as served:
         monkeypatch.setenv("WEAVE_HTTP_ADDR", served.address)
         yield served

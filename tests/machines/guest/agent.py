@@ -1,7 +1,7 @@
-"""Runs inside a machine: takes commands from the tests on a serial port and answers, a line of JSON each.
+"""The agent inside a machine: runs commands received on a serial port. Each message is a JSON line.
 
-The port needs neither the machine's network nor its firewall, so both may be broken. The first line after a
-start says which boot this is. Only the standard library is here.
+The port works even if the machine's network or firewall is broken. The first message after startup has the
+boot ID. Only the standard library is available.
 """
 
 import json
@@ -16,36 +16,40 @@ from typing import Any
 
 
 def main() -> None:
-    """Serve until the machine goes down, on the port that AGENT= on the kernel's command line names."""
-    words = Path("/proc/cmdline").read_text().split()
-    port = next(word.removeprefix("AGENT=") for word in words if word.startswith("AGENT="))
-    with open(port, "r+b", buffering=0) as line_to_tests:
-        if line_to_tests.isatty():
-            tty.setraw(line_to_tests.fileno())
+    """Serve until shutdown, on the port given by AGENT= on the kernel command line."""
+    parameters = Path("/proc/cmdline").read_text().split()
+    port = next(word.removeprefix("AGENT=") for word in parameters if word.startswith("AGENT="))
+    with open(port, "r+b", buffering=0) as channel:
+        if channel.isatty():
+            tty.setraw(channel.fileno())
         boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-        _send(line_to_tests, {"boot": boot})
-        waiting = b""
+        _send(channel, {"boot": boot})
+        pending = b""
         while True:
-            received = line_to_tests.read(65536)
-            if not received:  # nobody is connected
+            received = channel.read(65536)
+            if not received:  # no client is connected
                 time.sleep(0.1)
                 continue
-            *requests, waiting = (waiting + received).split(b"\n")
+            *requests, pending = (pending + received).split(b"\n")
             for request in requests:
-                _send(line_to_tests, run(**json.loads(request)))
+                _send(channel, run(**json.loads(request)))
 
 
 def run(number: int, command: str, stdin: str, timeout: float, env: dict[str, str]) -> dict[str, Any]:
-    """Run it with bash in a process group of its own, which is killed after `timeout` seconds.
+    """Run a command with bash in its own process group, which is killed after `timeout` seconds.
 
-    Output goes through files, so that what the command leaves in the background does not hold up the answer.
+    Output goes to files, so that background processes do not delay the response.
     """
-    with tempfile.TemporaryFile() as typed, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
-        typed.write(stdin.encode())
-        typed.seek(0)
-        started = subprocess.Popen(
+    with (
+        tempfile.TemporaryFile() as input_file,
+        tempfile.TemporaryFile() as out,
+        tempfile.TemporaryFile() as err,
+    ):
+        input_file.write(stdin.encode())
+        input_file.seek(0)
+        process = subprocess.Popen(
             ["bash", "-c", command],
-            stdin=typed,
+            stdin=input_file,
             stdout=out,
             stderr=err,
             env=env,
@@ -54,11 +58,11 @@ def run(number: int, command: str, stdin: str, timeout: float, env: dict[str, st
         )
         timed_out = False
         try:
-            status = started.wait(timeout)
+            status = process.wait(timeout)
         except subprocess.TimeoutExpired:
             timed_out = True
-            os.killpg(started.pid, signal.SIGKILL)
-            status = started.wait()
+            os.killpg(process.pid, signal.SIGKILL)
+            status = process.wait()
         texts = []
         for file in (out, err):
             file.seek(0)

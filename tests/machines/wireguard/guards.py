@@ -1,17 +1,17 @@
-"""Nothing gets around the tunnel: not by another VPN, a user of the host, or a flushed firewall."""
+"""Nothing bypasses the tunnel: not another VPN, a local user or a flushed firewall."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 from tests.kernel.forged_frames import is_delivered, socket_of
-from tests.machines.wireguard.hosts import Conversation, Host, report, run, three_hosts, wait
+from tests.machines.wireguard.hosts import EchoSession, Host, report, run, three_hosts, wait
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 
 
 def start_another_vpn(one: Host, two: Host) -> None:
-    """wg-quick with a default route, whose routing rules come before all that it finds."""
+    """Run wg-quick with a default route; it puts its routing rules before all existing ones."""
     configuration = Path("/run/office.conf")
     configuration.touch(mode=0o600)
     configuration.write_text(
@@ -21,14 +21,14 @@ def start_another_vpn(one: Host, two: Host) -> None:
     )
     there = f"ip netns exec {one.name}"
     run(f"{there} iptables -t mangle -A POSTROUTING -o office -p udp --dport 6784:6785")
-    talk = Conversation(one, two)
+    session = EchoSession(one, two)
     for _ in range(2):
         run(f"{there} wg-quick up {configuration}")
         assert " dev office " in run(f"{there} ip route get 10.6.0.1")
-        wait(lambda: one.reaches(two), "containers reach each other beside wg-quick", 30)
+        wait(lambda: one.reaches(two), "containers reach each other while wg-quick is up", 30)
         one.wait_for("wireguard", two)
         run(f"{there} wg-quick down {configuration}")
-    talk.end()
+    session.end()
     counted = run(f"{there} iptables -t mangle -v -S POSTROUTING 1")
     assert " -c 0 0" in counted, f"frames went into the other VPN: {counted}"
 

@@ -1,6 +1,6 @@
 """Three hosts with a password, each a namespace of the machine that runs this, the third one behind NAT.
 
-All waiting is done here, by the machine's clock: the one of a busy machine is slow.
+All timeouts are measured here, on the machine's own clock, which lags under load.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ _GATEWAY: Final = "10.9.0.254"
 #: From linux/if_ether.h, in network byte order.
 _ETH_P_ALL: Final = socket.htons(3)
 ENTER: Final = ("ip", "netns", "exec")
-#: Answers whatever it gets.
-_ECHO: Final = """
+#: A TCP echo server.
+_ECHO_SERVER: Final = """
 import socket
 with socket.create_server(("", 5000)) as server:
     one, _ = server.accept()
     while data := one.recv(65536):
         one.sendall(data)
 """
-#: Sends until its input ends, then prints the longest time that an answer took.
-_TALK: Final = """
+#: Sends until stdin closes, then prints the longest round-trip time.
+_ECHO_CLIENT: Final = """
 import select, socket, sys, time
 longest = 0.0
 with socket.create_connection((sys.argv[1], 5000)) as line:
@@ -54,19 +54,19 @@ def report(text: str) -> None:
 
 
 def run(command: str) -> str:
-    """Its output; it must succeed."""
-    done = subprocess.run(command, shell=True, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise AssertionError(f"{command}: status {done.returncode}: {done.stdout}{done.stderr}")
-    return done.stdout
+    """Run a shell command that must succeed and return its output."""
+    result = subprocess.run(command, shell=True, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise AssertionError(f"{command}: status {result.returncode}: {result.stdout}{result.stderr}")
+    return result.stdout
 
 
 def wait(is_true: Callable[[], bool], what: str, seconds: float = 300) -> None:
-    begun = time.monotonic()
+    start_time = time.monotonic()
     while not is_true():
-        assert time.monotonic() < begun + seconds, f"not within {seconds} s: {what}"
+        assert time.monotonic() < start_time + seconds, f"not within {seconds} s: {what}"
         time.sleep(0.5)
-    report(f"after {time.monotonic() - begun:.1f} s: {what}")
+    report(f"after {time.monotonic() - start_time:.1f} s: {what}")
 
 
 class Host:
@@ -81,7 +81,7 @@ class Host:
         self._router: subprocess.Popen[bytes] | None = None
 
     def plug_in(self) -> None:
-        """Switch it on, without a router."""
+        """Power on the host, without starting a router."""
         _add_namespace(self.name)
         run(f"ip -n middle link add {self.name} type veth peer name eth0 netns {self.name}")
         run(f"ip -n middle link set {self.name} master switch up")
@@ -89,9 +89,9 @@ class Host:
         run(f"ip -n {self.name} link set eth0 up")
 
     def unplug(self) -> None:
-        """Nothing is left of it but its disk, and nobody is told."""
+        """Cut the power without notifying peers; only the disk remains."""
         run(f"ip -n {self.name} link delete eth0")
-        run(f"ip netns pids {self.name} | xargs --no-run-if-empty kill -KILL || true")  # some end first
+        run(f"ip netns pids {self.name} | xargs --no-run-if-empty kill -KILL || true")  # some may have exited
         if self._router is not None:
             self._router.wait()
             self._router = None
@@ -99,7 +99,7 @@ class Host:
         run(f"ip netns delete {self.container}")
 
     def start(self, *peers: Host, password: str = "correct horse") -> None:
-        """Start the router, again if it runs. After an earlier run the peers are those that it remembers."""
+        """Start or restart the router. After an earlier run, it uses its stored peers."""
         if self._router is not None:
             self.stop()
         self._directory.mkdir(parents=True, exist_ok=True)
@@ -121,14 +121,14 @@ class Host:
             )
 
     def stop(self, number: int = signal.SIGTERM) -> None:
-        """End the router."""
+        """Stop the router."""
         assert self._router is not None
         self._router.send_signal(number)
         self._router.wait()
         self._router = None
 
-    def ask(self, path: str, *options: str) -> str:
-        """What the router says, or nothing."""
+    def request(self, path: str, *options: str) -> str:
+        """Return the router API's response body, or an empty string on failure."""
         command = *ENTER, self.name, "curl", "-s", "-m", "20", *options, f"http://127.0.0.1:6784/{path}"
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
@@ -137,14 +137,14 @@ class Host:
         return file.read_text() if file.exists() else ""
 
     def wait_for(self, overlay: str, *others: Host, seconds: float = 300) -> None:
-        """Until it carries what goes to all of these hosts, at the addresses that they have now."""
+        """Wait until `overlay` carries the traffic to all these hosts, at their current addresses."""
 
         def is_carried() -> bool:
-            said = self.ask("status/connections")
+            output = self.request("status/connections")
             return all(
                 re.search(
                     rf" {re.escape(other.address)}:\d+ +established encrypted +{overlay} .*\({other.name}\)",
-                    said,
+                    output,
                 )
                 for other in others
             )
@@ -154,7 +154,7 @@ class Host:
 
     def add_container(self) -> None:
         _add_namespace(self.container)
-        # One that comes back has the same MAC address: nobody announces another one here.
+        # A recreated container keeps its MAC address, because nothing here would announce a new one.
         mac = f"02:00:00:00:00:0{self.number}"
         run(f"ip -n {self.name} link add port type veth peer name eth0 address {mac} netns {self.container}")
         run(f"ip -n {self.name} link set port master weave up")
@@ -163,13 +163,13 @@ class Host:
         run(f"ip -n {self.container} link set eth0 mtu {mtu} up")
 
     def reaches(self, other: Host) -> bool:
-        """Whether its container has an answer from the other one."""
+        """Return whether this host's container can ping the other's."""
         command = *ENTER, self.container, "ping", "-c", "1", "-W", "2", f"10.32.0.{other.number}"
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
 class HostBehindNat(Host):
-    """Its packets leave by a gateway, which has the address that others see."""
+    """A host behind a NAT gateway; other hosts see the gateway's address."""
 
     def __init__(self, number: int) -> None:
         super().__init__(number, _GATEWAY)
@@ -185,9 +185,9 @@ class HostBehindNat(Host):
 
 @contextmanager
 def three_hosts() -> Iterator[tuple[Host, Host, Host]]:
-    """10.9.0.0/24 is between host1, host2 and a NAT gateway; host3 is behind that.
+    """Set up host1, host2 and a NAT gateway on 10.9.0.0/24, and host3 behind the gateway.
 
-    When the test fails, the program ends with what the routers say. Nothing stays.
+    On a failed assertion, prints the routers' logs and exits. Always cleans up.
     """
     _add_namespace("middle")
     run("ip -n middle link add switch type bridge")
@@ -205,19 +205,19 @@ def three_hosts() -> Iterator[tuple[Host, Host, Host]]:
     except AssertionError as error:
         report(str(error))
         for host in hosts:
-            report(f"--- {host.name}\n{host.ask('status/connections')}{host.log()}")
+            report(f"--- {host.name}\n{host.request('status/connections')}{host.log()}")
         sys.exit(1)
     finally:
-        made = {"middle", "nat", *(name for host in hosts for name in (host.name, host.container))}
-        for name in made.intersection(run("ip netns list").split()):
-            run(f"ip netns pids {name} | xargs --no-run-if-empty kill -KILL || true")  # some end first
+        created = {"middle", "nat", *(name for host in hosts for name in (host.name, host.container))}
+        for name in created.intersection(run("ip netns list").split()):
+            run(f"ip netns pids {name} | xargs --no-run-if-empty kill -KILL || true")  # some may have exited
             run(f"ip netns delete {name}")
         shutil.rmtree(_WORK)
 
 
 @contextmanager
 def undisturbed(one: Host, other: Host) -> Iterator[None]:
-    """Their connection neither ends nor changes its overlay."""
+    """Assert that the connection between two hosts neither closes nor changes its overlay."""
 
     def changes() -> list[str]:
         about = (line for line in one.log().splitlines() if f"({other.name})" in line)
@@ -228,16 +228,16 @@ def undisturbed(one: Host, other: Host) -> Iterator[None]:
     assert changes() == before, f"{one.name} was disturbed: {changes()[len(before) :]}"
 
 
-class Conversation:
+class EchoSession:
     """One TCP connection between two containers that is never idle."""
 
     def __init__(self, near: Host, far: Host) -> None:
         self._what = f"{near.container} to {far.container}"
-        self._server = subprocess.Popen([*ENTER, far.container, sys.executable, "-c", _ECHO])
+        self._server = subprocess.Popen([*ENTER, far.container, sys.executable, "-c", _ECHO_SERVER])
         listens = f"ip netns exec {far.container} ss -Hltn sport = :5000"
         wait(lambda: bool(run(listens)), f"{far.container} listens")
         self._client = subprocess.Popen(
-            [*ENTER, near.container, sys.executable, "-c", _TALK, f"10.32.0.{far.number}"],
+            [*ENTER, near.container, sys.executable, "-c", _ECHO_CLIENT, f"10.32.0.{far.number}"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -246,15 +246,15 @@ class Conversation:
         assert self._client.stdout.readline() == "connected\n"
 
     def end(self) -> None:
-        """Fails if the connection did not live until now."""
+        """Close the connection; fails if it broke earlier."""
         longest = self._client.communicate()[0]
         self._server.kill()
         assert self._client.returncode == 0, f"the TCP connection from {self._what} broke"
-        report(f"the TCP connection from {self._what} lives; the longest pause took {longest.strip()} s")
+        report(f"the TCP connection from {self._what} survived; the longest pause took {longest.strip()} s")
 
 
 class Capture:
-    """All packets between the hosts, read after the end: a second buffer is enough for a few pings."""
+    """Captures all packets between the hosts. They are read at the end; the buffer holds a few pings."""
 
     def __init__(self) -> None:
         self._socket = call_in("middle", lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, _ETH_P_ALL))

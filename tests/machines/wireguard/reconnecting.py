@@ -13,7 +13,7 @@ from tests.kernel.namespaces import udp_socket
 from tests.machines.wireguard.hosts import (
     ENTER,
     Capture,
-    Conversation,
+    EchoSession,
     Host,
     run,
     three_hosts,
@@ -21,7 +21,7 @@ from tests.machines.wireguard.hosts import (
     wait,
 )
 
-#: Sends ten datagrams a second, whatever comes back.
+#: Sends ten datagrams per second and ignores errors.
 _SEND = """
 import contextlib, socket, sys, time
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -33,7 +33,7 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
 
 
 class Stream:
-    """Datagrams from one container to another, which is not asked for its MAC address any more."""
+    """A UDP stream between two containers, with a static neighbour entry so that it needs no ARP."""
 
     def __init__(self, near: Host, far: Host) -> None:
         target = f"10.32.0.{far.number}"
@@ -47,7 +47,7 @@ class Stream:
         wait(self._arrives, f"datagrams arrive {self._what}")
 
     def wait_until_it_is_cut_off(self, seconds: float) -> None:
-        """Nothing arrives, though the host that sends goes on."""
+        """Wait until no datagrams arrive, although the sender continues."""
         wait(lambda: not self._arrives(), f"no datagrams arrive {self._what}", seconds)
 
     def end(self) -> None:
@@ -55,7 +55,7 @@ class Stream:
         self._receiver.close()
 
     def _arrives(self) -> bool:
-        """Whether one is sent and received within the next seconds."""
+        """Return whether a new datagram arrives within three seconds."""
         self._receiver.settimeout(0)
         try:
             while True:
@@ -79,7 +79,7 @@ def join(one: Host, two: Host, three: Host) -> None:
 
 
 def follow_host(one: Host, two: Host, three: Host) -> None:
-    """The network card of host2 gets another address."""
+    """Change the address of host2."""
     with undisturbed(one, three):
         run(f"ip -n host2 address delete {two.address}/24 dev eth0")
         two.address = "10.9.0.22"
@@ -90,7 +90,7 @@ def follow_host(one: Host, two: Host, three: Host) -> None:
 
 
 def follow_gateway(one: Host, two: Host, three: Host) -> None:
-    """The NAT gateway of host3 gives other ports after a restart; then it gets another address."""
+    """Restart the NAT gateway of host3 with different ports, then change its address."""
     with undisturbed(one, two):
         capture = Capture()
         ports = "-p udp -j MASQUERADE --to-ports 20000-20999"
@@ -111,7 +111,7 @@ def follow_gateway(one: Host, two: Host, three: Host) -> None:
 
 
 def restart_killed_router(one: Host, two: Host, three: Host) -> None:
-    """The kernel of host2 carries on with the devices that it has."""
+    """Kill and restart the router of host2; the kernel keeps forwarding with the existing devices."""
     with undisturbed(one, three):
         two.stop(signal.SIGKILL)
         two.start()
@@ -119,7 +119,7 @@ def restart_killed_router(one: Host, two: Host, three: Host) -> None:
 
 
 def lose_power(one: Host, two: Host, three: Host) -> None:
-    """Of host2 nothing is left but its disk, and it has another key when it returns."""
+    """Cut the power of host2; it comes back with a new key."""
     with undisturbed(one, three):
         two.unplug()
         time.sleep(5)
@@ -127,7 +127,7 @@ def lose_power(one: Host, two: Host, three: Host) -> None:
 
 
 def reboot(one: Host, two: Host, three: Host) -> None:
-    """Of host3, in good order."""
+    """Reboot host3 cleanly."""
     with undisturbed(one, two):
         three.stop()
         three.unplug()
@@ -144,9 +144,9 @@ def return_with_container(host: Host, *others: Host) -> None:
 
 
 def cut_off(one: Host, two: Host, three: Host) -> None:
-    """What host2 sends is not let in any more once it has another password, or was removed.
+    """Check that traffic from host2 is rejected once it has another password or was removed.
 
-    Without that it may use the tunnel for a minute after its router ended.
+    Otherwise it may use the tunnel for a minute after its router stops.
     """
     stream = Stream(two, one)
     with undisturbed(one, three):
@@ -159,7 +159,7 @@ def cut_off(one: Host, two: Host, three: Host) -> None:
         stream.wait_until_it_arrives()
         two.stop()
         stream.wait_until_it_arrives()
-        one.ask("forget", "--data", f"peer={two.address}")
+        one.request("forget", "--data", f"peer={two.address}")
         stream.wait_until_it_is_cut_off(10)
         capture = Capture()
         stream.wait_until_it_is_cut_off(10)
@@ -172,7 +172,7 @@ if __name__ == "__main__":
     with three_hosts() as hosts:
         one, two, three = hosts
         join(*hosts)
-        to_second, to_third = Conversation(one, two), Conversation(one, three)
+        to_second, to_third = EchoSession(one, two), EchoSession(one, three)
         follow_host(*hosts)
         follow_gateway(*hosts)
         restart_killed_router(*hosts)
