@@ -34,12 +34,12 @@ def check(data: bytes) -> None:
         return
     choice, cut, raw = data[0], data[1], data[2:]
     if choice & _INTRODUCED:
-        raw = _after_handshake(choice & 15, raw)
+        raw = _introduced(choice & 15, raw)
     whole = len(raw) or 1
     assert _events(choice, raw, cut or whole) == _events(choice, raw, whole)
 
 
-def _after_handshake(choice: int, data: bytes) -> bytes:
+def _introduced(choice: int, data: bytes) -> bytes:
     """Return a valid handshake followed by `data`, which becomes one message if it must be encrypted."""
     if choice & _VERSION_1:
         secret, ours = _secret(choice, b"\x02"), _secret(choice, b"\x01")

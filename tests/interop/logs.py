@@ -15,7 +15,9 @@ _EXPECTED_REASONS: Final = re.compile(
     r"|closed by peer|[Cc]onnection lost|timeout: nothing received|no working forwarders to|no heartbeats"
     r"|use of closed network connection|router is stopping"
 )
-_ERRORS: Final = re.compile(r"panic|[Aa]ssertion|^FATA|^ERRO|Traceback|Bad message", re.MULTILINE)
+_ERRORS: Final = re.compile(
+    r"panic|[Aa]ssertion|^FATA|^ERRO|Traceback|Bad message|Invalid message", re.MULTILINE
+)
 
 
 def find_errors(peers: Iterable[Peer]) -> list[str]:
