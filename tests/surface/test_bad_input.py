@@ -53,7 +53,7 @@ _INVALID = {
     "attach": ("missing container", "usage"),
     "attach net:default": ("missing container", "usage"),
     "attach 10.2.1.1/24 box other": ("more than one container: box other", "usage"),
-    "attach 10.2.1.1 box": ("invalid address: 10.2.1.1\nIt has no prefix length…10.2.1.1/24", "usage"),
+    "attach 10.2.1.1 box": ("invalid address: 10.2.1.1\nAdd a prefix length…10.2.1.1/24", "usage"),
     "detach": ("missing container", "usage"),
     "start": ("missing container", "usage"),
     "start one two": ("more than one container: one two", "usage"),
@@ -80,7 +80,7 @@ _INVALID = {
     "network rm a b": ("rm takes the name of one network", "usage"),
     # options without their value, and values that do not parse
     "expose -h": ("Option '-h' requires an argument.\nUsage: weave expose [OPTIONS] [ADDRESS]...", "usage"),
-    "status --watch=soon": ("\u2026'soon' is no length of time", "usage"),
+    "status --watch=soon": ("\u2026invalid duration 'soon'", "usage"),
     "launch --password": ("Option '--password' requires an argument.", "usage"),
     "launch -password": ("WARNING: -password is deprecated; use --password instead.", "usage"),
     "launch --ipalloc-range": ("Option '--ipalloc-range' requires an argument.", "usage"),
@@ -270,7 +270,7 @@ def test_invalid_variables_are_named(
     output = capsys.readouterr()
     assert output.out == ""
     first, hint = output.err.splitlines()
-    assert first == f"invalid value in {name}: {value!r}" and hint.startswith("It takes ")
+    assert first == f"invalid value in {name}: {value!r}" and hint.startswith("Expected ")
     assert root.run(["-o", "json", *line.split()]) == 1
     _assert_code(capsys, "bad-setting")
 

@@ -81,7 +81,7 @@ def test_codes_and_statuses_have_distinct_meanings() -> None:
 def test_exit_statuses_have_names() -> None:
     """No command exits with a bare number."""
     wrong = []
-    for module, node in _nodes("cli", "deploy", "attach", "engine"):
+    for module, node in _nodes("exit"):
         match node:
             case ast.Call(func=ast.Attribute(attr="exit"), args=[ast.Constant(value=int(number))]) if number:
                 wrong.append(f"{module}: exit({number})")
@@ -95,21 +95,24 @@ def test_exit_statuses_have_names() -> None:
 
 def _kinds_in_code() -> set[str]:
     kinds = {"Done", "Error"}
-    for _, node in _nodes("cli"):
+    for _, node in _nodes(".emit("):
         match node:
             case ast.Call(func=ast.Attribute(attr="emit"), args=[ast.Constant(value=str(kind)), *_]):
                 kinds.add(kind)
     return kinds
 
 
-def _nodes(*packages: str) -> list[tuple[str, ast.AST]]:
-    assert all((_PACKAGE / package).is_dir() for package in packages)
-    return [
-        (str(path.relative_to(_PACKAGE)), node)
-        for package in packages
-        for path in sorted((_PACKAGE / package).rglob("*.py"))
-        for node in ast.walk(ast.parse(path.read_text()))
+def _nodes(containing: str) -> list[tuple[str, ast.AST]]:
+    """Return the syntax nodes of all modules that contain a text; parsing every module takes seconds."""
+    sources = {str(path.relative_to(_PACKAGE)): path.read_text() for path in sorted(_PACKAGE.rglob("*.py"))}
+    nodes = [
+        (module, node)
+        for module, source in sources.items()
+        if containing in source
+        for node in ast.walk(ast.parse(source))
     ]
+    assert nodes
+    return nodes
 
 
 def _objects(schema: Any) -> list[dict[str, Any]]:

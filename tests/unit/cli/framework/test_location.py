@@ -99,7 +99,7 @@ def test_password_file_is_read_locally(
     with open(path, "w") as file:
         file.write("corr3ct\r\n")
     assert run(["launch", "--password-file", path, "host2"]) == 1
-    assert "open to others" in capfd.readouterr().err
+    assert "accessible to other users" in capfd.readouterr().err
     os.chmod(path, 0o600)
     assert run(["launch", "--password-file", path, "host2"]) == 7
     assert sent == [(["launch", "--password-file=-", "host2"], b"corr3ct\n")]
