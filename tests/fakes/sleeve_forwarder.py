@@ -120,7 +120,6 @@ class Host:
         self.isolated_networks: dict[int, IsolatedBridge] = {}
         devices: Any = (self.bridge, self.network, self.router, self.open_port, cleartext_filter)
         self.forwarder = FrameForwarder(US, *devices)
-        self.carrier = self.forwarder  # deprecated name
         self.now = NOW
         self.apply(
             neighbour(1, A, ADDRESS_A, key=key),

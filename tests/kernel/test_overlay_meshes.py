@@ -12,8 +12,7 @@ import pytest
 
 from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket, udp_socket
-from tests.kernel.planes import Mesh as Mesh
-from tests.kernel.planes import Plane, join, wait_for_overlay
+from tests.kernel.planes import Mesh, Plane, join, wait_for_overlay
 
 Launch = Callable[[Host], Plane]
 

@@ -12,8 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.kernel.datapath_traffic import exchange as exchange
-from tests.kernel.datapath_traffic import stream
+from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.namespaces import Host, Underlay, udp_socket
 from tests.kernel.planes import Plane, join, wait_for_overlay
 from weave_cli.net.overlays import FLOOD_MAC

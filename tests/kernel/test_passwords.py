@@ -16,8 +16,7 @@ from pytest_mock import MockerFixture
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.forged_frames import is_delivered, socket_of
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from tests.kernel.passwords import PASSWORD, logs_of, password_option
-from tests.kernel.passwords import connections as connections
+from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.sealed_overlay import sealed_overlay

@@ -25,6 +25,7 @@ from weave_cli.router.datapath.overlay.interface import (
 from weave_cli.router.datapath.overlay.switch import OverlaySwitch
 from weave_cli.router.datapath.settings import DataPlaneSettings
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
+from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.wireguard import (
     SUB_TAG_KEY,
     KeyOffer,
@@ -33,6 +34,7 @@ from weave_cli.router.datapath.vxlan.wireguard import (
     encode_offer,
     tunnel_address,
 )
+from weave_cli.router_api.report.reports import FallbackCode
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features
@@ -84,17 +86,24 @@ class Connection:
         self.common = negotiate(overlays, self.offered)
         self.controls = ControlCodec(self.common, is_compatible=features.overlays is None)
         self.switch = OverlaySwitch((), {})
+        #: The code of the switch's latest reason for not using `kernel_overlay`.
+        self.fallback_code = FallbackCode.OTHER
         self.is_established = self.has_our_key = False
         #: Adds the neighbour's first forwarding entry to the kernel.
         self.start: asyncio.Task[None] | None = None
         #: When the connection started, or last changed its overlay.
         self.changed_at = time.monotonic()
 
+    def set_fallback_code(self, code: FallbackCode) -> None:
+        """Like the switch, keep the reason of a permanent failure."""
+        if self.switch.is_tried(self.kernel_overlay):
+            self.fallback_code = code
+
 
 class TunnelKeys:
     """Exchanges WireGuard public keys over connections that were authenticated with the password.
 
-    `tunnel` is our device for new connections. If it is None, `unavailable_reason` says why.
+    `tunnel` is our device for new connections. If it is None, `obstacle` says why.
     """
 
     def __init__(
@@ -105,16 +114,18 @@ class TunnelKeys:
         self._kernel = kernel
         self._send = send
         self.tunnel: Tunnel | None = None
-        self.unavailable_reason = ""
+        self.obstacle: Obstacle | None = None
 
-    def find_obstacle(self, vxlan_end: Neighbour, connections: Iterable[Connection]) -> str | None:
+    def find_obstacle(self, vxlan_end: Neighbour, connections: Iterable[Connection]) -> Obstacle | None:
         """Why a neighbour's VXLAN device cannot be reached through the tunnel; None if it can."""
-        if self.unavailable_reason:
-            return self.unavailable_reason
+        if self.obstacle is not None:
+            return self.obstacle
         others = {other.vxlan_end.address: other.neighbour.name for other in connections}
         others[tunnel_address(self._settings.name)] = self._settings.name
         if others.get(vxlan_end.address, vxlan_end.name) != vxlan_end.name:
-            return f"{format_peer_name(others[vxlan_end.address])} has the same address in the tunnel"
+            return Obstacle(
+                f"{format_peer_name(others[vxlan_end.address])} has the same address in the tunnel"
+            )
         return None
 
     def offer(self, conn_id: int, connection: Connection) -> None:

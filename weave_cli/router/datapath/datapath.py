@@ -21,6 +21,8 @@ from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.port_upkeep import keep_ports_guarded
 from weave_cli.router.datapath.settings import DataPlaneSettings, make_network_config
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
+from weave_cli.router.datapath.vxlan.reasons import Obstacle
+from weave_cli.router_api.report.reports import FallbackCode
 
 log = logging.getLogger(__name__)
 
@@ -91,11 +93,14 @@ class DataPlane:
         self.ipv6_problem = network.ipv6_problem
         if network.ipv6_problem:
             self.connections.sleeve.restrict_to_ipv4()
-        self.connections.use_tunnel(network.tunnel, network.tunnel_problem)
+        obstacle = None
         if network.tunnel_problem:
+            code = FallbackCode.NO_WIREGUARD if network.lacks_wireguard else FallbackCode.OTHER
+            obstacle = Obstacle(network.tunnel_problem, code)
             log.warning(
                 "WireGuard is unavailable, using slower sleeve encryption: %s", network.tunnel_problem
             )
+        self.connections.use_tunnel(network.tunnel, obstacle)
         return network
 
     async def open(self) -> None:

@@ -38,12 +38,12 @@ class ExposureManager:
         store: Store,
         apply: Callable[[tuple[Exposure, ...]], Awaitable[None]],
         pump: Callable[[], None],
-        ipv6_subnets: Ipv6Subnets | None = None,
+        ipv6_subnets: Ipv6Subnets,
     ) -> None:
         """`apply` sets the host's exposed addresses to exactly the given ones. `pump` commits the store."""
         self._store = store
         self._apply_all = apply
-        self._ipv6_subnets = ipv6_subnets or Ipv6Subnets()
+        self._ipv6_subnets = ipv6_subnets
         self._pump = pump
         self._boot_id = read_boot_id()
         self._exposures: dict[Cidr, Exposure] = {}

@@ -43,8 +43,7 @@ _DEBOUNCE_S: Final = 0.1
 class HostUpkeep:
     """Keeps the host's network as configured. Kernel calls run in threads."""
 
-    #: Whether containers get IPv6 addresses; called whenever the MTU is derived. Must be set before
-    #: `prepare`.
+    #: Whether containers get IPv6 addresses; used to derive the MTU. Must be set before `prepare`.
     has_ipv6_networks: Callable[[], bool]
 
     def __init__(self, config: HostNetworkConfig) -> None:
@@ -55,8 +54,7 @@ class HostUpkeep:
         self._changing = asyncio.Lock()
         self._network: HostNetwork | None = None
         self._last_error: str | None = None
-        #: The state at the last successful full check. The next is due when it changes, or at
-        #: `_full_check_at`.
+        #: The state at the last successful full check. A change, or `_full_check_at`, triggers the next.
         self._checked: tuple[object, ...] = ()
         self._full_check_at = 0.0
 

@@ -46,9 +46,9 @@ class IsolatedNetworkManager:
         mtu: Callable[[], int],
         on_change: OnChange,
         *,
-        tunnel: TunnelSettings | None = None,
-        has_vxlan6: Callable[[], bool] = lambda: False,
-        source: str | None = None,
+        tunnel: TunnelSettings | None,
+        has_vxlan6: Callable[[], bool],
+        source: str | None,
         idle_s: float = _IDLE_S,
     ) -> None:
         """`mtu` returns the bridge MTU; it is not called before `open`.

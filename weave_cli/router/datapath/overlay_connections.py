@@ -41,15 +41,16 @@ from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.sleeve.paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
 from weave_cli.router.datapath.vxlan.paths import VxlanPaths
-from weave_cli.router.datapath.vxlan.reasons import find_obstacle
+from weave_cli.router.datapath.vxlan.reasons import Obstacle, find_obstacle
 from weave_cli.router.datapath.vxlan.wireguard import SUB_TAG_KEY
+from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features
 
 log = logging.getLogger(__name__)
 
-_SWITCHED_OFF: Final = "switched off on this host, by WEAVE_NO_FASTDP"
+_SWITCHED_OFF: Final = Obstacle("switched off on this host, by WEAVE_NO_FASTDP")
 
 
 class OverlayConnections:
@@ -107,9 +108,9 @@ class OverlayConnections:
         self._on_failed = on_failed
         self._send_control = send_control
 
-    def use_tunnel(self, tunnel: Tunnel | None, unavailable_reason: str) -> None:
+    def use_tunnel(self, tunnel: Tunnel | None, obstacle: Obstacle | None) -> None:
         """Set the WireGuard device for new connections, or the reason why there is none."""
-        self._keys.tunnel, self._keys.unavailable_reason = tunnel, unavailable_reason
+        self._keys.tunnel, self._keys.obstacle = tunnel, obstacle
         if tunnel is not None:
             self.overlays = (VXLAN, WIREGUARD, SLEEVE)
 
@@ -166,14 +167,17 @@ class OverlayConnections:
                 features=features.extra,
             )
         obstacle = self._find_obstacle(connection) or self._connect_vxlan(connection)
-        obstacles = {} if obstacle is None else {kernel_overlay: obstacle}
+        obstacles = {}
+        if obstacle is not None:
+            obstacles[kernel_overlay], connection.fallback_code = obstacle
         tried = tuple(name for name in common if name in (kernel_overlay, SLEEVE) and name not in obstacles)
         connection.switch = OverlaySwitch(tried, obstacles)
         self._connections[conn_id] = connection
         if tried:
             connection.start = self._tasks.begin(self._start(conn_id, connection))
         elif common:
-            self._fail(conn_id, f"no working forwarders to {connection.label}: {kernel_overlay}: {obstacle}")
+            reason = f"{kernel_overlay}: {obstacles.get(kernel_overlay)}"
+            self._fail(conn_id, f"no working forwarders to {connection.label}: {reason}")
         else:
             theirs, ours = " ".join(connection.offered) or "none", " ".join(self.overlays)
             self._fail(conn_id, f"no overlays in common with peer (it offers {theirs}, we offer {ours})")
@@ -236,6 +240,19 @@ class OverlayConnections:
             **connection.switch.fallback_reasons(),
         }
 
+    def fallback(self, conn_id: int) -> OverlayFallback | None:
+        """Why the connection does not use its kernel overlay; None if it does, or no reason is known yet."""
+        connection = self._connections.get(conn_id)
+        if connection is None:
+            return None
+        overlay, code = connection.kernel_overlay, connection.fallback_code
+        if not (reason := connection.switch.fallback_reasons().get(overlay)):
+            return None
+        fallback: OverlayFallback = {"Overlay": overlay, "Reason": reason, "Code": code}
+        if code is FallbackCode.NO_HEARTBEATS:
+            fallback["Port"] = connection.neighbour.udp_port
+        return fallback
+
     def seconds_unchanged(self, conn_id: int) -> int:
         """Seconds since the connection started or last changed its overlay."""
         connection = self._connections.get(conn_id)
@@ -264,13 +281,13 @@ class OverlayConnections:
             )
         )
 
-    def _find_obstacle(self, connection: Connection) -> str | None:
+    def _find_obstacle(self, connection: Connection) -> Obstacle | None:
         """Why the kernel overlay cannot be tried on this connection; None if it can."""
         if VXLAN not in self.overlays:
             return _SWITCHED_OFF
         end = connection.vxlan_end
         if connection.tunnel and "%" in connection.neighbour.address:
-            return "it cannot use link-local addresses"
+            return Obstacle("it cannot use link-local addresses")
         if connection.tunnel and (obstacle := self._keys.find_obstacle(end, self._connections.values())):
             return obstacle
         return find_obstacle(
@@ -281,12 +298,12 @@ class OverlayConnections:
             overlay=connection.kernel_overlay,
         )
 
-    def _connect_vxlan(self, connection: Connection) -> str | None:
+    def _connect_vxlan(self, connection: Connection) -> Obstacle | None:
         """Prepare the VXLAN path. Returns the reason on failure."""
         try:
             self.vxlan.connect(connection, self._mtu())
         except HostError as error:
-            return error.message
+            return Obstacle(error.message)
         return None
 
     async def _start(self, conn_id: int, connection: Connection) -> None:
@@ -299,8 +316,7 @@ class OverlayConnections:
         try:
             await self.kernel.begin(connection.vxlan_end)
         except (HostError, OSError) as error:
-            overlay = connection.kernel_overlay
-            self._apply_switch_event(conn_id, connection, connection.switch.failed(overlay, str(error)))
+            self._fail_kernel_overlay(conn_id, connection, str(error))
             return
         if connection.is_initiator and connection.switch.is_tried(WIREGUARD):
             self._keys.offer(conn_id, connection)
@@ -336,9 +352,11 @@ class OverlayConnections:
                 self._apply_switch_event(conn_id, connection, switch.established(overlay))
                 self._choose_relays()
             case BlackHole(reason=reason):
+                connection.set_fallback_code(FallbackCode.BLACK_HOLE)
                 self.sleeve.drive(conn_id, SleeveConnection.verify)
                 self._apply_switch_event(conn_id, connection, switch.found_black_hole(overlay, reason))
             case Held(reason=reason):
+                connection.set_fallback_code(FallbackCode.NO_HEARTBEATS)
                 self.kernel.hold(conn_id)
                 self._apply_switch_event(conn_id, connection, switch.held(overlay, reason))
             case Failed(reason=reason):
@@ -352,13 +370,18 @@ class OverlayConnections:
             await self.kernel.carry(conn_id)
         except (HostError, OSError) as error:
             self.kernel.hold(conn_id)
-            self._apply_switch_event(conn_id, connection, connection.switch.failed(overlay, str(error)))
+            self._fail_kernel_overlay(conn_id, connection, str(error))
             return
         if self.vxlan.carries_large_frames(conn_id):
             had_black_hole = connection.switch.has_black_hole(overlay)
             self._apply_switch_event(conn_id, connection, connection.switch.established(overlay))
             if had_black_hole:
                 self.sleeve.drive(conn_id, SleeveConnection.measure)
+
+    def _fail_kernel_overlay(self, conn_id: int, connection: Connection, reason: str) -> None:
+        connection.set_fallback_code(FallbackCode.OTHER)
+        event = connection.switch.failed(connection.kernel_overlay, reason)
+        self._apply_switch_event(conn_id, connection, event)
 
     def _apply_switch_event(self, conn_id: int, connection: Connection, event: SwitchEvent | None) -> None:
         """Apply a decision of the switch, unless the connection ended meanwhile."""

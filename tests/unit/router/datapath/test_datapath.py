@@ -17,12 +17,13 @@ from weave_cli.host.network import HostNetwork
 from weave_cli.net.overlays import TunnelPeer
 from weave_cli.router.datapath.datapath import DataPlane
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
-from weave_cli.router.datapath.overlay.interface import Held, Neighbour
+from weave_cli.router.datapath.overlay.interface import BlackHole, Established, Held, Neighbour
 from weave_cli.router.datapath.settings import DataPlaneSettings
 from weave_cli.router.datapath.vxlan import fdb as vxlan_fdb
 from weave_cli.router.datapath.vxlan import paths as vxlan_paths
 from weave_cli.router.datapath.vxlan.connection import VxlanConnection
 from weave_cli.router.datapath.vxlan.paths import PathProbe
+from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.wireguard import (
     SUB_TAG_KEY,
     KeyOffer,
@@ -31,6 +32,7 @@ from weave_cli.router.datapath.vxlan.wireguard import (
 )
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
+from weave_cli.router_api.report.reports import FallbackCode
 
 US = PeerName(1)
 
@@ -82,7 +84,8 @@ class TunnelDataPath(BareDataPath):
     def __init__(self, unavailable_reason: str = "") -> None:
         super().__init__(clear_sources=())
         tunnel = None if unavailable_reason else Tunnel(4, bytes([1] * 32))
-        self.connections.use_tunnel(tunnel, unavailable_reason)
+        obstacle = Obstacle(unavailable_reason, FallbackCode.NO_WIREGUARD) if unavailable_reason else None
+        self.connections.use_tunnel(tunnel, obstacle)
         self.connections.kernel._has_tunnel = tunnel is not None
         self.sent: list[tuple[int, bytes]] = []
         self.connections.report_to(
@@ -155,6 +158,42 @@ def test_reason_for_not_trying_vxlan_is_reported(
         assert datapath.connections.attributes(9) == {}
 
     run_scenario(scenario)
+
+
+@pytest.mark.parametrize(
+    ("overlays", "changes", "code"),
+    [
+        (("sleeve",), {}, FallbackCode.NOT_OFFERED),
+        (("vxlan", "sleeve"), {"session_key": bytes(32)}, FallbackCode.NOT_ENCRYPTED),
+        (("vxlan", "sleeve"), {"outbound": True, "address": "127.0.0.1:7000"}, FallbackCode.PORT_MISMATCH),
+    ],
+)
+async def test_untried_overlay_has_a_fallback_code(
+    overlays: tuple[str, ...], changes: dict[str, Any], code: FallbackCode
+) -> None:
+    datapath = BareDataPath()
+    datapath.connect(overlays, **changes)
+    reason = datapath.connections.attributes(7)["vxlan"]
+    assert datapath.connections.fallback(7) == {"Overlay": "vxlan", "Reason": reason, "Code": code}
+    await datapath.close()
+
+
+async def test_fallback_follows_the_latest_reason_until_the_overlay_fails() -> None:
+    datapath = BareDataPath()
+    datapath.connect(("vxlan", "sleeve"))
+    connections = datapath.connections
+    assert [connections.fallback(7), connections.fallback(9)] == [None, None]
+    connections._on_event(7, "sleeve", Established())
+    connections._on_kernel_event(7, BlackHole("large"))
+    assert connections.fallback(7) == {"Overlay": "vxlan", "Reason": "large", "Code": "black-hole"}
+    connections._on_kernel_event(7, Held("silent"))
+    held = {"Overlay": "vxlan", "Reason": "silent", "Code": "no-heartbeats", "Port": 6784}
+    assert connections.fallback(7) == held
+    await until(lambda: connections.fallback(7) != held)  # the kernel rejects the forwarding entry
+    connections._on_kernel_event(7, Held("silent"))
+    failed = {"Overlay": "vxlan", "Reason": "[Errno 24] Too many open files", "Code": "other"}
+    assert connections.fallback(7) == failed
+    await datapath.close()
 
 
 def test_wireguard_keys_are_exchanged(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from weave_cli.host.firewall.rules import Exposure
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath import exposures as exposures_module
 from weave_cli.router.datapath.exposures import (
     ExposureManager,
@@ -62,7 +63,7 @@ def test_addresses_are_restored_at_startup(
 
     async def restart() -> Upkeep:
         store = Store(tmp_path / "weave.db")
-        first = ExposureManager(store, Upkeep().want_exposures, store.commit)
+        first = ExposureManager(store, Upkeep().want_exposures, store.commit, Ipv6Subnets())
         await first.recall()
         for cidr in (ONE, TWO, THREE):
             await first.expose(cidr, masquerades=True)
@@ -70,7 +71,7 @@ def test_addresses_are_restored_at_startup(
         store.close()
         monkeypatch.setattr(exposures_module, "read_exposed", lambda: present)
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
-        await ExposureManager(store, upkeep.want_exposures, store.commit).recall()
+        await ExposureManager(store, upkeep.want_exposures, store.commit, Ipv6Subnets()).recall()
         store.close()
         return upkeep
 
@@ -84,7 +85,7 @@ def test_change_waits_until_the_addresses_are_restored(
 
     async def expose_early() -> Upkeep:
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
-        exposures = ExposureManager(store, upkeep.want_exposures, store.commit)
+        exposures = ExposureManager(store, upkeep.want_exposures, store.commit, Ipv6Subnets())
         early = asyncio.create_task(exposures.expose(TWO, masquerades=True))
         await asyncio.sleep(0)
         await exposures.recall()

@@ -30,7 +30,7 @@ def test_other_bridges_belong_to_no_network(name: str) -> None:
 
 @pytest.mark.parametrize("key", ["", "two words", "schön", "k" * 129, "a\n"])
 def test_keys_are_visible_ascii(key: str) -> None:
-    with pytest.raises(UsageError, match="does not name a network"):
+    with pytest.raises(UsageError, match="invalid network key"):
         derive_isolated_network(key)
 
 

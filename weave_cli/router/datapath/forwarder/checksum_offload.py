@@ -50,7 +50,7 @@ class Captured(NamedTuple):
 
 
 def parse_captured(data: bytes) -> Captured:
-    """Parse one read from a TAP device. Checksums of other than TCP or UDP over IPv4 are completed here."""
+    """Parse one read from a TAP device. Only TCP and UDP over IPv4 are left unfinished."""
     frame = data[VIRTIO_HEADER_LEN:]
     if not data[0] & NEEDS_CHECKSUM:
         return Captured((frame,))

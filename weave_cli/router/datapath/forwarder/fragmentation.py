@@ -140,11 +140,6 @@ class FittedFrame:
     icmp_reply: bytes | None = None
     drop_reason: str = ""
 
-    @property
-    def answer(self) -> bytes | None:
-        """Deprecated name of `icmp_reply`."""
-        return self.icmp_reply
-
 
 def fit_frame(frame: bytes, *, mtu: int, fragments_pass: bool, is_flooded: bool) -> FittedFrame:
     """Fit a frame to a path that carries unfragmented IP packets of up to `mtu` bytes."""

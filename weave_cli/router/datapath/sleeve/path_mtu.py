@@ -34,8 +34,7 @@ class PathMtuSearch:
         self._lowest_bad = mtu + 1
         self._attempts = 0
         self._is_verifying = False
-        #: The neighbour's response time. It extends the timeout of the first size, which is nearly always
-        #: right.
+        #: The neighbour's response time. It extends the timeout for the first size, which usually fits.
         self.round_trip_s = 0.0
         self._deadline: float | None = None
         self.test_mtu: int | None = None

@@ -109,8 +109,7 @@ class VxlanConnection:
         #: Number and send time of each heartbeat since the last acknowledgement.
         self._unacknowledged: deque[tuple[int, float]] = deque(maxlen=32)
         self._first_interval_s = FIRST_INTERVAL_S
-        #: Intervals for a working path: the one that we prefer, the one that we announced, and the
-        #: neighbour's.
+        #: Intervals for a working path: our preferred one, our announced one, and the neighbour's.
         self._wanted_s = self._ours_s = self._theirs_s = MIN_INTERVAL_S
         self._not_held_before = 0.0
         self._was_stalled = False

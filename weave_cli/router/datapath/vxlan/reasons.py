@@ -2,30 +2,40 @@
 
 These texts appear in the router's report. Commands of release 0.2.0 search them for "not offer",
 "not encrypt", "--port", "WEAVE_MTU" and "heartbeats to|through UDP port N", so those parts must not change.
+Later releases read a FallbackCode instead.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from weave_cli.router.datapath.overlay.interface import VXLAN, WIREGUARD, Neighbour
+from weave_cli.router_api.report.reports import FallbackCode
+
+
+class Obstacle(NamedTuple):
+    """Why a kernel overlay is not tried: a text for operators, and a code for programs."""
+
+    text: str
+    code: FallbackCode = FallbackCode.OTHER
 
 
 def find_obstacle(
     neighbour: Neighbour, offered: Sequence[str], *, own_port: int, is_sealed: bool, overlay: str = VXLAN
-) -> str | None:
+) -> Obstacle | None:
     """Why this overlay cannot be used on this connection; None if it can."""
     if overlay not in offered:
-        return "the peer does not offer it"
+        return Obstacle("the peer does not offer it", FallbackCode.NOT_OFFERED)
     if is_sealed and overlay == VXLAN:
-        return "it does not encrypt"
-    # Inside the tunnel, the port depends on whether a host has trusted subnets; each host redirects the
-    # other.
+        return Obstacle("it does not encrypt", FallbackCode.NOT_ENCRYPTED)
+    # In the tunnel, the port depends on whether a host has trusted subnets; each host redirects the other.
     if abs(neighbour.udp_port - own_port) > (overlay == WIREGUARD):
         # The kernel sends to learned addresses with the device's own port.
-        return (
+        return Obstacle(
             f"{neighbour.nickname} uses UDP port {neighbour.udp_port} for it, we use {own_port}: "
-            "all hosts need the same --port"
+            "all hosts need the same --port",
+            FallbackCode.PORT_MISMATCH,
         )
     return None
 

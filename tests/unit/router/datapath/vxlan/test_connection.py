@@ -254,7 +254,8 @@ def test_remote_port(features: dict[str, str], dialled: int | None, port: int) -
 def test_obstacles_are_reported(
     changes: dict[str, object], offered: tuple[str, ...], is_sealed: bool, reason: str | None
 ) -> None:
-    assert find_obstacle(neighbour(2, **changes), offered, own_port=6784, is_sealed=is_sealed) == reason
+    obstacle = find_obstacle(neighbour(2, **changes), offered, own_port=6784, is_sealed=is_sealed)
+    assert (None if obstacle is None else obstacle.text) == reason
 
 
 # Many neighbours, and busy routers
