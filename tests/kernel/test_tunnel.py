@@ -18,6 +18,7 @@ from tests.kernel.passwords import PASSWORD, connections, logs_of, password_opti
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.names import PeerName
+from weave_cli.net.overlays import FLOOD_MAC
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 
 
@@ -64,9 +65,9 @@ def wait_for(router: Router, overlay: str, count: int = 1) -> None:
     eventually(lambda: connections(router).count(f" {overlay} ") == count, lambda: logs_of(router), 60)
 
 
-def ping(underlay: Underlay, container: str, number: int) -> str:
+def ping(underlay: Underlay, container: str, number: int, timeout_s: int = 5) -> str:
     """Ping the first container of host `number` with full-size DF packets."""
-    return underlay.run_in(container, f"ping -c 2 -i 0.2 -W 5 -s 1362 -M do 10.32.{number}.1")
+    return underlay.run_in(container, f"ping -c 2 -i 0.2 -W {timeout_s} -s 1362 -M do 10.32.{number}.1")
 
 
 def test_traffic_continues_while_a_router_restarts(
@@ -167,9 +168,9 @@ def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay
     near, _ = one.host.container(), two.host.container()
     ping(underlay, near, 2)
 
-    def is_reached() -> bool:
+    def is_reached(timeout_s: int = 5) -> bool:
         with contextlib.suppress(subprocess.CalledProcessError):
-            return bool(ping(underlay, near, 2))
+            return bool(ping(underlay, near, 2, timeout_s))
         return False
 
     default_route = one.host.run("ip route show default").removeprefix("default")
@@ -184,10 +185,13 @@ def test_another_vpn_gets_no_frames(router: Callable[[], TunnelRouter], underlay
             assert " wireguard " in connections(one), "the tunnel is still in use"
             # No rule can precede priority 0, so the frames must be dropped.
         one.host.run("ip rule add priority 0 table 51820")
-        assert not is_reached()
+        assert not is_reached(timeout_s=2)
         assert count_vxlan(capture) == 0
         # The capture does see a leak: without the router and its firewall rule, frames take the VPN.
         one.kill()
         one.host.run("iptables -t raw -F WEAVE-NOTRACK-OUT")
-        assert not is_reached()
+        # The rule also blocked heartbeats, so the router may have removed this entry by now.
+        remote = tunnel_address(PeerName(0x7A0000000000 + two.host.number))
+        one.host.run(f"bridge fdb append {FLOOD_MAC} dev weave-vxlan dst {remote}")
+        assert not is_reached(timeout_s=2)
         assert count_vxlan(capture) > 0
