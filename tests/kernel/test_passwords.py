@@ -252,5 +252,5 @@ def test_router_refuses_a_password_file_that_others_can_read(router: Callable[[]
     option = password_option(one, PASSWORD)
     (one.state / "password").chmod(0o644)
     assert one.fail_to_start(option) == 1
-    assert "is open to others (mode 0644)" in one.log()
+    assert "is accessible to other users (mode 0644)" in one.log()
     assert "chmod 600" in one.log()
