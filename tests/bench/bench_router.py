@@ -76,7 +76,7 @@ def _measure_start() -> list[Row]:
             measure="router start until the API responds",
             value=spread(answers, "s", 2),
             baseline=baseline,
-            compared=f"{paired_ratio(answers, imports):.2f} of it, {overhead_s:+.2f} s",
+            compared=f"{paired_ratio(answers, imports):.2f} x baseline, {overhead_s:+.2f} s",
             target=f"<= {_START_TARGET_S:+} s",
             is_met=overhead_s <= _START_TARGET_S,
         ),
