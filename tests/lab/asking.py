@@ -1,4 +1,4 @@
-"""What a weave that runs on a host says of itself, and words that tests type on several hosts at once."""
+"""Common operations on lab hosts: launch weave, start containers and query their state."""
 
 from __future__ import annotations
 
@@ -15,51 +15,55 @@ T = TypeVar("T")
 
 
 def at_once(*jobs: Callable[[], T]) -> list[T]:
-    """Do all of them at the same time; their answers in the same order. The first failure is raised."""
+    """Run the jobs concurrently and return their results in order. Raises the first failure."""
     with ThreadPoolExecutor(len(jobs)) as workers:
-        return [one.result() for one in [workers.submit(job) for job in jobs]]
+        return [future.result() for future in [workers.submit(job) for job in jobs]]
 
 
 def report(host: LabHost) -> Report:
-    """`weave report`; by curl where possible, which takes a twentieth of the time."""
-    ask = "curl -sf -m 10 -H 'Accept: application/json' --unix-socket /run/weave/router.sock localhost/report"
-    return cast(Report, json.loads(host.run(f"{ask} || weave report")))
+    """Return `weave report`, fetched with curl where possible, which is 20 times faster."""
+    curl = (
+        "curl -sf -m 10 -H 'Accept: application/json' --unix-socket /run/weave/router.sock localhost/report"
+    )
+    return cast(Report, json.loads(host.run(f"{curl} || weave report")))
 
 
 def connections(host: LabHost) -> list[LocalConnection]:
-    """What `weave status connections` is made of."""
+    """The data behind `weave status connections`."""
     return report(host)["Router"]["Connections"]
 
 
 def established(host: LabHost) -> int:
-    """How many of the host's connections are up."""
-    return sum(one["State"] == "established" for one in connections(host))
+    """The number of established connections."""
+    return sum(connection["State"] == "established" for connection in connections(host))
 
 
-def meets(host: LabHost, count: int, *, timeout: float = 20) -> None:
-    """Fail unless the host has `count` established connections before `timeout` seconds are over."""
+def wait_for_connections(host: LabHost, count: int, *, timeout: float = 20) -> None:
+    """Wait until the host has `count` established connections."""
     until(lambda: established(host) == count, timeout, f"{host.name} has {count} established connections")
 
 
 def names(host: LabHost) -> list[DnsEntry]:
-    """The living records of weaveDNS."""
-    report_of_host = report(host)
-    assert "DNS" in report_of_host
-    return [entry for entry in report_of_host["DNS"]["Entries"] or () if not entry["Tombstone"]]
+    """The weaveDNS records, without tombstones."""
+    host_report = report(host)
+    assert "DNS" in host_report
+    return [entry for entry in host_report["DNS"]["Entries"] or () if not entry["Tombstone"]]
 
 
-def launch_joined(hosts: Iterable[LabHost], words: str = "") -> None:
-    """Launch on all hosts, each given only the first, and wait until all are connected to all."""
+def launch_joined(hosts: Iterable[LabHost], options: str = "") -> None:
+    """Launch weave on all hosts with the first as the only peer, and wait for a full mesh."""
     first, *others = hosts
-    first.run(f"weave launch {words}", timeout=120)
+    first.run(f"weave launch {options}", timeout=120)
     if others:
-        at_once(*(lambda host=host: host.run(f"weave launch {words} $HOST1", timeout=120) for host in others))
+        at_once(
+            *(lambda host=host: host.run(f"weave launch {options} $HOST1", timeout=120) for host in others)
+        )
     for host in (first, *others):
-        meets(host, len(others))
+        wait_for_connections(host, len(others))
 
 
 def write_password(host: LabHost, password: str) -> str:
-    """A password file on the host; the option that names it."""
+    """Write a password file on the host and return the option that uses it."""
     # A file that an earlier test left would keep its mode.
     host.run(f"rm -f /run/weave-password; umask 077; echo '{password}' > /run/weave-password")
     return "--password-file /run/weave-password"
@@ -70,20 +74,36 @@ def networks(host: LabHost) -> set[str]:
     return set(host.run("docker network ls --filter driver=weave --format '{{.Name}}'").split())
 
 
-def start(host: LabHost, name: str, words: str = "--net=weave") -> str:
-    """Start a container that stays up; its address on the weave network, or the empty text."""
-    host.run(f"docker run -tdi --name {name} {words} busybox")
+def start(host: LabHost, name: str, options: str = "--net=weave") -> str:
+    """Start a long-running container and return its weave address, or "" if it has none."""
+    host.run(f"docker run -tdi --name {name} {options} busybox")
     return address(host, name)
 
 
 def address(host: LabHost, container: str) -> str:
-    """The container's address on the weave bridge, as the container sees it; the empty text: none."""
-    shown = host.run(f"docker exec {container} ip -o -4 address")
+    """The weave address on the container's interface, or "" if it has none."""
+    output = host.run(f"docker exec {container} ip -o -4 address")
     return next(
         (
-            words[3].split("/")[0]
-            for words in map(str.split, shown.splitlines())
-            if words[1].startswith("ethwe")
+            fields[3].split("/")[0]
+            for fields in map(str.split, output.splitlines())
+            if fields[1].startswith("ethwe")
         ),
         "",
     )
+
+
+def list_problems(host: LabHost, *codes: str) -> list[str]:
+    """Return doctor's failures, and its warnings whose code starts with one of `codes`."""
+    output = host.sh("weave doctor -o json", timeout=120).stdout
+    return [
+        f"{finding['code']}: {finding['seen']}"
+        for finding in json.loads(output)["data"]["findings"]
+        if finding["verdict"] == "failure"
+        or (finding["verdict"] == "warning" and finding["code"].startswith(codes))
+    ]
+
+
+def ps_addresses(host: LabHost, container: str) -> list[str]:
+    """The addresses in the container's line of `weave ps`."""
+    return host.run(f"weave ps {container}").split()[2:]

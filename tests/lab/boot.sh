@@ -1,7 +1,7 @@
-# Makes the first process of a lab host out of this shell: boot.sh DISK NAME RESOLVER KEEP...
+# Turns this shell into the init process of a lab host: boot.sh DISK NAME RESOLVER KEEP...
 #
 # Runs in new mount, pid, uts and ipc namespaces and in the host's network namespace. DISK keeps what survives a
-# power cycle. KEEP are directories that stay visible although they lie below /tmp or /run.
+# power cycle. KEEP are directories under /tmp or /run that must stay visible.
 # Prints "ready PID" with the pid as seen from outside.
 set -euo pipefail
 disk=$1 name=$2 resolver=$3
@@ -17,7 +17,7 @@ mount --rbind /sys/fs/cgroup "$disk/cgroup"
 mount -t sysfs sysfs /sys
 mount --move "$disk/cgroup" /sys/fs/cgroup
 mount -t proc proc /proc
-# What else tells machines, and boots, apart.
+# Give the host its own system UUID and boot ID.
 [ -e "$disk/uuid" ] || cat /proc/sys/kernel/random/uuid >"$disk/uuid"
 cat /proc/sys/kernel/random/uuid >"$disk/boot_id"
 mount --bind "$disk/boot_id" /proc/sys/kernel/random/boot_id
@@ -28,13 +28,13 @@ done
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$disk/etc,workdir=$disk/etc.work" /etc
 mount -t overlay overlay -o "lowerdir=/var/lib,upperdir=$disk/varlib,workdir=$disk/varlib.work" /var/lib
 
-if [ ! -e "$disk/installed" ]; then # a host of its own, no twin of this machine
+if [ ! -e "$disk/installed" ]; then # first boot: drop the identity inherited from this machine
     rm -rf /etc/docker /var/lib/docker /etc/resolv.conf /etc/machine-id
     mkdir -p /etc/docker /var/lib/docker # Docker's key.json there was the engine's identity
     tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id
     echo "$name" >/etc/hostname
     echo "127.0.0.1 localhost $name" >/etc/hosts
-    echo "nameserver $resolver" >/etc/resolv.conf # answers nothing: no query leaves the lab
+    echo "nameserver $resolver" >/etc/resolv.conf # does not respond, so no query leaves the lab
     touch "$disk/installed"
 fi
 # The engine's disk is a real directory: overlay2 cannot sit on an overlay.

@@ -1,4 +1,4 @@
-"""The machine part of a lab host: its namespaces, its disk, and being switched on and off."""
+"""The virtual hardware of a lab host: namespaces, disk and power switch."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _REPOSITORY: Final = Path(__file__).resolve().parents[2]
 
 
 class BoxBroken(Exception):
-    """The namespaces of a host could not be set up; says where the log is."""
+    """The namespaces of a host could not be set up."""
 
 
 class Box:
@@ -32,7 +32,7 @@ class Box:
         self.disk = slot.directory / self.name
         self.init: int | None = None
         self.inner: int | None = None
-        """A process of the box, by its number there, whose own namespaces are entered as well."""
+        """PID, inside the box, of a process whose namespaces commands also enter."""
         self._slot = slot
         self._switch = switch
         self._number = number
@@ -44,7 +44,7 @@ class Box:
         return self._switch.address(self._number)
 
     def beside(self, number: int) -> Box:
-        """Another one on the same switch, not yet switched on."""
+        """Return another box on the same switch, powered off."""
         return Box(self._slot, self._switch, number)
 
     @property
@@ -53,7 +53,7 @@ class Box:
         return self.init is not None
 
     def switch_on(self) -> None:
-        """Make the namespaces on the disk as it is. Raises BoxBroken."""
+        """Create the namespaces, using the existing disk if any. Raises BoxBroken."""
         disks.insert(self.disk)
         subprocess.run(["ip", "netns", "add", self.unique_name], check=True)
         self._switch.attach(self._number, self.unique_name)
@@ -67,24 +67,24 @@ class Box:
                     *("nsenter", f"--net=/run/netns/{self.unique_name}"),
                     *("unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child=KILL"),
                     *("bash", str(_BOOT), str(self.disk), self.name, f"{self._switch.subnet}.254"),
-                    *_hidden(),
+                    *_paths_to_keep(),
                 ],
-                stdin=subprocess.PIPE,  # the box lives until this pipe closes, so it dies with us
+                stdin=subprocess.PIPE,  # the box exits when this pipe closes, so it dies with this process
                 stdout=subprocess.PIPE,
                 stderr=errors,
                 start_new_session=True,
             )
         assert self._holder.stdout is not None
-        with self._holder.stdout as said:
-            words = said.readline().split()
+        with self._holder.stdout as pipe:
+            fields = pipe.readline().split()
         self._slot.remember(self._holder.pid)
-        if words[:1] != [b"ready"]:
+        if fields[:1] != [b"ready"]:
             raise BoxBroken(f"{self.name} did not start: {log.read_text().strip()}")
-        self.init = int(words[1])
+        self.init = int(fields[1])
         self._slot.remember(self.init)
 
     def switch_off(self) -> None:
-        """Pull the plug: every process ends at once, and the namespaces go; the disk stays."""
+        """Cut the power: kill all processes and delete the namespaces. The disk is kept."""
         if self.init is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.init, signal.SIGKILL)
@@ -99,22 +99,24 @@ class Box:
         remove_cgroups(self.unique_name)
 
     def erase(self) -> None:
-        """Throw the disk of a box away that is switched off."""
+        """Delete the disk. The box must be powered off."""
         disks.erase(self.disk)
 
     def entry(self) -> list[str]:
-        """What to put before a command to run it inside. Raises BoxBroken when switched off."""
+        """The prefix that runs a command inside the box. Raises BoxBroken if it is powered off."""
         if self.init is None:
             raise BoxBroken(f"{self.name} is switched off")
-        words = ["nsenter", "-t", str(self.init), "-m", "-n", "-u", "-i", "-p"]
-        return words if self.inner is None else [*words, "nsenter", "-t", str(self.inner), "-m", "-p", "-C"]
+        command = ["nsenter", "-t", str(self.init), "-m", "-n", "-u", "-i", "-p"]
+        return (
+            command if self.inner is None else [*command, "nsenter", "-t", str(self.inner), "-m", "-p", "-C"]
+        )
 
     def outside(self, path: str) -> Path:
-        """Where a file of the box is seen from outside."""
+        """Translate a path inside the box to a path on this machine."""
         return Path(f"/proc/{self.init}/root{path}")
 
 
-def _hidden() -> Iterable[str]:
-    """Directories that must stay visible in a host although its own /tmp and /run hide them."""
+def _paths_to_keep() -> Iterable[str]:
+    """Directories that must stay visible although the host mounts its own /tmp and /run."""
     needed = {_REPOSITORY, Path(sys.prefix), Path(sys.base_prefix)}
     return sorted(str(path) for path in needed if path.parts[1] in ("tmp", "run"))

@@ -25,8 +25,8 @@ _CHROMIUM: Final = (
 class Page:
     """One tab. `errors` has exceptions of its scripts, and what its security policy refused."""
 
-    def __init__(self, commands: IO[bytes], answers: IO[bytes]) -> None:
-        self._commands, self._answers = commands, answers
+    def __init__(self, commands: IO[bytes], responses: IO[bytes]) -> None:
+        self._commands, self._answers = commands, responses
         self._unread = b""
         self._session: dict[str, Any] = {}
         self.errors: list[Any] = []
@@ -46,17 +46,17 @@ class Page:
         return message["result"]
 
     def evaluate(self, expression: str) -> Any:
-        answer = self.call("Runtime.evaluate", expression=expression, returnByValue=True)
-        assert "exceptionDetails" not in answer, answer
-        return answer["result"].get("value")
+        response = self.call("Runtime.evaluate", expression=expression, returnByValue=True)
+        assert "exceptionDetails" not in response, response
+        return response["result"].get("value")
 
     def text(self) -> str:
-        """All that is visible, with single spaces."""
+        """The visible text, with whitespace collapsed."""
         return " ".join(self.evaluate("document.body?.innerText ?? ''").split())
 
     def shows(self, text: str, timeout: float = 30) -> None:
         def is_shown() -> bool:
-            assert text in (seen := self.text()), (seen[:1000], self.errors)
+            assert text in (visible := self.text()), (visible[:1000], self.errors)
             return True
 
         until(is_shown, timeout, f"the page shows {text!r}")

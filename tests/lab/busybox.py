@@ -1,4 +1,4 @@
-"""An image for the lab's containers, made of Debian's busybox-static: there is no registry to pull from."""
+"""Builds the lab's container image from Debian's busybox-static, since no registry is available."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ _FILES: Final = {
 
 
 def image_tar() -> Path:
-    """The root file system as a tar for `docker import`; made once per version of busybox."""
+    """The root file system as a tar for `docker import`, built once per version of busybox."""
     CACHE.mkdir(parents=True, exist_ok=True)
     stamp = _BUSYBOX.stat()
-    made = CACHE / f"busybox-{stamp.st_size}-{int(stamp.st_mtime)}.tar"
+    path = CACHE / f"busybox-{stamp.st_size}-{int(stamp.st_mtime)}.tar"
     with open(CACHE / "busybox.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not made.exists():
-            written = made.with_suffix(".new")
-            _write(written)
-            os.rename(written, made)
-    return made
+        if not path.exists():
+            partial = path.with_suffix(".new")
+            _write(partial)
+            os.rename(partial, path)
+    return path
 
 
 def _write(path: Path) -> None:

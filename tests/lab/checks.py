@@ -1,4 +1,4 @@
-"""Waiting for what comes true by and by, and the questions the lab's tests ask most."""
+"""Polling, and assertions that many lab tests share."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ T = TypeVar("T")
 
 
 def until(condition: Callable[[], T], timeout: float, what: str, *, every: float = 0.2) -> T:
-    """The first true value of the condition; fails with `what` and the last value after `timeout` seconds.
+    """Poll the condition and return its first true value; fail with `what` after `timeout` seconds.
 
-    An AssertionError inside the condition counts as not yet, and so does a command that fails.
-    Pauses grow to a second: a `weave` command in a tight loop takes half a core from other tests.
+    An AssertionError or a failed command counts as false. The interval grows to 1 s, because a `weave`
+    command in a tight loop takes half a core from other tests.
     """
     began = time.monotonic()
     deadline = began + timeout
@@ -35,15 +35,15 @@ def until(condition: Callable[[], T], timeout: float, what: str, *, every: float
         time.sleep(max(every, min((time.monotonic() - began) / 4, 1)))
 
 
-def is_refused(result: Result, says: str, status: int = 1) -> None:
-    """Nothing on stdout, the reason on stderr, the exit status, and nobody speaks of a defect."""
+def is_refused(result: Result, message: str, status: int = 1) -> None:
+    """Assert that a command failed cleanly: this status and message, no stdout, no internal error."""
     assert (result.status, result.stdout) == (status, ""), result
-    assert says in result.stderr, result
+    assert message in result.stderr, result
     assert "defect" not in result.stderr and "Traceback" not in result.stderr, result
 
 
 def ping(host: LabHost, container: str, target: str, *, timeout: float = 2) -> bool:
-    """Whether one ping from the container to the target is answered within `timeout` seconds."""
+    """Whether one ping from the container to the target succeeds within `timeout` seconds."""
     return (
         host.sh(f"docker exec {container} ping -c1 -W{timeout:g} -q {target}", timeout=timeout + 20).status
         == 0
@@ -51,7 +51,7 @@ def ping(host: LabHost, container: str, target: str, *, timeout: float = 2) -> b
 
 
 def pings(host: LabHost, container: str, target: str, *, timeout: float = 20) -> None:
-    """Fail unless a ping from the container to the target is answered before `timeout` seconds are over."""
+    """Wait until a ping from the container to the target succeeds."""
     until(
         lambda: ping(host, container, target),
         timeout,
@@ -60,7 +60,7 @@ def pings(host: LabHost, container: str, target: str, *, timeout: float = 20) ->
 
 
 def resolves(host: LabHost, container: str, name: str) -> str | None:
-    """The IPv4 address that a program in the container gets for the name from its resolver, or None."""
-    said = host.sh(f"docker exec {container} ping -c1 -W1 -q {name}").stdout
-    found = re.match(r"PING \S+ \(([\d.]+)\)", said)
-    return found[1] if found else None
+    """The IPv4 address that the container's resolver returns for the name, or None."""
+    output = host.sh(f"docker exec {container} ping -c1 -W1 -q {name}").stdout
+    match = re.match(r"PING \S+ \(([\d.]+)\)", output)
+    return match[1] if match else None

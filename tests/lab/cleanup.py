@@ -1,4 +1,4 @@
-"""Removes what a test has left on a host. Uses Docker's API: its command would take a second per host."""
+"""Cleans a host after a test. Uses the Docker API, because the CLI would take a second per host."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from docker.errors import APIError, DockerException
 if TYPE_CHECKING:
     from tests.lab.hosts import LabHost
 
-_OURS: Final = {"/weave", "/weaveplugin", "/weaveproxy"}
+_WEAVE_CONTAINERS: Final = {"/weave", "/weaveplugin", "/weaveproxy"}
 #: Prints nothing on a clean host.
 _OUTSIDE_OF_DOCKER: Final = """
 ip -o link | grep -E ': v?weave'; iptables-save | grep -i weave
@@ -20,7 +20,7 @@ ls -d /etc/systemd/system/weave* /run/docker/plugins/weave* 2>/dev/null || true
 
 
 def remove_everything(host: LabHost) -> str | None:
-    """Containers, weave, networks and volumes; what went wrong or stayed, or None."""
+    """Remove containers, weave, networks and volumes. Returns an error message, or None."""
     try:
         with closing(APIClient(f"unix://{host.outside('/run/docker.sock')}")) as docker:
             return _remove(host, docker) if _find(host, docker) else None
@@ -29,7 +29,7 @@ def remove_everything(host: LabHost) -> str | None:
 
 
 def _remove(host: LabHost, docker: APIClient) -> str | None:
-    _remove_containers(docker, keep=_OURS)
+    _remove_containers(docker, keep=_WEAVE_CONTAINERS)
     reset = host.sh("weave reset --force")
     if reset.status != 0:
         return str(reset)
@@ -45,15 +45,15 @@ def _remove(host: LabHost, docker: APIClient) -> str | None:
 def _remove_containers(docker: APIClient, keep: set[str]) -> None:
     for container in docker.containers(all=True):
         if keep.isdisjoint(container["Names"]):
-            with suppress(APIError):  # with --rm, it may be going already
+            with suppress(APIError):  # with --rm, removal may be in progress
                 docker.remove_container(container["Id"], v=True, force=True)
 
 
 def _find(host: LabHost, docker: APIClient) -> list[str]:
     return [
-        *(f"container {one['Names']}" for one in docker.containers(all=True)),
-        *(f"volume {one['Name']}" for one in docker.volumes()["Volumes"] or ()),
-        *(f"plugin {one['Name']}" for one in docker.plugins()),  # type: ignore[no-untyped-call]
-        *(f"network {one['Name']}" for one in docker.networks(filters={"type": "custom"})),
+        *(f"container {container['Names']}" for container in docker.containers(all=True)),
+        *(f"volume {volume['Name']}" for volume in docker.volumes()["Volumes"] or ()),
+        *(f"plugin {plugin['Name']}" for plugin in docker.plugins()),  # type: ignore[no-untyped-call]
+        *(f"network {network['Name']}" for network in docker.networks(filters={"type": "custom"})),
         *host.run(_OUTSIDE_OF_DOCKER).splitlines(),
     ]

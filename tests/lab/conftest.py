@@ -1,6 +1,6 @@
 """Fixtures of the lab tier: hosts that live for the whole run and are clean again after each test.
 
-`--engine` chooses the engine; a test that runs on several says `@every_engine` (from tests.lab.matrix) or
+`--engine` selects the engine. A test that runs on several uses `@every_engine` (from tests.lab.matrix) or
 parametrises the `engine` fixture itself.
 """
 
@@ -21,21 +21,21 @@ from tests.lab.hosts import Lab, LabHost
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add to a failure what the hosts have to say, before they are cleaned."""
+    """Add diagnostics from the hosts to a failure report, before the hosts are cleaned."""
     report = yield
     lab = getattr(item, "funcargs", {}).get("lab")
     if call.when == "call" and report.failed and isinstance(lab, Lab):
-        for name, seen in lab.describe().items():
-            report.sections.append((f"{name} when the test failed", seen))
+        for name, diagnostics in lab.describe().items():
+            report.sections.append((f"{name} when the test failed", diagnostics))
     return report
 
 
 @pytest.fixture(scope="session")
 def lab_of(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterator[Callable[[str], Lab]]:
-    """Gives the run's lab for an engine's version; ends them all, however the run ends."""
+    """Return the session's lab for an engine version. All labs are closed at exit, even on SIGTERM."""
     labs: dict[str, Lab] = {}
-    own = tmp_path_factory.getbasetemp()
-    shared = own if worker_id == "master" else own.parent
+    base = tmp_path_factory.getbasetemp()
+    shared = base if worker_id == "master" else base.parent
 
     def find(version: str) -> Lab:
         if version not in labs:
@@ -64,12 +64,12 @@ def engine(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def lab(engine: str, lab_of: Callable[[str], Lab]) -> Iterator[Lab]:
-    """The switch and its hosts, which start when they are asked for; clean again after the test."""
-    found = lab_of(engine)
-    found.clean()  # nothing to do, unless the cleaning after the last test was broken off
-    yield found
-    for problem in found.clean():
-        warnings.warn(f"a host could not be cleaned and was replaced: {problem}", stacklevel=1)
+    """The switch and its hosts, which start on first use and are cleaned after the test."""
+    engine_lab = lab_of(engine)
+    engine_lab.clean()  # a no-op unless the previous cleanup was interrupted
+    yield engine_lab
+    for error in engine_lab.clean():
+        warnings.warn(f"a host could not be cleaned and was replaced: {error}", stacklevel=1)
 
 
 @pytest.fixture

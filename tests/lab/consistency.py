@@ -1,6 +1,6 @@
-"""What must be true of all hosts of a mesh, whatever happened before; judges what `observation` read.
+"""Invariants of a mesh, checked against the state that `observation` reads.
 
-Each rule compares two of Docker, kernel and router, and returns a Fault for each thing that they disagree on.
+Each rule compares two of Docker, kernel and router, and returns a Fault for each disagreement.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Interface:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Endpoint:
-    """What Docker says of a container on one of weave's networks."""
+    """Docker's view of a container on a weave network."""
 
     id: str
     network: str
@@ -52,26 +52,26 @@ class Container:
     is_proxied: bool = False
     endpoints: tuple[Endpoint, ...] = ()
     interfaces: tuple[Interface, ...] = ()
-    """Those that lead to weave, as the kernel has them."""
+    """The weave interfaces, according to the kernel."""
 
     @property
     def addresses(self) -> frozenset[str]:
-        """What the kernel has."""
-        return frozenset(address for one in self.interfaces for address in one.addresses)
+        """The addresses according to the kernel."""
+        return frozenset(address for interface in self.interfaces for address in interface.addresses)
 
     @property
     def kept(self) -> frozenset[str]:
-        """What nobody else is given while it is stopped."""
-        return frozenset(one.former for one in self.endpoints if one.former)
+        """The addresses reserved for the container while it is stopped."""
+        return frozenset(endpoint.former for endpoint in self.endpoints if endpoint.former)
 
     @property
     def wanted(self) -> frozenset[str]:
-        return frozenset(one.wanted for one in self.endpoints if one.wanted)
+        return frozenset(endpoint.wanted for endpoint in self.endpoints if endpoint.wanted)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RingPart:
-    """A stretch of the allocation range and the peer that owns it."""
+    """A segment of the allocation range and the peer that owns it."""
 
     first: int
     size: int
@@ -91,14 +91,14 @@ class Host:
     allocation_range: str
     ring: tuple[RingPart, ...]
     owned: Mapping[str, frozenset[str]]
-    """The table of the router: addresses by owner: a container, or for Docker's the address itself."""
+    """The router's allocations by owner: a container ID, or the address itself if Docker requested it."""
     named: Mapping[str, frozenset[str]]
     """weaveDNS records that this host's router registered: addresses by container."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
-    """rule: its name. Two faults are equal if they are about the same thing."""
+    """A violation of the rule named `rule`. Two faults are equal if they concern the same thing."""
 
     rule: str
     host: str
@@ -109,12 +109,12 @@ class Fault:
         return f"{self.rule}: {self.host}: {self.text}"
 
 
-#: Rules that may be broken for a while, until somebody has tidied up.
+#: Rules that may be violated temporarily, until reconciliation has run.
 EVENTUAL: Final = frozenset({"leftover address", "leftover device", "leftover name", "missing name", "ring"})
 
 
 def find_faults(hosts: Sequence[Host]) -> list[Fault]:
-    """All faults of these hosts, which have to be all that run in the mesh."""
+    """Return all faults. `hosts` must include every running host of the mesh."""
     return [
         *_find_shared(hosts),
         *_find_granted_twice(hosts),
@@ -135,11 +135,11 @@ def _find_shared(hosts: Sequence[Host]) -> Iterator[Fault]:
                 users["MAC address", interface.mac].append((host.name, container.name))
                 for address in interface.addresses:
                     users["IP address", address].append((host.name, container.name))
-    for (kind, address), found in users.items():
-        if len(found) > 1:
-            everybody = ", ".join(f"{name} on {host}" for host, name in found)
+    for (kind, address), holders in users.items():
+        if len(holders) > 1:
+            listing = ", ".join(f"{name} on {host}" for host, name in holders)
             yield Fault(
-                rule=f"shared {kind}", host=found[0][0], about=address, text=f"{address} is at {everybody}"
+                rule=f"shared {kind}", host=holders[0][0], about=address, text=f"{address} is at {listing}"
             )
 
 
@@ -160,7 +160,7 @@ def _find_granted_twice(hosts: Sequence[Host]) -> Iterator[Fault]:
 
 
 def _find_taken(hosts: Sequence[Host]) -> Iterator[Fault]:
-    """The address of a stopped container is not given to one that has not asked for it."""
+    """The address of a stopped container is only given to a container that requests it explicitly."""
     reserved = {
         address: (host.name, container.name)
         for host in hosts
@@ -181,7 +181,7 @@ def _find_taken(hosts: Sequence[Host]) -> Iterator[Fault]:
 
 
 def _find_ring_faults(hosts: Sequence[Host]) -> Iterator[Fault]:
-    """All routers know the same ring, and give out addresses of their own part only."""
+    """All routers have the same ring, and allocate only from their own segments."""
     for host in hosts:
         if host.ring != hosts[0].ring:
             yield Fault(
@@ -190,7 +190,9 @@ def _find_ring_faults(hosts: Sequence[Host]) -> Iterator[Fault]:
         inside = IPv4Network(host.allocation_range)
         for address in {address for addresses in host.owned.values() for address in addresses}:
             number = int(IPv4Address(address))
-            owner = next((one.peer for one in host.ring if one.first <= number < one.first + one.size), "")
+            owner = next(
+                (part.peer for part in host.ring if part.first <= number < part.first + part.size), ""
+            )
             if IPv4Address(address) in inside and owner != host.peer:
                 yield Fault(
                     rule="ring",
@@ -201,7 +203,7 @@ def _find_ring_faults(hosts: Sequence[Host]) -> Iterator[Fault]:
 
 
 def _check_endpoints(host: Host) -> Iterator[Fault]:
-    """A running container has the address that Docker says, and the one that it has configured."""
+    """A running container has the address that Docker reports, which matches its `--ip`."""
     for container in host.containers:
         if not container.is_running:
             continue
@@ -214,10 +216,15 @@ def _check_endpoints(host: Host) -> Iterator[Fault]:
                     rule="no address", host=host.name, about=about, text=f"{about} runs without an address"
                 )
             elif (endpoint.mac, endpoint.address) not in {
-                (one.mac, address) for one in container.interfaces for address in one.addresses
+                (interface.mac, address)
+                for interface in container.interfaces
+                for address in interface.addresses
             }:
                 has = (
-                    "; ".join(f"{one.mac} {' '.join(one.addresses)}" for one in container.interfaces)
+                    "; ".join(
+                        f"{interface.mac} {' '.join(interface.addresses)}"
+                        for interface in container.interfaces
+                    )
                     or "nothing"
                 )
                 yield Fault(
@@ -248,7 +255,7 @@ def _check_proxied(host: Host) -> Iterator[Fault]:
 
 
 def _check_mtu(host: Host) -> Iterator[Fault]:
-    """No container sends packets that the bridge cannot carry."""
+    """No container's MTU exceeds that of the bridge."""
     for container in host.containers:
         for interface in container.interfaces:
             if interface.mtu > host.bridge_mtu:
@@ -269,10 +276,12 @@ def _check_table(host: Host) -> Iterator[Fault]:
                 rule="unknown to the router",
                 host=host.name,
                 about=address,
-                text=f"{container.name} has {address}, which the router takes for free",
+                text=f"{container.name} has {address}, which the router considers free",
             )
-    ids = {one.id for one in host.containers if one.is_running}
-    used = frozenset[str]().union(*(one.addresses | one.wanted | one.kept for one in host.containers))
+    ids = {container.id for container in host.containers if container.is_running}
+    used = frozenset[str]().union(
+        *(container.addresses | container.wanted | container.kept for container in host.containers)
+    )
     for owner, addresses in host.owned.items():
         if owner == EXPOSED:
             # A `weave expose` that is interrupted leaves its address to the next one.
@@ -286,15 +295,15 @@ def _check_table(host: Host) -> Iterator[Fault]:
                 rule="leftover address",
                 host=host.name,
                 about=address,
-                text=f"{address} is reserved for {owner}, which nobody uses",
+                text=f"{address} is reserved for {owner} but unused",
             )
 
 
 def _check_devices(host: Host) -> Iterator[Fault]:
-    """Each veth device of the host leads to a running container."""
-    running = [one for one in host.containers if one.is_running]
-    expected = {f"vethwl{endpoint.id[:9]}" for one in running for endpoint in one.endpoints}
-    expected |= {f"vethwepl{one.pid}" for one in running}
+    """Each veth device of the host belongs to a running container."""
+    running = [container for container in host.containers if container.is_running]
+    expected = {f"vethwl{endpoint.id[:9]}" for container in running for endpoint in container.endpoints}
+    expected |= {f"vethwepl{container.pid}" for container in running}
     for device in host.devices - expected:
         yield Fault(
             rule="leftover device", host=host.name, about=device, text=f"{device} leads to no container"
@@ -302,8 +311,8 @@ def _check_devices(host: Host) -> Iterator[Fault]:
 
 
 def _check_names(host: Host) -> Iterator[Fault]:
-    """weaveDNS knows the containers that run on Docker's networks of weave, and no others."""
-    by_id = {one.id: one for one in host.containers if one.is_running}
+    """weaveDNS has records for exactly the containers that run on weave's Docker networks."""
+    by_id = {container.id: container for container in host.containers if container.is_running}
     for owner, addresses in host.named.items():
         container = by_id.get(owner)
         for address in addresses - (container.addresses if container else frozenset()):

@@ -1,4 +1,4 @@
-"""Copies of hosts: what a VM template, a snapshot or a restored backup makes."""
+"""Clones of hosts, as created from a VM template, a snapshot or a backup."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.lab.hosts import Lab, LabHost
 
 
 def copy_host(lab: Lab, source: LabHost, number: int) -> LabHost:
-    """Make host `number` a copy of one that is switched off; the copy has an address of its own, and is off.
+    """Clone a powered-off host as host `number`. The clone has its own address and is powered off.
 
     Machine ID, system UUID, router's database and containers are those of the source.
     """

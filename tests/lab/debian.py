@@ -11,14 +11,14 @@ from typing import Final
 _KEYRING: Final = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
-class PackagesMissing(Exception):
-    """They cannot be had here; says why."""
+class PackageDownloadError(Exception):
+    """The packages cannot be downloaded."""
 
 
 def unpack(packages: Sequence[str], release: str, root: Path, work: Path) -> None:
-    """Their files below the new directory `root`, by way of another one, `work`. Raises PackagesMissing.
+    """Unpack the packages into `root`, using `work` for downloads. Raises PackageDownloadError.
 
-    The packages are names or patterns of apt.
+    Both directories must be new. Packages are apt names or patterns.
     """
     files = _download(packages, release, work)
     root.mkdir()
@@ -28,12 +28,12 @@ def unpack(packages: Sequence[str], release: str, root: Path, work: Path) -> Non
 
 def find_release() -> str:
     """The code name of this machine's own release."""
-    named = re.search(r"^VERSION_CODENAME=(\w+)$", Path("/etc/os-release").read_text(), re.MULTILINE)
-    return named[1] if named else ""
+    match = re.search(r"^VERSION_CODENAME=(\w+)$", Path("/etc/os-release").read_text(), re.MULTILINE)
+    return match[1] if match else ""
 
 
 def _download(packages: Sequence[str], release: str, work: Path) -> list[Path]:
-    """With lists of their own, so that the machine's apt never sees them."""
+    """Download with separate package lists, so that the machine's apt state is unchanged."""
     (work / "lists/partial").mkdir(parents=True)
     (work / "archives/partial").mkdir(parents=True)
     (work / "debs").mkdir()
@@ -51,7 +51,7 @@ def _download(packages: Sequence[str], release: str, work: Path) -> list[Path]:
     }
     apt = ["apt-get", "-q", *(f"-o{name}={value}" for name, value in options.items())]
     for command in (["update"], ["download", *packages]):
-        done = subprocess.run(
+        result = subprocess.run(
             [*apt, *command],
             cwd=work / "debs",
             check=False,
@@ -59,8 +59,8 @@ def _download(packages: Sequence[str], release: str, work: Path) -> list[Path]:
             text=True,
             stdin=subprocess.DEVNULL,
         )
-        if done.returncode != 0:
-            raise PackagesMissing(f"apt-get {command[0]} failed: {done.stderr.strip()}")
+        if result.returncode != 0:
+            raise PackageDownloadError(f"apt-get {command[0]} failed: {result.stderr.strip()}")
     return sorted((work / "debs").glob("*.deb"))
 
 
@@ -83,4 +83,4 @@ def archive() -> str:
         address, suite, component = line.rsplit(" ", 2)
         if suite in wanted and component == "main":
             return address
-    raise PackagesMissing("no Debian archive among the apt sources of this machine")
+    raise PackageDownloadError("no Debian archive among the apt sources of this machine")

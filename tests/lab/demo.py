@@ -1,4 +1,4 @@
-"""`make demo`: two Docker hosts on this machine, and the example of README.md typed on them."""
+"""`make demo`: runs the example of README.md on two Docker hosts on this machine."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from types import FrameType
 from typing import Final
 
 from tests.lab import engines
-from tests.lab.engines import EngineMissing
+from tests.lab.engines import EngineUnavailableError
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.shell import CommandFailed
 
@@ -20,7 +20,7 @@ _HOST1: Final = "192.0.2.1"
 
 
 def main(arguments: list[str]) -> int:
-    """Show the example; 0 when the ping was answered."""
+    """Run the example. Returns 0 if the ping succeeded."""
     parser = argparse.ArgumentParser(prog="make demo", description=__doc__)
     parser.add_argument("--engine", default=engines.DEFAULT)
     chosen = parser.parse_args(arguments).engine
@@ -28,20 +28,20 @@ def main(arguments: list[str]) -> int:
     try:
         with Lab(engines.prepare(chosen)) as lab:
             show(*lab.hosts(2))
-        say("\nThe container on the other host answered, by name. Both hosts are removed again.")
+        echo("\nThe container on the other host answered, by name. Both hosts are removed again.")
         return 0
-    except (CommandFailed, EngineMissing, AssertionError) as error:
-        say(f"\nThe demo failed: {error}")
+    except (CommandFailed, EngineUnavailableError, AssertionError) as error:
+        echo(f"\nThe demo failed: {error}")
     except KeyboardInterrupt:
-        say("\nInterrupted; everything is removed again.")
+        echo("\nInterrupted; everything is removed again.")
     return 1
 
 
 def show(*hosts: LabHost) -> str:
-    """Type the example, each line once, as a reader would; what it printed. Raises CommandFailed."""
-    say(f"Two hosts with Docker {hosts[0].engine.version}; {hosts[0].name} is {hosts[0].ip}.\n")
+    """Run each command of the example once and return the output. Raises CommandFailed."""
+    echo(f"Two hosts with Docker {hosts[0].engine.version}; {hosts[0].name} is {hosts[0].ip}.\n")
     named = {host.name: host for host in hosts}
-    return "".join(type_on(named[name], command) for name, command in example(hosts[0].ip))
+    return "".join(run_and_echo(named[name], command) for name, command in example(hosts[0].ip))
 
 
 def example(address: str) -> list[tuple[str, str]]:
@@ -52,18 +52,18 @@ def example(address: str) -> list[tuple[str, str]]:
     return commands
 
 
-def type_on(host: LabHost, command: str) -> str:
-    """Run a command that must succeed and print it with what it says; its stdout."""
-    say(f"{host.name}$ {command}")
+def run_and_echo(host: LabHost, command: str) -> str:
+    """Run a command that must succeed, print it with its output, and return its stdout."""
+    echo(f"{host.name}$ {command}")
     result = host.sh(command, timeout=180)
     if result.status != 0:
         raise CommandFailed(str(result))
-    say(result.stderr + result.stdout, end="")
+    echo(result.stderr + result.stdout, end="")
     return result.stdout
 
 
-def say(text: str, end: str = "\n") -> None:
-    """Print at once, also into a pipe."""
+def echo(text: str, end: str = "\n") -> None:
+    """Print and flush."""
     print(text, end=end, flush=True)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
-from tests.lab.asking import at_once, meets, networks, write_password
+from tests.lab.asking import at_once, networks, wait_for_connections, write_password
 from tests.lab.checks import until
 from tests.lab.combinations import Configuration
 from tests.lab.hosts import Lab, LabHost
@@ -89,7 +89,7 @@ class Deployment:
         self._launch(first, "")
         at_once(*(partial(self._launch, host, f"--wait {self.address(first)}") for host in others))
         for host in self.members:
-            meets(host, len(others), timeout=60)
+            wait_for_connections(host, len(others), timeout=60)
         self.shared = at_once(*(partial(self._run_shared, host) for host in self.members))
         if self.config.expose:
             first.run("weave expose -h gateway.weave.local")

@@ -1,6 +1,6 @@
-"""The disks of lab hosts, in memory where there is plenty.
+"""Disks of lab hosts, kept in memory if enough is available.
 
-An engine has thousands of files. To delete them takes seconds on a real disk, and a run has dozens of hosts.
+An engine has thousands of files, which take seconds to delete on a real disk, and a run has dozens of hosts.
 """
 
 from __future__ import annotations
@@ -11,21 +11,21 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-#: A host needs a tenth of that; others want memory too.
-_PLENTY_KB: Final = 4 << 20
+#: A host needs a tenth of this; the rest is headroom for other processes.
+_MIN_AVAILABLE_KB: Final = 4 << 20
 
 
 def insert(disk: Path) -> None:
-    """Make an empty disk, unless there is one."""
+    """Create an empty disk if none exists."""
     if not disk.exists():
         disk.mkdir(parents=True)
-        if _available_kb() > _PLENTY_KB:
+        if _available_kb() > _MIN_AVAILABLE_KB:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "weave-lab", disk], check=True)
 
 
 def erase(disk: Path) -> None:
-    """Throw a disk away that no host uses."""
-    # First the files: namespaces that were made since hold the file system, and would hold its memory.
+    """Delete a disk that no host uses."""
+    # Delete the files first: namespaces created since the mount keep the tmpfs, and its memory, alive.
     shutil.rmtree(disk, ignore_errors=True)
     if disk.is_mount():
         subprocess.run(["umount", "--lazy", disk], check=True)
@@ -33,5 +33,5 @@ def erase(disk: Path) -> None:
 
 
 def _available_kb() -> int:
-    found = re.search(r"^MemAvailable: +(\d+) kB$", Path("/proc/meminfo").read_text(), re.MULTILINE)
-    return int(found[1]) if found else 0
+    match = re.search(r"^MemAvailable: +(\d+) kB$", Path("/proc/meminfo").read_text(), re.MULTILINE)
+    return int(match[1]) if match else 0

@@ -1,11 +1,11 @@
-"""Questions to weaveDNS with all that a resolver may say; a program for the inside of a lab host.
+"""A DNS client and a fake upstream server that run inside a lab host.
 
     python -m tests.lab.dns_client ask SERVER     questions as JSON on stdin, answers as JSON on stdout
     python -m tests.lab.dns_client serve ADDRESS [RCODE]
-                        a server of the world outside; ends when it is killed. RCODE: what it says to
-                        everything, `silent` for nothing
+                        a fake upstream that runs until killed; RCODE is its response to every query, or
+                        `silent` for none
 
-Tests call `ask`; the second is what a host's resolv.conf names.
+Tests call `ask`, and point a host's resolv.conf at `serve`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ import dns.rrset
 from tests.fakes.dns_upstream import Behaviour, fake_upstream
 from tests.lab.hosts import LabHost
 
-#: Kind, name, transport (`udp` or `tcp`), and the size that the EDNS option tells (0: no such option).
+#: Record type, name, transport (`udp` or `tcp`), and EDNS payload size (0 disables EDNS).
 Question = tuple[str, str, str, int]
 #: The rcode and the records, sorted.
 Answer = tuple[str, list[str]]
@@ -39,13 +39,13 @@ OUTSIDE: Final = {
 
 
 def ask(host: LabHost, *questions: Question, server: str = _WEAVE_DNS) -> list[Answer]:
-    """Each question's answer; one that does not fit is asked for again by TCP, as resolvers do."""
-    said = host.run(f"python -m tests.lab.dns_client ask {server}", stdin=json.dumps(questions))
-    return [(rcode, records) for rcode, records in json.loads(said)]
+    """Send the queries and return the responses. A truncated response is retried over TCP."""
+    output = host.run(f"python -m tests.lab.dns_client ask {server}", stdin=json.dumps(questions))
+    return [(rcode, records) for rcode, records in json.loads(output)]
 
 
 def a(name: str, transport: str = "udp", payload: int = 0) -> Question:
-    """The question for a name's addresses."""
+    """Build a query for A records."""
     return "A", name, transport, payload
 
 
@@ -59,15 +59,15 @@ def _exchange(question: Question, server: str) -> Answer:
     return dns.rcode.to_text(answer.rcode()), records
 
 
-def _outside(packet: bytes) -> list[bytes]:
+def _resolve_upstream(packet: bytes) -> list[bytes]:
     query = dns.message.from_wire(packet)
     answer = dns.message.make_response(query)
-    asked = query.question[0]
-    kind = dns.rdatatype.to_text(asked.rdtype)
-    if (data := OUTSIDE.get((kind, asked.name.to_text()))) is None:
+    question = query.question[0]
+    kind = dns.rdatatype.to_text(question.rdtype)
+    if (data := OUTSIDE.get((kind, question.name.to_text()))) is None:
         answer.set_rcode(dns.rcode.NXDOMAIN)
     else:
-        answer.answer.append(dns.rrset.from_text(asked.name, 60, "IN", kind, data))
+        answer.answer.append(dns.rrset.from_text(question.name, 60, "IN", kind, data))
     return [answer.to_wire()]
 
 
@@ -75,19 +75,19 @@ def _always(rcode: str) -> Behaviour:
     def answer(packet: bytes) -> list[bytes]:
         if rcode == "silent":
             return []
-        said = dns.message.make_response(dns.message.from_wire(packet))
-        said.set_rcode(dns.rcode.from_text(rcode))
-        return [said.to_wire()]
+        response = dns.message.make_response(dns.message.from_wire(packet))
+        response.set_rcode(dns.rcode.from_text(rcode))
+        return [response.to_wire()]
 
     return answer
 
 
-def main(words: list[str]) -> None:
-    match words:
+def main(arguments: list[str]) -> None:
+    match arguments:
         case ["ask", server]:
             sys.stdout.write(json.dumps([_exchange(question, server) for question in json.load(sys.stdin)]))
         case ["serve", address, *rcodes]:
-            with fake_upstream(_always(*rcodes) if rcodes else _outside, address=address, port=53):
+            with fake_upstream(_always(*rcodes) if rcodes else _resolve_upstream, address=address, port=53):
                 signal.pause()
 
 

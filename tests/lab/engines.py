@@ -1,8 +1,8 @@
-"""Docker engines for the lab: the machine's own, later ones unpacked from later Debian releases, and others.
+"""Docker engines for the lab: the installed one, newer ones from Debian releases, and custom ones.
 
-A later engine is fetched with apt, from the archive that this machine is set up with, into a cache of its own
-and never installed. Its programs come first in the PATH of the hosts that run it; runc is the machine's.
-What Debian does not have is named by its directory, with programs in `usr/sbin` and `usr/bin`.
+A newer engine is downloaded with apt from this machine's archive into a cache, and never installed. Its
+programs come first in the PATH of the hosts that run it; runc is the machine's.
+Any other engine is specified as a directory with programs in `usr/sbin` and `usr/bin`.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from typing import Final
 
 from tests.lab import debian
 from tests.lab.busybox import CACHE
-from tests.lab.debian import PackagesMissing
+from tests.lab.debian import PackageDownloadError
 
 DEFAULT: Final = "20.10"
-# Debian releases in which a version is looked for, in this order; none: the machine's own packages.
+# The Debian releases to search for each version, in order. Empty means the machine's own packages.
 _RELEASES: Final[dict[str, tuple[str, ...]]] = {
     "20.10": (),
     "26.1": ("trixie",),
@@ -34,28 +34,30 @@ _PACKAGES: Final = ("docker.io", "docker-cli", "containerd")
 _SYSTEM_PATH: Final = ("/usr/local/sbin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
 
 
-class EngineMissing(Exception):
-    """No such engine can be had here; says why."""
+class EngineUnavailableError(Exception):
+    """The engine is not installed and cannot be downloaded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Engine:
-    """An engine ready to be started: `path` are the directories in which its programs are found first."""
+    """An engine that is ready to start. `path` lists the directories to search for its programs."""
 
     version: str
     path: tuple[str, ...]
 
 
 def prepare(version: str) -> Engine:
-    """The engine of that version, fetched when it is not in the cache yet, or in that directory.
+    """Return the engine for a version, downloading it if necessary, or for a directory.
 
-    Raises EngineMissing.
+    Raises EngineUnavailableError.
     """
     if os.sep in version:
         return _from_directory(Path(version).resolve())
     releases = _RELEASES.get(version)
     if releases is None:
-        raise EngineMissing(f"unknown engine {version!r}: one of {', '.join(VERSIONS)}, or a directory")
+        raise EngineUnavailableError(
+            f"unknown engine {version!r}: one of {', '.join(VERSIONS)}, or a directory"
+        )
     if not releases:
         _expect(version, Path("/usr/sbin/dockerd"))
         return Engine(version=version, path=_SYSTEM_PATH)
@@ -67,14 +69,14 @@ def prepare(version: str) -> Engine:
 
 
 def _from_directory(root: Path) -> Engine:
-    """Any version; hosts have a /tmp and a /run of their own, and would not see it there."""
+    """Accept any version, but not under /tmp or /run, which hosts replace with their own."""
     if root.is_relative_to("/tmp") or root.is_relative_to("/run"):
-        raise EngineMissing(f"{root} is not to be seen on the lab's hosts: move it out of /tmp and /run")
-    said = _ask_version(root / "usr/sbin/dockerd")
-    named = re.search(r"version (\d+\.\d+)", said)
-    if named is None:
-        raise EngineMissing(f"{root} has an engine without a version: {said.strip()}")
-    return Engine(version=named[1], path=_path_in(root))
+        raise EngineUnavailableError(f"{root} is not visible on lab hosts: move it out of /tmp and /run")
+    output = _read_version(root / "usr/sbin/dockerd")
+    match = re.search(r"version (\d+\.\d+)", output)
+    if match is None:
+        raise EngineUnavailableError(f"{root} has an engine without a version: {output.strip()}")
+    return Engine(version=match[1], path=_path_in(root))
 
 
 def _path_in(root: Path) -> tuple[str, ...]:
@@ -90,7 +92,7 @@ def _locked() -> Iterator[None]:
 
 
 def _fetch(version: str, releases: tuple[str, ...], root: Path) -> None:
-    problems = []
+    errors = []
     for release in releases:
         work = root.with_name(f"{version}.new")
         shutil.rmtree(work, ignore_errors=True)
@@ -99,21 +101,21 @@ def _fetch(version: str, releases: tuple[str, ...], root: Path) -> None:
             _expect(version, work / "root/usr/sbin/dockerd")
             os.rename(work / "root", root)
             return
-        except (EngineMissing, PackagesMissing) as error:
-            problems.append(f"{release}: {error}")
+        except (EngineUnavailableError, PackageDownloadError) as error:
+            errors.append(f"{release}: {error}")
         finally:
             shutil.rmtree(work, ignore_errors=True)
-    raise EngineMissing(f"engine {version} cannot be had: {'; '.join(problems)}")
+    raise EngineUnavailableError(f"engine {version} is unavailable: {'; '.join(errors)}")
 
 
 def _expect(version: str, dockerd: Path) -> None:
-    said = _ask_version(dockerd)
-    if f"version {version}." not in said:
-        raise EngineMissing(f"{dockerd} is another version: {said.strip()}")
+    output = _read_version(dockerd)
+    if f"version {version}." not in output:
+        raise EngineUnavailableError(f"{dockerd} is another version: {output.strip()}")
 
 
-def _ask_version(dockerd: Path) -> str:
+def _read_version(dockerd: Path) -> str:
     try:
         return subprocess.run([dockerd, "--version"], check=True, capture_output=True, text=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:
-        raise EngineMissing(f"{dockerd} does not run: {error}") from error
+        raise EngineUnavailableError(f"{dockerd} does not run: {error}") from error

@@ -17,12 +17,12 @@ _PACKAGE: Final = "etcd-server"
 _START_S: Final = 20.0
 
 
-class EtcdMissing(Exception):
-    """No etcd can be had here, or it does not start; says why."""
+class EtcdError(Exception):
+    """etcd cannot be downloaded or does not start."""
 
 
 def _program() -> Path:
-    """etcd, fetched when it is not in the cache yet."""
+    """The path of etcd, downloaded on first use."""
     root = CACHE / "etcd"
     CACHE.mkdir(parents=True, exist_ok=True)
     with open(CACHE / "etcd.lock", "w") as lock:
@@ -35,16 +35,16 @@ def _program() -> Path:
                 ["apt-get", "-q", "-oAPT::Sandbox::User=root", "download", _PACKAGE],
                 ["sh", "-c", "dpkg -x *.deb root"],
             ):
-                done = subprocess.run(command, cwd=work, check=False, capture_output=True, text=True)
-                if done.returncode != 0:
-                    raise EtcdMissing(f"{' '.join(command)} failed: {done.stderr.strip()}")
+                result = subprocess.run(command, cwd=work, check=False, capture_output=True, text=True)
+                if result.returncode != 0:
+                    raise EtcdError(f"{' '.join(command)} failed: {result.stderr.strip()}")
             os.rename(work / "root", root)
             shutil.rmtree(work)
     return root / "usr/bin/etcd"
 
 
 class Etcd:
-    """etcd on the switch, which all hosts reach at `url`. Use it as a context manager: nothing stays."""
+    """Context manager that runs etcd on the switch, where all hosts reach it at `url`."""
 
     def __init__(self, switch: Switch, directory: Path) -> None:
         self.url = f"http://{switch.subnet}.254:2379"
@@ -70,7 +70,7 @@ class Etcd:
         while not self._answers():
             if self._process.poll() is not None or time.monotonic() > deadline:
                 self.__exit__()
-                raise EtcdMissing((self._directory / "etcd.log").read_text()[-2000:])
+                raise EtcdError((self._directory / "etcd.log").read_text()[-2000:])
             time.sleep(0.05)
         return self
 
@@ -80,12 +80,12 @@ class Etcd:
         self._log.close()
 
     def _answers(self) -> bool:
-        asked = subprocess.run(
+        result = subprocess.run(
             ["ip", "netns", "exec", self._switch.namespace, "bash", "-c", self._question()],
             check=False,
             capture_output=True,
         )
-        return asked.returncode == 0
+        return result.returncode == 0
 
     def _question(self) -> str:
         host = self.url.removeprefix("http://").removesuffix(":2379")

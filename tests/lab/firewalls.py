@@ -15,7 +15,7 @@ from tests.lab.busybox import CACHE
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
-# With the libraries that other packages of a small installation do not bring.
+# Includes the libraries that a minimal installation lacks.
 _PACKAGES: Final = (
     "firewalld",
     "libedit2",
@@ -32,7 +32,7 @@ _ACTIONS: Final = "usr/share/polkit-1/actions/org.fedoraproject.FirewallD1"
 
 @contextmanager
 def firewalls_on(host: LabHost) -> Iterator[None]:
-    """The programs and their configuration are on the host; afterwards it is as if it never had them."""
+    """Make the firewall programs and their configuration available on the host temporarily."""
     root = _prepare()
     host.run(
         f"mount -t overlay overlay -o lowerdir={root}/usr:/usr /usr"
@@ -42,12 +42,12 @@ def firewalls_on(host: LabHost) -> Iterator[None]:
         yield
     finally:
         host.run(f"rm -rf {_CONFIGURATION}")
-        host.power_off()  # and with it go all rules, and what is mounted
+        host.power_off()  # discards all rules and mounts
         host.boot()
 
 
 def start_firewalld(host: LabHost) -> None:
-    """With the system's D-Bus that it is on, and wait until it serves."""
+    """Start the system D-Bus and firewalld, and wait until firewalld is running."""
     host.run(
         "mkdir -p /run/dbus; [ -S /run/dbus/system_bus_socket ] || dbus-daemon --system --fork --nopidfile;"
         " firewalld --nofork --nopid >/var/log/firewalld.log 2>&1 &"
@@ -61,7 +61,7 @@ def start_firewalld(host: LabHost) -> None:
 
 
 def stop_firewalld(host: LabHost) -> None:
-    """Which takes its rules along."""
+    """Stop firewalld, which removes its rules."""
     host.run("pkill -x firewalld && timeout 10 sh -c 'while pgrep -x firewalld; do sleep 0.1; done'")
 
 
@@ -84,7 +84,7 @@ def _prepare() -> Path:
 
 
 def _configure(root: Path) -> None:
-    """What the packages do when they are installed."""
+    """Do what the packages' install scripts would do."""
     (root / f"{_ACTIONS}.policy").symlink_to(f"{Path(_ACTIONS).name}.server.policy.choice")
     shutil.copytree(root / "lib", root / "usr/lib", dirs_exist_ok=True)
     for file in (root / "usr/share/ufw").glob("**/*.*"):

@@ -26,6 +26,6 @@ _COMMANDS: Final = {
 
 
 def take_snapshot(host: LabHost) -> set[str]:
-    """One line for each thing, with its kind in front."""
+    """One line per resource, prefixed with its kind."""
     script = "\n".join(f"{{ {command}; }} | sed 's/^/{kind}: /'" for kind, command in _COMMANDS.items())
     return set(host.run(script).splitlines())

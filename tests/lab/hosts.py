@@ -1,4 +1,4 @@
-"""Docker hosts for tests: many on one machine, each with an engine of its own and a shell to type into."""
+"""Docker hosts for tests: many on one machine, each with its own engine and shell."""
 
 from __future__ import annotations
 
@@ -19,22 +19,21 @@ from tests.lab.shell import CommandFailed, Result, run_shell
 from tests.lab.switch import Switch
 from tests.lab.terminal import Terminal
 
-#: Runs a command as a user who may use Docker and is not root; who can read the installation of these tests,
-#: wherever it is.
+#: Runs a command as a non-root user who may use Docker and can read this installation, wherever it is.
 AS_DOCKER_USER: Final = (
     "setpriv --reuid=1000 --regid=1000 --groups=$(stat -c %g /var/run/docker.sock)"
     " --inh-caps=+dac_read_search --ambient-caps=+dac_read_search"
 )
 
-_ENGINE_START: Final = 90.0
+_ENGINE_START_S: Final = 90.0
 
 
 class EngineSilent(Exception):
-    """An engine does not answer on its socket; says what its log ends with."""
+    """The engine does not respond on its socket. The message has the end of its log."""
 
 
-class EngineKeeper(Protocol):
-    """Who runs the engine of a host, in our place."""
+class EngineSupervisor(Protocol):
+    """Runs a host's engine instead of the lab, for example systemd."""
 
     def start(self, host: LabHost) -> None: ...
 
@@ -46,7 +45,7 @@ class EngineKeeper(Protocol):
 
 
 def _path(engine: Engine) -> str:
-    """Our commands first, then the engine's."""
+    """The PATH of a host: weave's commands first, then the engine's."""
     return os.pathsep.join((str(Path(sys.prefix) / "bin"), *engine.path))
 
 
@@ -66,37 +65,37 @@ class LabHost:
         self.image_cache: Path | None = None
         """Where the hosts of a run share their images. None: a new host has no image of weave."""
         self.at_boot: Callable[[LabHost], None] | None = None
-        """What happens at a boot before the engine starts."""
-        self.engine_keeper: EngineKeeper | None = None
-        """None: the engine is our child."""
+        """Called on each boot, before the engine starts."""
+        self.engine_keeper: EngineSupervisor | None = None
+        """None if the engine is a child of this process."""
 
     @property
     def unique_name(self) -> str:
-        """Its name among those of all labs of this machine."""
+        """A name that is unique across all labs on this machine."""
         return self._box.unique_name
 
     @property
     def disk(self) -> Path:
-        """What outlives a power cycle; logs of ours are there."""
+        """The directory that survives a power cycle. It also holds the lab's logs."""
         return self._box.disk
 
     @property
     def environment(self) -> dict[str, str]:
-        """Of the operator's shell."""
+        """The environment of commands run on this host."""
         return self._env
 
     def entry(self) -> list[str]:
-        """What to put before a command to run it on this host."""
+        """The prefix that runs a command on this host."""
         return self._box.entry()
 
     def outside(self, path: str) -> Path:
-        """Where a file of the host is seen from outside, sockets and /proc included."""
+        """Translate a host path, including sockets and /proc, to a path on this machine."""
         return self._box.outside(path)
 
     def enter_also(self, process: int, child: subprocess.Popen[bytes]) -> None:
-        """Let commands enter the namespaces of this process of the host as well, while it is on.
+        """Make commands also enter the namespaces of `process`, until the host is powered off.
 
-        child: ours, which runs it, and ends with the host.
+        child: the subprocess that runs it, which exits with the host.
         """
         self._box.inner = process
         self._inner = child
@@ -114,32 +113,32 @@ class LabHost:
         return self._daemon is not None and self._daemon.poll() is None
 
     def sh(self, command: str, *, timeout: float = 60, stdin: str = "") -> Result:
-        """Type a command into this host's shell as root; any exit status is an answer.
+        """Run a shell command as root and return the result, whatever its exit status.
 
-        Raises CommandFailed when it is not done after `timeout` seconds; it is killed then.
+        Kills the command and raises CommandFailed after `timeout` seconds.
         """
         self._touched = True
         return run_shell(self._box.entry(), self.name, command, env=self._env, timeout=timeout, stdin=stdin)
 
     def run(self, command: str, *, timeout: float = 60, stdin: str = "") -> str:
-        """Type a command that must succeed; what it printed, right-stripped. Raises CommandFailed."""
+        """Run a command that must succeed and return its stdout, right-stripped. Raises CommandFailed."""
         result = self.sh(command, timeout=timeout, stdin=stdin)
         if result.status != 0:
             raise CommandFailed(str(result))
         return result.stdout.rstrip()
 
     def terminal(self, command: str) -> Terminal:
-        """Type a command at a terminal of this host, to converse with it."""
+        """Run a command on a pseudo-terminal, for interactive use."""
         self._touched = True
         return Terminal([*self.entry(), "bash", "-c", command], self._env)
 
     def start_engine(self, *options: str, **variables: str) -> None:
-        """Start dockerd with these options and variables and wait until it answers. Raises EngineSilent."""
+        """Start dockerd with these options and variables, and wait for it. Raises EngineSilent."""
         if self.engine_keeper is not None:
             self.engine_keeper.start(self)
         else:
             self._start_child(options, variables)
-        deadline = time.monotonic() + _ENGINE_START
+        deadline = time.monotonic() + _ENGINE_START_S
         while not self._answers():
             is_gone = self._daemon is not None and self._daemon.poll() is not None
             if is_gone or time.monotonic() > deadline:
@@ -165,19 +164,19 @@ class LabHost:
             )
 
     def change_engine(self, engine: Engine) -> None:
-        """Another version's programs, for commands at once and for the engine from its next start on."""
+        """Switch to another Docker version: the CLI immediately, the engine on its next start."""
         self.engine = engine
         self._env = self._env | {"PATH": _path(engine)}
 
     def stop_engine(self) -> None:
-        """Stop dockerd and its containers in good order."""
+        """Stop dockerd and its containers gracefully."""
         if self.engine_keeper is not None:
             self.engine_keeper.stop(self)
             return
         self._signal_engine("kill -TERM $(cat /run/docker.pid)")
 
     def kill_engine(self) -> None:
-        """Kill dockerd and containerd as a crash would; containers go on running."""
+        """Kill dockerd and containerd with SIGKILL. Containers keep running."""
         if self.engine_keeper is not None:
             self.engine_keeper.kill(self)
             return
@@ -193,7 +192,7 @@ class LabHost:
         self.start_engine()
 
     def power_off(self) -> None:
-        """Pull the plug: nothing is shut down, /run and /tmp are lost."""
+        """Cut the power: nothing is shut down, and /run and /tmp are lost."""
         self._box.switch_off()
         for child in (self._daemon, self._inner):
             if child is not None:
@@ -208,7 +207,7 @@ class LabHost:
         self.start_engine()
 
     def install(self) -> None:
-        """First boot of an empty disk: also brings the image `busybox:latest`."""
+        """Boot an empty disk for the first time and add the image `busybox:latest`."""
         disks.insert(self.disk)
         if self.image_cache is None:
             self._build_images()
@@ -225,13 +224,13 @@ class LabHost:
             self.run("weave setup", timeout=300)
 
     def neighbor(self, number: int) -> LabHost:
-        """A new host on the same network, switched on, where no engine runs."""
+        """Return a new host on the same network, powered on but without an engine."""
         box = self._box.beside(number)
         box.switch_on()
         return LabHost(box, number, box.ip, self.engine, self._env)
 
     def replace(self) -> None:
-        """A new host with an empty disk in the place of this one."""
+        """Replace this host with a new one that has an empty disk."""
         self.power_off()
         self.at_boot = self.engine_keeper = None
         self._box.erase()
@@ -243,10 +242,10 @@ class LabHost:
         return "\n".join(log.read_text(errors="replace").splitlines()[-lines:])
 
     def describe(self) -> str:
-        """What one wants to see of the host when a test has failed."""
+        """Collect diagnostics for a failed test."""
         if not self.is_on:
             return "switched off"
-        questions = (
+        commands = (
             "docker ps -a",
             "docker logs --tail 40 weave",
             "docker logs --tail 40 weaveplugin",
@@ -254,23 +253,23 @@ class LabHost:
             "weave status dns",
             "tail -n 15 " + str(self._box.disk / "dockerd.log"),
         )
-        return "\n".join(str(self.sh(f"timeout 10 {question}")) for question in questions)
+        return "\n".join(str(self.sh(f"timeout 10 {command}")) for command in commands)
 
     def clean(self) -> str | None:
-        """Bring the host back to how it was installed; what went wrong on the way, or None.
+        """Restore the freshly installed state. Returns an error message, or None.
 
         A host that cannot be cleaned is replaced by a new one.
         """
         if not self._touched and self.is_on and self.engine_runs:
             return None
         try:
-            problem = self._try_clean()
+            error = self._try_clean()
         except (CommandFailed, EngineSilent, OSError) as failure:
-            problem = str(failure)
-        if problem:
+            error = str(failure)
+        if error:
             self.replace()
         self._touched = False
-        return problem
+        return error
 
     def _try_clean(self) -> str | None:
         if not self.is_on:
@@ -287,16 +286,16 @@ class LabHost:
         self._daemon = None
 
     def _answers(self) -> bool:
-        with socket.socket(socket.AF_UNIX) as asked, contextlib.suppress(OSError):
-            asked.settimeout(2)
-            asked.connect(str(self._box.outside("/run/docker.sock")))
-            asked.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-            return b"OK" in asked.recv(4096)
+        with socket.socket(socket.AF_UNIX) as client, contextlib.suppress(OSError):
+            client.settimeout(2)
+            client.connect(str(self._box.outside("/run/docker.sock")))
+            client.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+            return b"OK" in client.recv(4096)
         return False
 
 
 class Lab:
-    """Hosts on one switch, started when they are first asked for. Use as a context manager: nothing stays."""
+    """Context manager for hosts on one switch, which start on first use."""
 
     def __init__(self, engine: Engine, *, mtu: int = 1500, image_cache: Path | None = None) -> None:
         self._image_cache = image_cache
@@ -316,17 +315,17 @@ class Lab:
         self.close()
 
     def host(self, number: int) -> LabHost:
-        """Host `number` (from 1), up since it was first asked for."""
+        """Return host `number` (from 1), starting it on first use."""
         if number not in self._hosts:
             box = Box(self.slot, self.switch, number)
-            made = LabHost(box, number, self.switch.address(number), self.engine, self.environment())
-            made.image_cache = self._image_cache
+            new_host = LabHost(box, number, self.switch.address(number), self.engine, self.environment())
+            new_host.image_cache = self._image_cache
             try:
-                made.install()
+                new_host.install()
             except BaseException:
-                made.power_off()
+                new_host.power_off()
                 raise
-            self._hosts[number] = made
+            self._hosts[number] = new_host
         return self._hosts[number]
 
     def hosts(self, count: int) -> list[LabHost]:
@@ -342,15 +341,15 @@ class Lab:
         self.switch.set_mtu(host.number, host.unique_name, mtu)
 
     def cut(self, host: LabHost) -> None:
-        """Pull the host's network cable."""
+        """Disconnect the host's link."""
         self.switch.cut(host.number)
 
     def heal(self, host: LabHost) -> None:
-        """Plug the host's network cable in again."""
+        """Reconnect the host's link."""
         self.switch.heal(host.number)
 
     def partition(self, *groups: Iterable[LabHost]) -> None:
-        """Let nothing pass between hosts of different groups, until `unblock`."""
+        """Drop all traffic between hosts of different groups, until `unblock`."""
         self.switch.partition(*([host.number for host in group] for group in groups))
 
     def block_udp(self, port: int, *hosts: LabHost) -> None:
@@ -362,30 +361,30 @@ class Lab:
         self.switch.unblock()
 
     def describe(self) -> dict[str, str]:
-        """What is to be seen of each host, by its name."""
+        """Collect diagnostics, by host name."""
         return {host.name: host.describe() for host in self._hosts.values()}
 
     def clean(self) -> list[str]:
-        """Bring every started host and the network back to the start; what went wrong, one text per host."""
+        """Restore the network and all started hosts. Returns one error message per failed host."""
         self.unblock()
-        problems = []
+        errors = []
         for host in self._hosts.values():
             if host.is_on:
                 self.heal(host)
-            if problem := host.clean():
-                problems.append(problem)
+            if error := host.clean():
+                errors.append(error)
             self.set_families(host, 4)
             self.set_mtu(host, self.switch.mtu)
-        return problems
+        return errors
 
     def close(self) -> None:
-        """End everything and leave no trace."""
+        """Stop all hosts and remove their resources."""
         for host in self._hosts.values():
             host.power_off()
         self.slot.release()
 
     def environment(self) -> dict[str, str]:
-        """An operator's environment: our commands first, then the engine's, and $HOST1, $HOST2, ... ."""
+        """The shell environment of a host, including $HOST1, $HOST2 and so on."""
         return {
             "DOCKER_CONFIG": "/run/docker-config",  # not that of the machine, which may point elsewhere
             "HOME": "/root",

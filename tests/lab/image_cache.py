@@ -1,4 +1,4 @@
-"""The images of lab hosts, built once for a run and an engine: a copy takes a tenth of the time."""
+"""Caches images per run and engine version, since copying is ten times faster than building."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-#: Below Docker's data directory. The rest, the engine's id above all, must be each host's own.
+#: Relative to Docker's data directory. Everything else, especially the engine ID, must be unique per host.
 _IMAGE_STORE: Final = ("image", "overlay2")
 
 
 def copy_or_build(cache: Path, data_directory: Path, build: Callable[[], None]) -> bool:
-    """Give an engine that has never run its images; whether they were copied.
+    """Populate the image store of an engine that has never run. Returns whether the cache was used.
 
     build: starts the engine and builds them. Other processes wait for it.
     """

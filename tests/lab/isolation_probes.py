@@ -1,4 +1,4 @@
-"""Probes for the guarantees of docs/security.md. Each reports what got through, and changes nothing for good.
+"""Probes for the guarantees of docs/security.md. Each reports what got through and makes no lasting change.
 
 They use sockets inside the network namespaces of hosts and containers. Those of containers need no more than
 NET_RAW, which Docker grants by default.
@@ -286,7 +286,7 @@ def _ipv6(protocol: int, start: bytes, rest: bytes, extension: int | None = None
 
 
 def _advertisements(lifetime_s: int) -> list[bytes]:
-    """Behind tags and extension headers, too (RFC 7113)."""
+    """Router advertisements: plain, and after VLAN tags and extension headers (RFC 7113)."""
     body = struct.pack(">BBHII", 0, 0, lifetime_s, 0, 0)
     extensions = (
         socket.IPPROTO_HOPOPTS,

@@ -1,8 +1,8 @@
-"""Calls itself a peer, without the password: a program for the inside of a lab host.
+"""Impersonates peers without knowing the password. Runs inside a lab host.
 
-    python -m tests.lab.mesh_claims ADDRESS NAME     says so 40 times at once by version 1 of the protocol
+    python -m tests.lab.mesh_claims ADDRESS NAME     40 concurrent handshakes with protocol version 1
 
-Ends after some seconds.
+Exits after a few seconds.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _HELD_S: Final = 3.0
 def main(address: str, name: str) -> None:
     opened = []
     for number in range(_CLAIMS):
-        # Half of them in the name of a peer, half as strangers: enough to use up a small --conn-limit.
+        # Half use a real peer's name and half unknown names: enough to exhaust a small --conn-limit.
         peer = parse_peer_name(name if number % 2 else f"02:00:00:00:00:{number:02x}")
         features = Features(name=peer, nickname=NICKNAME, uid=number + 1, conn_id=number)
         secret = Secret(b"a guess", os.urandom(KEY_SIZE))
@@ -39,7 +39,7 @@ def main(address: str, name: str) -> None:
     for claim in opened[::4]:
         with suppress(OSError):
             claim.sendall(encode_stream((BYTES, os.urandom(40))))
-    # The others stay open for a while, as if they were about to prove themselves.
+    # The others stay open for a while, as if they were about to authenticate.
     time.sleep(_HELD_S)
 
 

@@ -1,7 +1,7 @@
-"""Sends garbage to the ports of another host's router; a program for the inside of a lab host.
+"""Sends garbage to the ports of another host's router. Runs inside a lab host.
 
-    python -m tests.lab.mesh_garbage tcp ADDRESS             connections that say wrong things until refused
-    python -m tests.lab.mesh_garbage hold ADDRESS            strangers who say nothing; ends when it is killed
+    python -m tests.lab.mesh_garbage tcp ADDRESS             connections that send invalid data
+    python -m tests.lab.mesh_garbage hold ADDRESS            idle connections; runs until killed
     python -m tests.lab.mesh_garbage udp ADDRESS NAME NAME   packets to both ports; peer names: ours, theirs
 
 Seeds are fixed. `tcp` fails when a connection is neither refused nor ended within 20 s.
@@ -31,16 +31,16 @@ from weave_cli.router.wire.messages import Gossip, Tag, Unicast, encode_gossip, 
 CONNECTIONS: Final = 400
 CHUNKS: Final = 25
 PACKETS: Final = 10_000
-STRANGERS: Final = 250
+IDLE_CONNECTIONS: Final = 250
 
 _HEADER: Final = PROTOCOL_MAGIC + bytes((HIGHEST_VERSION, HIGHEST_VERSION))
 _CHANNELS: Final = (TOPOLOGY_CHANNEL, ADDRESS_CHANNEL, NAME_CHANNEL, "no such channel")
-#: Longer than the router's patience with a stranger.
-_PATIENCE_S: Final = 20.0
+#: Longer than the router's handshake timeout.
+_TIMEOUT_S: Final = 20.0
 
 
 def attack_tcp(address: str, rng: random.Random) -> None:
-    """Every connection says something wrong, then goes on with noise until it is refused or has no more."""
+    """Each connection sends an invalid opening, then random data until it is closed or runs out."""
     openings: tuple[Callable[[random.Random], bytes], ...] = (
         lambda rng: rng.randbytes(rng.randrange(7, 2000)),
         lambda _: b"GET / HTTP/1.1\r\nHost: weave\r\n\r\n",
@@ -54,13 +54,13 @@ def attack_tcp(address: str, rng: random.Random) -> None:
         lambda rng: _introduction(rng) + frame_message(_message(rng)),
     )
     for number in range(CONNECTIONS):
-        with socket.create_connection((address, MESH_PORT), timeout=_PATIENCE_S) as opened:
+        with socket.create_connection((address, MESH_PORT), timeout=_TIMEOUT_S) as opened:
             try:
                 opened.sendall(openings[number % len(openings)](rng))
                 for _ in range(CHUNKS):
-                    # High bytes first: to whoever takes it for a length, it is too long.
+                    # High bytes first, so that a length prefix read here exceeds the limit.
                     opened.sendall(b"\xff" * 4 + rng.randbytes(rng.randrange(1, 1400)))
-                # Noise may begin like something long, whose rest a router waits for as long as for anybody's.
+                # Random data can look like the start of a long message, which the router would wait for.
                 opened.shutdown(socket.SHUT_WR)
                 while opened.recv(65536):
                     pass
@@ -72,22 +72,24 @@ def attack_tcp(address: str, rng: random.Random) -> None:
 
 
 def hold_connections(address: str) -> None:
-    """More strangers than the router takes; says `holding` once all have come."""
-    held = [socket.create_connection((address, MESH_PORT), timeout=_PATIENCE_S) for _ in range(STRANGERS)]
+    """Open more idle connections than the router accepts, then print `holding`."""
+    held = [
+        socket.create_connection((address, MESH_PORT), timeout=_TIMEOUT_S) for _ in range(IDLE_CONNECTIONS)
+    ]
     sys.stdout.write(f"holding {len(held)}\n")
     sys.stdout.flush()
     time.sleep(3600)
 
 
 def _sleeve_frame(rng: random.Random, source: PeerName, destination: PeerName) -> bytes:
-    """One frame in a good list, special ones among them; its length may be wrong."""
+    """A valid sleeve frame list with one frame, which may be special or have a wrong length."""
     frame = rng.choice((bytes(14), b"")) + rng.randbytes(rng.randrange(0, 1300))
     length = len(frame) if rng.random() < 0.7 else rng.getrandbits(16)
     return pack_peer_name(source) + pack_peer_name(destination) + length.to_bytes(2, "big") + frame
 
 
 def _introduction(rng: random.Random) -> bytes:
-    """A stranger whom the router has to believe."""
+    """A valid handshake from an unknown peer."""
     name = PeerName(rng.getrandbits(48) | 2 << 40)
     features = Features(
         name=name, nickname="stranger", uid=rng.getrandbits(64), conn_id=rng.getrandbits(64), short_id=7
@@ -110,7 +112,7 @@ def _message(rng: random.Random) -> bytes:
 
 
 def attack_udp(address: str, ours: PeerName, theirs: PeerName, rng: random.Random) -> None:
-    """Noise and packets in the neighbour's name for sleeve; noise and frames in good headers for VXLAN."""
+    """Send random and spoofed packets to the sleeve port, and random and valid headers to the VXLAN port."""
     frames: tuple[Callable[[], bytes], ...] = (
         lambda: rng.randbytes(rng.randrange(0, 1400)),
         lambda: VXLAN_HEADER + rng.randbytes(rng.randrange(0, 1400)),
@@ -130,7 +132,7 @@ def attack_udp(address: str, ours: PeerName, theirs: PeerName, rng: random.Rando
 
 
 def _ethernet(rng: random.Random, theirs: PeerName, ethertype: int) -> bytes:
-    """To their device, to all, or to anybody; from anybody."""
+    """A frame from a random source to their device, the broadcast address or a random address."""
     destinations = (bytes.fromhex(overlay_mac(theirs).replace(":", "")), b"\xff" * 6, rng.randbytes(6))
     return (
         rng.choice(destinations)
@@ -141,7 +143,7 @@ def _ethernet(rng: random.Random, theirs: PeerName, ethertype: int) -> bytes:
 
 
 def _heartbeat(rng: random.Random, ours: PeerName, theirs: PeerName) -> bytes:
-    """Well formed, from a real or an invented peer, for a connection that is not."""
+    """A well-formed heartbeat from a real or invented peer, for a nonexistent connection."""
     frame = encode_heartbeat(
         Heartbeat(
             kind=rng.choice(tuple(HeartbeatKind)),
@@ -155,8 +157,8 @@ def _heartbeat(rng: random.Random, ours: PeerName, theirs: PeerName) -> bytes:
     return frame[: rng.randrange(14, len(frame))] if rng.random() < 0.2 else frame
 
 
-def main(words: list[str]) -> None:
-    match words:
+def main(arguments: list[str]) -> None:
+    match arguments:
         case ["tcp", address]:
             attack_tcp(address, random.Random(6783))
         case ["hold", address]:

@@ -1,4 +1,4 @@
-"""What the tests and the demo need on a fresh Debian 12: installs the missing packages.
+"""Installs the packages that the tests and the demo need on a fresh Debian 12.
 
 Run as a script by the Makefile before there is a virtual environment, hence the standard library only.
 Debian's docker.io starts an engine by systemd on ordinary machines; that engine is left alone and not used.
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 _LAB: Final = (
-    "busybox-static",  # what the image of the lab's containers is made of
+    "busybox-static",  # the contents of the lab's container image
     "docker.io",
     "iproute2",
     "iptables",
@@ -23,27 +23,27 @@ _LAB: Final = (
     "procps",
 )
 _TESTS: Final = (
-    "chromium",  # the browser that the status page is tried in
+    "chromium",  # for tests of the status page
     "cpio",
     "curl",
-    "dbus",  # which firewalld of a lab host is on
+    "dbus",  # for firewalld on lab hosts
     "dnsperf",
     "docker-compose",
-    "fish",  # the shells that completion is tried in
-    "gcc",  # makes what machines of user-mode Linux need
+    "fish",  # for tests of shell completion
+    "gcc",  # builds programs for user-mode Linux machines
     # builds the entrypoint wrapper for the other processor
     "gcc-x86-64-linux-gnu" if os.uname().machine == "aarch64" else "gcc-aarch64-linux-gnu",
     "iperf3",
     "iputils-ping",
     "libc6-dev",
-    "mmdebstrap",  # makes the disks of whole machines
-    "polkitd",  # whom firewalld asks what root may do
+    "mmdebstrap",  # builds the disks of virtual machines
+    "polkitd",  # authorizes requests to firewalld
     "python3-dbus",
     "python3-gi",
     "python3-venv",
     "qemu-system-x86",
     "qemu-user",  # runs the entrypoint wrapper of another processor
-    "systemd",  # runs hosts of the lab that are to boot; it need not run the machine
+    "systemd",  # runs on lab hosts in boot tests; need not be the machine's init
     "zsh",
 )
 _PACKAGING: Final = (
@@ -57,19 +57,19 @@ _PACKAGING: Final = (
 #: By the target of the Makefile that needs them.
 PACKAGES: Final = {"demo": _LAB, "test": (*_LAB, *_TESTS), "packaging": (*_LAB, *_PACKAGING)}
 
-# Loaded here, since an engine in a namespace may not do it; nothing to load where they are built in.
+# Loaded here because an engine in a namespace may not load modules. Built-in ones are skipped.
 MODULES: Final = ("br_netfilter", "overlay", "veth", "vxlan", "xt_addrtype", "xt_conntrack", "xt_MASQUERADE")
 
 
 def missing_packages(wanted: tuple[str, ...]) -> list[str]:
-    """Those that are not installed."""
-    asked = subprocess.run(
+    """Return the packages that are not installed."""
+    result = subprocess.run(
         ["dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *wanted],
         check=False,
         capture_output=True,
         text=True,
     )
-    installed = {line.split()[0] for line in asked.stdout.splitlines() if line.endswith(" installed")}
+    installed = {line.split()[0] for line in result.stdout.splitlines() if line.endswith(" installed")}
     return [package for package in wanted if package not in installed]
 
 
@@ -82,13 +82,13 @@ def install(packages: list[str]) -> None:
 
 
 def load_modules() -> None:
-    """Ask for the kernel modules; what a machine lacks shows up in the tests that need it."""
+    """Load the kernel modules. A missing module only fails the tests that need it."""
     for module in MODULES:
         subprocess.run(["modprobe", "-q", module], check=False, capture_output=True)
 
 
 def unmet() -> str | None:
-    """Why lab hosts cannot be brought up here, with what to do; None: they can."""
+    """Return why lab hosts cannot run here and how to fix it, or None if they can."""
     if os.geteuid() != 0:
         return "lab hosts need root (network and mount namespaces): run the tests as root"
     absent = [
@@ -98,14 +98,14 @@ def unmet() -> str | None:
     ]
     if absent:
         return f"{', '.join(absent)} missing: run `python3 tests/lab/needs.py`, which installs what is needed"
-    tried = subprocess.run(
+    result = subprocess.run(
         ["unshare", "--net", "--mount", "--pid", "--fork", "true"],
         check=False,
         capture_output=True,
         text=True,
     )
-    if tried.returncode != 0:
-        return f"namespaces cannot be made here: {tried.stderr.strip()}"
+    if result.returncode != 0:
+        return f"namespaces cannot be made here: {result.stderr.strip()}"
     return None
 
 

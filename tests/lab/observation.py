@@ -1,7 +1,7 @@
-"""Reads what Docker, kernel and router of a host say, in milliseconds: no process is started on the host.
+"""Reads the state of Docker, kernel and router in milliseconds, without starting a process on the host.
 
-Docker and the router answer at their sockets, which are seen from outside; a thread enters the containers'
-network namespaces.
+Docker and the router are queried through their sockets, which are visible from outside the host. A thread
+enters the containers' network namespaces.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ _DRIVERS: Final = frozenset({"weavemesh", "weave"})
 _TIMEOUT_S: Final = 5.0
 
 
-class NotReadable(Exception):
-    """Engine, router or a container was just starting or ending; try again."""
+class ObservationError(Exception):
+    """The engine, the router or a container was starting or stopping. Try again."""
 
 
 class _UnixConnection(http.client.HTTPConnection):
@@ -44,12 +44,12 @@ class _UnixConnection(http.client.HTTPConnection):
         self.sock.settimeout(_TIMEOUT_S)
         self.sock.connect(self._path)
 
-    def read(self, question: str) -> Any:
-        self.request("GET", question, headers={"Accept": "application/json"})
-        answer = self.getresponse()
-        text = answer.read()
-        if answer.status != 200:
-            raise NotReadable(f"GET {question}: {answer.status} {text.decode()}")
+    def read(self, path: str) -> Any:
+        self.request("GET", path, headers={"Accept": "application/json"})
+        response = self.getresponse()
+        text = response.read()
+        if response.status != 200:
+            raise ObservationError(f"GET {path}: {response.status} {text.decode()}")
         return json.loads(text)
 
 
@@ -70,13 +70,13 @@ class Observer:
         """Addresses that containers last had on a network."""
 
     def observe(self) -> Host:
-        """Raises NotReadable."""
+        """Raises ObservationError."""
         if not self._host.is_on:
-            raise NotReadable(f"{self._host.name} is off")
+            raise ObservationError(f"{self._host.name} is off")
         try:
             return self._observe()
         except (OSError, http.client.HTTPException, HostError) as error:
-            raise NotReadable(f"{self._host.name}: {error!r}") from error
+            raise ObservationError(f"{self._host.name}: {error!r}") from error
 
     def forget_taken(self, users: Mapping[str, str]) -> None:
         """A stopped container has lost its address if another one uses it; users: containers by address."""
@@ -87,7 +87,7 @@ class Observer:
         }
 
     def forget_all(self) -> None:
-        """Stopped containers do not keep their addresses, as the host has lost its data."""
+        """Forget the addresses of stopped containers, after the host has lost its data."""
         self._former.clear()
 
     def _observe(self) -> Host:
@@ -95,13 +95,15 @@ class Observer:
             link = self._host.outside(f"/run/docker/plugins/{driver}.sock")
             os.stat(follow(link, str(self._host.outside("/proc"))))
         if not has_listener(self._host.outside("/run/weave/weave.sock")):
-            raise NotReadable(f"{self._host.name}: the proxy does not listen")
+            raise ObservationError(f"{self._host.name}: the proxy does not listen")
         docker = _UnixConnection(str(self._host.outside("/run/docker.sock")))
         router = _UnixConnection(str(self._host.outside("/run/weave/router/router.sock")))
         try:
             owned = router.read("/ip")["owned"] or ()
             report = router.read("/report")
-            networks = {one["Name"] for one in docker.read("/networks") if one["Driver"] in _DRIVERS}
+            networks = {
+                network["Name"] for network in docker.read("/networks") if network["Driver"] in _DRIVERS
+            }
             endpoints = _list_endpoints(docker, networks)
             rows = docker.read("/containers/json?all=1")
             containers = [
@@ -111,7 +113,9 @@ class Observer:
             ]
             # `inspect` waits for a starting container, whose endpoint is then missing from the first list.
             if _list_endpoints(docker, networks) != endpoints:
-                raise NotReadable(f"{self._host.name}: a container started or stopped during the observation")
+                raise ObservationError(
+                    f"{self._host.name}: a container started or stopped during the observation"
+                )
         finally:
             docker.close()
             router.close()
@@ -125,23 +129,25 @@ class Observer:
                 named[owner] = named.get(owner, frozenset()) | {entry["Address"]}
         return Host(
             name=self._host.name,
-            containers=tuple(sorted(containers, key=lambda one: one.name)),
+            containers=tuple(sorted(containers, key=lambda host1: host1.name)),
             devices=frozenset(
-                one.name for one in devices if one.name.startswith("vethw") and one.name != "vethwe-bridge"
+                interface.name
+                for interface in devices
+                if interface.name.startswith("vethw") and interface.name != "vethwe-bridge"
             ),
             bridge_mtu=bridge_mtu,
             exposed=frozenset(
                 format_address(cidr.address)
-                for one in devices
-                if one.name == BRIDGE
-                for cidr in one.addresses
+                for interface in devices
+                if interface.name == BRIDGE
+                for cidr in interface.addresses
             ),
             peer=peer,
             allocation_range=report["IPAM"]["Range"],
             ring=_ring(report["IPAM"]["Entries"] or ()),
             owned={
-                one["containerid"]: frozenset(cidr.partition("/")[0] for cidr in one["addrs"])
-                for one in owned
+                entry["containerid"]: frozenset(cidr.partition("/")[0] for cidr in entry["addrs"])
+                for entry in owned
             },
             named=named,
         )
@@ -155,34 +161,34 @@ class Observer:
         }
 
     def _container(
-        self, facts: Mapping[str, Any], networks: Collection[str], endpoints: Collection[str]
+        self, details: Mapping[str, Any], networks: Collection[str], endpoints: Collection[str]
     ) -> Container:
-        """endpoints: that exist. Docker 20.10 also remembers those of connects that failed."""
-        state, ident = facts["State"], facts["Id"]
+        """endpoints: the IDs that exist. Docker 20.10 also remembers those of failed connects."""
+        state, container_id = details["State"], details["Id"]
         known = {
-            name: one if one["EndpointID"] in endpoints else {**one, "EndpointID": "", "IPAddress": ""}
-            for name, one in facts["NetworkSettings"]["Networks"].items()
+            name: item if item["EndpointID"] in endpoints else {**item, "EndpointID": "", "IPAddress": ""}
+            for name, item in details["NetworkSettings"]["Networks"].items()
         }
         pid = state["Pid"] if state["Running"] else 0
         interfaces = self._inside(f"/proc/{pid}/ns/net", _read_weave_interfaces) if pid else ()
         return Container(
-            name=facts["Name"].removeprefix("/"),
-            id=ident,
+            name=details["Name"].removeprefix("/"),
+            id=container_id,
             is_running=bool(pid),
             pid=pid,
-            always_restarts=facts["HostConfig"]["RestartPolicy"]["Name"] == "always",
-            is_proxied=PROXIED in (facts["Config"]["Labels"] or ()),
+            always_restarts=details["HostConfig"]["RestartPolicy"]["Name"] == "always",
+            is_proxied=PROXIED in (details["Config"]["Labels"] or ()),
             endpoints=tuple(
                 Endpoint(
-                    id=one["EndpointID"],
+                    id=entry["EndpointID"],
                     network=name,
-                    address=one["IPAddress"],
-                    mac=one["MacAddress"],
-                    wanted=(one["IPAMConfig"] or {}).get("IPv4Address") or "",
+                    address=entry["IPAddress"],
+                    mac=entry["MacAddress"],
+                    wanted=(entry["IPAMConfig"] or {}).get("IPv4Address") or "",
                     # While it is being started, it may still fail on its next network.
-                    former=(one["IPAddress"] if pid else "") or self._former.get((ident, name), ""),
+                    former=(entry["IPAddress"] if pid else "") or self._former.get((container_id, name), ""),
                 )
-                for name, one in known.items()
+                for name, entry in known.items()
                 if name in networks  # a container that has not been started has no id of it
             ),
             interfaces=interfaces,
@@ -199,18 +205,18 @@ class Observer:
 def _read_weave_interfaces() -> tuple[Interface, ...]:
     return tuple(
         Interface(
-            name=one.name,
-            mac=one.mac,
-            mtu=read_mtu(one.name),
-            addresses=tuple(format_address(cidr.address) for cidr in one.addresses),
+            name=interface.name,
+            mac=interface.mac,
+            mtu=read_mtu(interface.name),
+            addresses=tuple(format_address(cidr.address) for cidr in interface.addresses),
         )
-        for one in dump_interfaces()
-        if one.name.startswith(GUEST_LINK)
+        for interface in dump_interfaces()
+        if interface.name.startswith(GUEST_LINK)
     )
 
 
 def _ring(entries: Any) -> tuple[RingPart, ...]:
-    """Neighbouring parts of one owner are one: routers may split them differently."""
+    """Merge adjacent segments of one owner, since routers may split them differently."""
     parts: list[RingPart] = []
     for entry in entries:
         first = int.from_bytes(socket.inet_aton(entry["Token"]), "big")

@@ -1,9 +1,9 @@
-"""Sends garbage to a socket of the plugin; a program for the inside of a lab host. The seed is fixed.
+"""Sends garbage to a socket of the plugin, with a fixed seed. Runs inside a lab host.
 
     python -m tests.lab.plugin_garbage SOCKET
 
-Bytes that are no HTTP, HTTP that is odd, and calls whose every field is wrong in every way. Ends with status
-0 when all were answered, and none with an unforeseen error; else it tells what was answered to what.
+Sends non-HTTP bytes, malformed HTTP, and calls with every invalid value in every field. Exits with 0 if each
+got a response and none an internal error; otherwise prints the unexpected responses.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any, Final
 
 _BYTES: Final = 10_000
 #: Longer than the plugin's deadline for a call.
-_PATIENCE_S: Final = 20.0
+_TIMEOUT_S: Final = 20.0
 
 _ID: Final = "0badf00d0badf00d0badf00d0badf00d0badf00d0badf00d0badf00d0badf00d"
 _ENDPOINT: Final = {"NetworkID": _ID, "EndpointID": _ID}
@@ -70,8 +70,8 @@ _CALLS: Final[Mapping[str, dict[str, Any]]] = {
     "IpamDriver.ReleaseAddress": {"PoolID": _POOL, "Address": "10.40.0.78"},
 }
 
-#: Nothing that an address, an id, a path, an option or a list of them may be.
-_WRONG: Final[tuple[Any, ...]] = (
+#: Values that are invalid as an address, ID, path, option or list.
+_INVALID_VALUES: Final[tuple[Any, ...]] = (
     *(None, True, 5, -1, 1e300, [], {}, [[]], [None], {"": None}, {"\ud800": 1}, [5, "x"]),
     *("", " ", "%d", "..", "a/b", "a\0b", "a\nb", "\ud800", "\U0001f574" * 9, "x" * 5000, "'; DROP TABLE"),
     *("10.40.0.0/99", "10.40.0.300", "fd00::1/64", "weave-1/2-3/4", "weave-10.40.0.1/16-10.40.0.0/8"),
@@ -79,20 +79,20 @@ _WRONG: Final[tuple[Any, ...]] = (
 )
 
 
-def _spoiled(good: Any) -> Iterator[Any]:
-    """The value with each of its parts, at every depth, missing or replaced by each wrong one."""
+def _mutations(good: Any) -> Iterator[Any]:
+    """Yield copies of the value with each part, at every depth, removed or replaced by an invalid value."""
     if isinstance(good, dict):
         for key in good:
             yield {other: good[other] for other in good if other != key}
-            for part in (*_WRONG, *_spoiled(good[key])):
+            for part in (*_INVALID_VALUES, *_mutations(good[key])):
                 yield {**good, key: part}
     elif isinstance(good, list):
         for part in good:
-            yield from ([changed] for changed in _spoiled(part))
+            yield from ([changed] for changed in _mutations(part))
 
 
-def _odd_requests(rng: random.Random) -> Iterator[bytes]:
-    """Each is answered with a status of the 400s."""
+def _malformed_requests(rng: random.Random) -> Iterator[bytes]:
+    """Yield requests that must get a 4xx response."""
     path = b"/NetworkDriver.Join"
     for method in (b"GET", b"PUT", b"DELETE", b"HEAD", b"OPTIONS", b"PATCH", b"NONSENSE"):
         yield method + b" " + path + b" HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -121,41 +121,41 @@ def _odd_requests(rng: random.Random) -> Iterator[bytes]:
     yield b"POST\r\n\r\n"
 
 
-def _odd_bodies() -> Iterator[bytes]:
+def _malformed_bodies() -> Iterator[bytes]:
     """None is a JSON object."""
     yield from (b"{", b"[]", b"null", b"5", b'"x"', b"\xff\xfe", b"\0", b"{}{}", b'{"a":}', b"1" * 5000)
     yield from (b"[" * 100_000, b'{"a":' * 50_000)
 
 
 class Attack:
-    """One socket of the plugin, and what it answered that it should not."""
+    """Sends invalid requests to one plugin socket and collects unexpected responses."""
 
     def __init__(self, path: str) -> None:
         self._path = path
         self.wrong: list[str] = []
 
     def send_noise(self, rng: random.Random) -> None:
-        """Nothing is expected but the end."""
+        """Send random bytes; the plugin only has to close the connection."""
         for _ in range(20):
             self._exchange(rng.randbytes(_BYTES // 20), hangs_up=True)
 
     def send_odd_http(self, rng: random.Random) -> None:
-        for request in _odd_requests(rng):
-            answer = self._exchange(request)
-            if not answer.startswith((b"HTTP/1.1 4", b"HTTP/1.0 4")):
-                self.wrong.append(f"{request[:200]!r}: {answer[:200]!r}")
-        for body in _odd_bodies():
+        for request in _malformed_requests(rng):
+            response = self._exchange(request)
+            if not response.startswith((b"HTTP/1.1 4", b"HTTP/1.0 4")):
+                self.wrong.append(f"{request[:200]!r}: {response[:200]!r}")
+        for body in _malformed_bodies():
             self._call("NetworkDriver.Join", body, allowed=(400,))
 
     def send_spoiled_calls(self) -> None:
         for name, good in _CALLS.items():
-            for changed in _spoiled(good):
+            for changed in _mutations(good):
                 reply = self._call(name, json.dumps(changed).encode())
                 if reply is not None:
                     self._take_back(name, changed, reply)
 
     def _take_back(self, name: str, body: Mapping[str, Any], reply: Mapping[str, Any]) -> None:
-        """Undo a call that was agreed to in spite of its wrong field."""
+        """Undo a call that succeeded despite its invalid field."""
         if name == "IpamDriver.RequestAddress":
             given = {"PoolID": _POOL, "Address": reply["Address"].partition("/")[0]}
             self._call("IpamDriver.ReleaseAddress", json.dumps(given).encode(), allowed=(200,))
@@ -165,38 +165,38 @@ class Attack:
     def _call(
         self, name: str, body: bytes, *, allowed: tuple[int, ...] = (200, 400, 404, 500)
     ) -> Mapping[str, Any] | None:
-        """What a call was answered with; None for a refusal."""
+        """Return the response body, or None if the call was rejected."""
         connection = http.client.HTTPConnection("plugin")
         with self._connect() as opened:
             connection.sock = opened
             connection.request("POST", f"/{name}", body)
-            answer = connection.getresponse()
-            text = answer.read()
-        if answer.status not in allowed or b"defect" in text:
-            self.wrong.append(f"{name} {body[:300]!r}: {answer.status} {text[:300]!r}")
-        if answer.status != 200:
+            response = connection.getresponse()
+            text = response.read()
+        if response.status not in allowed or b"defect" in text:
+            self.wrong.append(f"{name} {body[:300]!r}: {response.status} {text[:300]!r}")
+        if response.status != 200:
             return None
         reply = json.loads(text)
         assert isinstance(reply, dict), text
         return reply
 
     def _exchange(self, data: bytes, *, hangs_up: bool = False) -> bytes:
-        """Say it, and read what there is to read until the end of the headers."""
-        answer = b""
+        """Send the data and read the response up to the end of its headers."""
+        response = b""
         with self._connect() as opened:
             try:
                 opened.sendall(data)
                 if hangs_up:
                     opened.shutdown(socket.SHUT_WR)
-                while b"\r\n\r\n" not in answer and (piece := opened.recv(65536)):
-                    answer += piece
+                while b"\r\n\r\n" not in response and (piece := opened.recv(65536)):
+                    response += piece
             except (ConnectionResetError, BrokenPipeError):
                 pass
-        return answer
+        return response
 
     def _connect(self) -> socket.socket:
         opened = socket.socket(socket.AF_UNIX)
-        opened.settimeout(_PATIENCE_S)
+        opened.settimeout(_TIMEOUT_S)
         opened.connect(self._path)
         return opened
 

@@ -1,10 +1,10 @@
-"""Calls for the comparison of the proxy with Docker itself; each side begins from the same state."""
+"""Docker calls that are compared with and without the proxy, starting from the same state."""
 
 from __future__ import annotations
 
 from typing import Final
 
-#: One shell command a line; each leaves behind only what later lines take away. `DATA` is a directory.
+#: One shell command per line. Later lines clean up after earlier ones. `DATA` is a directory.
 CALLS: Final = r"""
 docker version --format '{{.Server.Version}} {{.Server.APIVersion}} {{.Client.APIVersion}}'
 docker info --format '{{.Driver}} {{.NCPU}} {{.OperatingSystem}} {{.Swarm.LocalNodeState}}'
@@ -127,7 +127,7 @@ docker events --since $BEGUN --until $(date +%s.%N) --filter type=container --fi
 docker ps -aq --filter name=d1
 """.strip().splitlines()
 
-#: The same with the Python SDK, which speaks otherwise: no upgrade, long polls, its own streams.
+#: Calls with the Python SDK, which behaves differently: no upgrade, long polls, its own streams.
 SDK: Final = r"""
 import io, sys, docker
 client = docker.DockerClient(base_url=sys.argv[1], timeout=60)

@@ -1,4 +1,4 @@
-"""What must be true of containers that restarted: compares hosts before and after some steps."""
+"""Rules for restarted containers, which compare the hosts before and after a round."""
 
 from __future__ import annotations
 
@@ -10,33 +10,42 @@ from tests.lab.random_steps import Round
 
 
 def list_started_together(before: Iterable[Host], after: Sequence[Host], steps: Round) -> set[str]:
-    """Containers that may get new addresses, as Docker does not say which of several asks for one.
+    """Containers that may get new addresses, because Docker does not identify concurrent requesters.
 
     The plugin also starts some after a restart of the engine, and keeps trying those whose --ip is taken.
     """
-    pids = {one.id: one.pid for host in before for one in host.containers}
+    pids = {container.id: container.pid for host in before for container in host.containers}
     together: set[str] = set()
     for host in after:
-        started = {one.name for one in host.containers if one.pid not in (0, pids.get(one.id))}
-        started |= {one.container for one in steps if host.name == f"host{one.host}"} - {""}
-        started |= {one.name for one in host.containers if _fails_to_restart(one, after)}
+        started = {
+            container.name
+            for container in host.containers
+            if container.pid not in (0, pids.get(container.id))
+        }
+        started |= {step.container for step in steps if host.name == f"host{step.host}"} - {""}
+        started |= {container.name for container in host.containers if _fails_to_restart(container, after)}
         if len(started) > 1:
             together |= started
     return together
 
 
 def _fails_to_restart(container: Container, hosts: Iterable[Host]) -> bool:
-    others = (one for host in hosts for one in host.containers if one.id != container.id)
+    others = (other for host in hosts for other in host.containers if other.id != container.id)
     return (
         container.always_restarts
         and not container.is_running
-        and any(container.wanted & (one.addresses | one.wanted) for one in others)
+        and any(container.wanted & (other.addresses | other.wanted) for other in others)
     )
 
 
 def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collection[str]) -> Iterator[Fault]:
-    """Containers that came back with another address, though nobody has their former one."""
-    used = {address for host in after for one in host.containers for address in one.addresses | one.wanted}
+    """Containers that restarted with another address although their previous one is free."""
+    used = {
+        address
+        for host in after
+        for container in host.containers
+        for address in container.addresses | container.wanted
+    }
     former = {
         (container.id, endpoint.network): endpoint.former
         for host in before
@@ -63,15 +72,15 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
 
 
 def _is_elsewhere(address: str, host: Host) -> bool:
-    """Whether it has gone to another host's share, as for a container with --ip there."""
+    """Whether the address is now in another host's segment, for example after --ip there."""
     number = int(IPv4Address(address))
-    return any(one.first <= number < one.first + one.size for one in host.ring if one.peer != host.peer)
+    return any(part.first <= number < part.first + part.size for part in host.ring if part.peer != host.peer)
 
 
 def find_down(before: Iterable[Host], after: Sequence[Host], touched: Collection[str]) -> Iterator[Fault]:
-    """Containers that ran, were not touched, and run no more, though Docker always restarts them."""
-    now = {one.id: one for host in after for one in host.containers}
-    used = {address for host in after for one in host.containers for address in one.addresses}
+    """Containers with restart policy `always` that have stopped although no step touched them."""
+    now = {container.id: container for host in after for container in host.containers}
+    used = {address for host in after for container in host.containers for address in container.addresses}
     for host in before:
         for container in host.containers:
             later = now.get(container.id)

@@ -1,4 +1,4 @@
-"""Commands as an operator types them: what they print, how they end; none goes on after its time is over."""
+"""Runs shell commands with a timeout and captures their output."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """How a command went. `status` is the shell's: 0 is success."""
+    """The outcome of a shell command."""
 
     host: str
     command: str
@@ -26,23 +26,27 @@ class Result:
 
 
 class CommandFailed(Exception):
-    """A command that had to succeed did not, or did not end in time."""
+    """A command failed or timed out."""
 
 
 def run_shell(
     entry: Sequence[str], host: str, command: str, *, env: Mapping[str, str], timeout: float, stdin: str = ""
 ) -> Result:
-    """Run the command with bash behind `entry` (what enters the host) in a process group of its own.
+    """Run the command with bash in its own process group. `entry` is the prefix that enters the host.
 
-    Output goes through files, so that what the command leaves in the background does not hold up the answer.
+    Output goes to files, so that background processes do not delay the result.
     Raises CommandFailed after `timeout` seconds, with what was printed until then; the group is killed.
     """
-    with tempfile.TemporaryFile() as typed, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
-        typed.write(stdin.encode())
-        typed.seek(0)
-        started = subprocess.Popen(
+    with (
+        tempfile.TemporaryFile() as input_file,
+        tempfile.TemporaryFile() as out,
+        tempfile.TemporaryFile() as err,
+    ):
+        input_file.write(stdin.encode())
+        input_file.seek(0)
+        process = subprocess.Popen(
             [*entry, "bash", "-c", command],
-            stdin=typed,
+            stdin=input_file,
             stdout=out,
             stderr=err,
             env=dict(env),
@@ -51,12 +55,12 @@ def run_shell(
         )
         timed_out = False
         try:
-            status = started.wait(timeout)
+            status = process.wait(timeout)
         except subprocess.TimeoutExpired:
             timed_out, status = True, -signal.SIGKILL
-            _kill_group(started)
+            _kill_group(process)
         except BaseException:
-            _kill_group(started)
+            _kill_group(process)
             raise
         texts = []
         for file in (out, err):
@@ -68,9 +72,9 @@ def run_shell(
     return result
 
 
-def _kill_group(started: subprocess.Popen[bytes]) -> None:
+def _kill_group(process: subprocess.Popen[bytes]) -> None:
     try:
-        os.killpg(started.pid, signal.SIGKILL)
+        os.killpg(process.pid, signal.SIGKILL)
     except ProcessLookupError:
         pass
-    started.wait()
+    process.wait()

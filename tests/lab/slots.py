@@ -1,7 +1,7 @@
-"""A place for one lab on this machine: its number gives names and addresses that no other lab has.
+"""Slots let several labs share a machine: each number gives unique names and addresses.
 
-A slot is held by a lock on a file, so it is free as soon as its process has ended, however it ended. What
-that process left behind is removed by whoever comes next.
+A slot is held by a file lock, so it is freed however its process exits. The next lab to start removes what
+that process left behind.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _CGROUPS: Final = Path("/sys/fs/cgroup")
 _SLOTS: Final = 40
 
 
-class NoSlotFree(Exception):
-    """All slots are held by living labs."""
+class NoFreeSlotError(Exception):
+    """All slots are held by running labs."""
 
 
 class Slot:
-    """One held slot: `prefix` begins every name made for it, `subnet` (`10.200.0`) is its underlay."""
+    """A claimed slot. `prefix` starts all of its names, and `subnet` (`10.200.0`) is its underlay."""
 
     def __init__(self, number: int, lock: int) -> None:
         self.number = number
@@ -64,7 +64,7 @@ class Slot:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def release(self) -> None:
-        """Wipe, then let others have the slot."""
+        """Wipe the slot and release its lock."""
         self.wipe()
         os.close(self._lock)
 
@@ -77,7 +77,7 @@ class Slot:
 
 
 def claim() -> Slot:
-    """The first free slot, clean; also cleans up after every lab that died. Raises NoSlotFree."""
+    """Claim and wipe the first free slot, and clean up after dead labs. Raises NoFreeSlotError."""
     STATE.mkdir(parents=True, exist_ok=True)
     claimed: Slot | None = None
     for number in range(_SLOTS):
@@ -97,7 +97,7 @@ def claim() -> Slot:
         else:
             slot.release()
     if claimed is None:
-        raise NoSlotFree(f"all {_SLOTS} places for labs below {STATE} are in use")
+        raise NoFreeSlotError(f"all {_SLOTS} places for labs below {STATE} are in use")
     return claimed
 
 
@@ -111,7 +111,7 @@ def remove_cgroups(prefix: str) -> None:
 
 
 def _started(pid: int) -> int | None:
-    """When the process started, in clock ticks since boot: tells it from a later one of the same number."""
+    """The process start time in clock ticks since boot, used to detect PID reuse."""
     try:
         after_name = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except (FileNotFoundError, ProcessLookupError):

@@ -28,7 +28,7 @@ class Switch:
             f"addr add {subnet}.254/24 dev br0",
             f"addr add {self.address6(254)}/64 dev br0 nodad",
         )
-        # It must not route what it may not switch.
+        # The switch must not route packets that it is not allowed to bridge.
         self._run("sysctl", "-qw", "net.ipv4.ip_forward=0")
 
     def address(self, number: int) -> str:
@@ -36,14 +36,16 @@ class Switch:
         return f"{self.subnet}.{number}"
 
     def address6(self, number: int) -> str:
-        """The one that host `number` has if it is given IPv6."""
+        """The underlay address that host `number` has if it is given IPv6."""
         return f"2001:db8:{self.subnet.rpartition('.')[2]}:1::{number}"
 
     def set_families(self, number: int, namespace: str, families: Collection[int]) -> None:
         """Give the host addresses of these IP versions only, now and at each boot."""
         before, self._families[number] = self._families.get(number, (4,)), families
-        gone = (f"addr del {self._cidr(number, one)} dev eth0" for one in before if one not in families)
-        routes = ("route del ::/0" for one in before if one == 6 and one not in families)
+        gone = (
+            f"addr del {self._cidr(number, family)} dev eth0" for family in before if family not in families
+        )
+        routes = ("route del ::/0" for family in before if family == 6 and family not in families)
         _batch(namespace, *routes, *gone, *self._configure(number, {*families} - {*before}))
 
     def set_mtu(self, number: int, namespace: str, mtu: int) -> None:
@@ -82,7 +84,7 @@ class Switch:
         return card
 
     def hardware_address(self, number: int) -> str:
-        """The same in each of the host's lives: else the others' ARP entries mislead them for 8 s."""
+        """Constant across reboots; otherwise other hosts use stale ARP entries for 8 s."""
         return f"02:4c:41:42:00:{number:02x}"
 
     def detach(self, number: int) -> None:
@@ -92,20 +94,20 @@ class Switch:
         )
 
     def cut(self, number: int) -> None:
-        """Pull the host's cable: its carrier goes too."""
+        """Take the host's link down, including its carrier."""
         self._batch(f"link set h{number} down")
 
     def heal(self, number: int) -> None:
-        """Plug the host's cable in."""
+        """Bring the host's link back up."""
         self._batch(f"link set h{number} up")
 
     def partition(self, *groups: Collection[int]) -> None:
         """Let no packet pass between hosts of different groups; hosts in no group are left alone."""
         for left, right in itertools.combinations(groups, 2):
-            for one, other in itertools.product(left, right):
+            for first, other in itertools.product(left, right):
                 for family, address in self._list_used():
-                    self._drop("-s", address(one), "-d", address(other), family=family)
-                    self._drop("-s", address(other), "-d", address(one), family=family)
+                    self._drop("-s", address(first), "-d", address(other), family=family)
+                    self._drop("-s", address(other), "-d", address(first), family=family)
 
     def block_family(self, family: int) -> None:
         """Drop all packets of this IP version."""
@@ -136,7 +138,7 @@ class Switch:
 
     def _drop(self, *match: str, family: int = 4) -> None:
         program = "iptables" if family == 4 else "ip6tables"
-        # Off until needed: bridged packets then take the short way.
+        # Off until needed, so that bridged packets bypass netfilter.
         self._run("sysctl", "-qw", f"net.bridge.bridge-nf-call-{program}=1")
         self._filtering = True
         self._run(program, "-w", "-A", "FORWARD", *match, "-j", "DROP")

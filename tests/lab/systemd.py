@@ -1,4 +1,4 @@
-"""A real systemd as the first process of a lab host. It runs Docker there, with the units that Debian has."""
+"""Runs a real systemd as the init process of a lab host, which starts Docker with Debian's units."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _DOCKER: Final = "docker.service docker.socket containerd.service"
 
 
 class _DockerUnit:
-    """The engine of a host, in the hands of its systemd."""
+    """An engine that the host's systemd supervises."""
 
     def start(self, host: LabHost) -> None:
         host.run(f"systemctl reset-failed {_DOCKER}; systemctl start --no-block docker.socket docker.service")
@@ -22,7 +22,7 @@ class _DockerUnit:
         host.run(f"systemctl stop {_DOCKER}", timeout=120)
 
     def kill(self, host: LabHost) -> None:
-        """systemd starts it again by itself, a moment later."""
+        """Kill dockerd. systemd restarts it shortly afterwards."""
         host.run(
             # Its unit allows for three starts a minute.
             "systemctl reset-failed docker.service;"
@@ -35,7 +35,7 @@ class _DockerUnit:
 
 
 def bring_systemd(host: LabHost) -> None:
-    """From now on, and after each boot, until the host is replaced. Raises EngineSilent."""
+    """Run systemd on the host, now and on every boot until it is replaced. Raises EngineSilent."""
     host.stop_engine()
     host.engine_keeper = _DockerUnit()
     host.at_boot = _boot
@@ -46,7 +46,7 @@ def bring_systemd(host: LabHost) -> None:
 
 def _boot(host: LabHost) -> None:
     with (host.disk / "boot.log").open("ab") as errors:
-        started = subprocess.Popen(
+        process = subprocess.Popen(
             [*host.entry(), "bash", str(_BOOT), f"{host.unique_name}-systemd"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -55,10 +55,10 @@ def _boot(host: LabHost) -> None:
             cwd="/",
             start_new_session=True,
         )
-    assert started.stdout is not None
-    with started.stdout as said:
-        words = said.readline().split()
-    if words[:1] != [b"ready"]:
+    assert process.stdout is not None
+    with process.stdout as pipe:
+        fields = pipe.readline().split()
+    if fields[:1] != [b"ready"]:
         raise EngineSilent(f"systemd on {host.name}: {(host.disk / 'boot.log').read_text().strip()}")
-    host.enter_also(int(words[1]), started)
+    host.enter_also(int(fields[1]), process)
     host.run("timeout 60 sh -c 'until systemctl list-jobs >/dev/null 2>&1; do sleep 0.05; done'", timeout=65)

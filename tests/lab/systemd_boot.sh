@@ -1,9 +1,9 @@
 # Makes a real systemd the first process of a lab host: systemd_boot.sh NAME
 #
 # In process, mount and control group namespaces of its own inside those of the host; the groups are called NAME.
-# Prints "ready PID", as the host sees it, and becomes systemd, with Docker's units as Debian ships them, and the
-# journal's. No other unit of this machine is there: they mount, sweep and set what all hosts of a lab share, /tmp,
-# /dev and the kernel's settings among it. For the same reason /dev is a new one, and settings are read-only.
+# Prints "ready PID", as the host sees it, and executes systemd with only Debian's Docker and journal units.
+# The machine's other units would mount, clean and configure what all lab hosts share, such as /tmp, /dev and
+# sysctls. For the same reason /dev is private and sysctls are read-only.
 set -euo pipefail
 name=$1
 vendor=/usr/lib/systemd/system

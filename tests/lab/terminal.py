@@ -1,4 +1,4 @@
-"""A command at a terminal: a scenario types, waits for words and sees what an operator sees."""
+"""Runs a command on a pseudo-terminal, so that a test can type input and wait for output."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final, Self
 
-#: What moves cursors and asks for their place; a reader wants the words.
+#: Terminal control sequences, which are stripped from the output.
 _CONTROL: Final = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
 
 class Terminal:
-    """Use it in a `with`: its end ends the command."""
+    """Context manager that kills the command on exit."""
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
         self._master, slave = pty.openpty()
@@ -48,12 +48,12 @@ class Terminal:
         os.write(self._master, keys.encode())
 
     def resize(self, *, rows: int, columns: int) -> None:
-        """As somebody who drags a corner of the window."""
+        """Resize the window and send SIGWINCH."""
         fcntl.ioctl(self._master, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
         os.killpg(self._process.pid, signal.SIGWINCH)
 
     def wait_for(self, pattern: str, *, within_s: float = 60) -> str:
-        """What was printed since the last wait, up to and with this regular expression."""
+        """Wait for the regular expression and return the output since the last wait, including the match."""
         end = time.monotonic() + within_s
         while True:
             match = re.search(pattern, self.seen)
@@ -76,7 +76,7 @@ class Terminal:
             return False
         try:
             data = os.read(self._master, 65536)
-        except OSError:  # EIO: everybody on the other side is gone
+        except OSError:  # EIO: the other side is closed
             return False
         text = data.decode(errors="replace").replace("\r\n", "\n")
         self.seen += _CONTROL.sub("", text)

@@ -1,4 +1,4 @@
-"""Who may change a router: root of its host, and nobody else who reaches its port."""
+"""Access control: only root on the router's host may change its state."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
-from tests.lab.asking import meets, report
+from tests.lab.asking import report, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.dns_client import ask
 from tests.lab.hosts import LabHost
@@ -19,10 +19,10 @@ _STATUS: Final = "-s -o /dev/null -w '%{http_code}'"
 
 
 def test_only_root_changes_the_router(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("weave launch", timeout=120)
-    two.run("weave launch $HOST1", timeout=120)
-    meets(one, 1)
+    host1, host2 = two_hosts
+    host1.run("weave launch", timeout=120)
+    host2.run("weave launch $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
     for host in two_hosts:
         nobody = f"setpriv --reuid=65534 --regid=65534 --clear-groups curl {_STATUS}"
         assert host.run(f"{nobody} {_TCP}/status") == "200"
@@ -40,18 +40,18 @@ def test_only_root_changes_the_router(two_hosts: tuple[LabHost, LabHost]) -> Non
         )
         assert "403" in host.sh(container).stderr
         assert "203.0.113.9" not in (report(host)["Router"]["Targets"] or ())
-        # These programs may say nothing of it, so the operator is told.
-        told = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
-        assert any(one["code"] == "access.refused" and "curl" in one["seen"] for one in told)
-    # By its socket, root changes it as ever; so do commands, and what plugin and proxy do for containers.
-    assert one.run(f"curl {_STATUS} {_SOCKET}/connect -d peer=203.0.113.9") == "200"
-    assert "203.0.113.9" in (report(one)["Router"]["Targets"] or ())
-    one.run("weave forget 203.0.113.9")
-    assert "203.0.113.9" not in (report(one)["Router"]["Targets"] or ())
-    one.run("weave expose && docker run --rm --net weave busybox true")
-    one.run("eval $(weave env) && docker run --rm busybox ip addr show ethwe")
-    # The router, which parses what other hosts send, has no way to Docker or to the plugin's database.
-    seen = one.run(
+        # The refused clients may not report the error, so doctor does.
+        findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
+        assert any(finding["code"] == "access.refused" and "curl" in finding["seen"] for finding in findings)
+    # Root can make changes through the socket, and so can commands, plugin and proxy.
+    assert host1.run(f"curl {_STATUS} {_SOCKET}/connect -d peer=203.0.113.9") == "200"
+    assert "203.0.113.9" in (report(host1)["Router"]["Targets"] or ())
+    host1.run("weave forget 203.0.113.9")
+    assert "203.0.113.9" not in (report(host1)["Router"]["Targets"] or ())
+    host1.run("weave expose && docker run --rm --net weave busybox true")
+    host1.run("eval $(weave env) && docker run --rm busybox ip addr show ethwe")
+    # The router parses untrusted input, so it has no access to Docker or the plugin's database.
+    seen = host1.run(
         "cd /proc/$(docker inspect -f '{{.State.Pid}}' weave)/root"
         " && find run weavedb -type s -o -name '*.db'"
     )
@@ -59,35 +59,41 @@ def test_only_root_changes_the_router(two_hosts: tuple[LabHost, LabHost]) -> Non
     # Weave Scope and scripts look for both in the report.
     template = "{{.Plugin.DriverName}} {{json .Proxy.Addresses}}"
     shown = 'weave ["unix:///var/run/weave/weave.sock"]'
-    until(lambda: one.run(f"weave report -f '{template}'") == shown, 20, "plugin and proxy are in the report")
+    until(
+        lambda: host1.run(f"weave report -f '{template}'") == shown, 20, "plugin and proxy are in the report"
+    )
     # A container's own host name comes first, on all hosts.
-    one.run("eval $(weave env) && docker run -d --init --name c2 -h seetwo.weave.local busybox sleep 1d")
-    address = one.run("weave ps c2").split()[2].partition("/")[0]
+    host1.run("eval $(weave env) && docker run -d --init --name c2 -h seetwo.weave.local busybox sleep 1d")
+    address = host1.run("weave ps c2").split()[2].partition("/")[0]
     question = ("PTR", ip_address(address).reverse_pointer, "udp", 0)
-    until(lambda: ask(two, question) == [("NOERROR", ["seetwo.weave.local."])], 20, "c2 is called seetwo")
+    until(
+        lambda: ask(host2, question) == [("NOERROR", ["seetwo.weave.local."])],
+        20,
+        "c2's address resolves to seetwo",
+    )
 
 
-def test_root_may_ask_for_the_old_way(host: LabHost) -> None:
+def test_root_can_enable_changes_over_tcp(host: LabHost) -> None:
     host.run("WEAVE_HTTP_CHANGES=root weave launch", timeout=120)
     assert host.run(f"curl {_STATUS} -X POST {_TCP}/forget") == "200"
     nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     assert host.run(f"{nobody} curl {_STATUS} -X POST {_TCP}/forget") == "403"
-    # A host without plugin and proxy has the socket's usual name after a boot, too.
+    # The socket's usual path is restored at boot even without plugin and proxy.
     host.run(
         "weave stop-plugin; rm /run/weave/router.sock; systemd-tmpfiles --create /etc/tmpfiles.d/weave.conf"
     )
     assert host.run(f"curl {_STATUS} {_SOCKET}/status") == "200"
 
 
-def test_doctor_warns_of_what_is_open_for_everybody(host: LabHost) -> None:
+def test_doctor_warns_about_publicly_open_ports(host: LabHost) -> None:
     host.run("WEAVE_HTTP_ADDR=0.0.0.0:6784 WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
     host.run("weave launch-proxy -H tcp://0.0.0.0:12376", timeout=120)
-    told = json.loads(host.sh("WEAVE_HTTP_ADDR=0.0.0.0:6784 weave doctor -o json").stdout)["data"]
-    found = {one["code"]: one["verdict"] for one in told["findings"]}
-    assert (found["access.http-api"], found["access.proxy"]) == ("warning", "warning")
+    data = json.loads(host.sh("WEAVE_HTTP_ADDR=0.0.0.0:6784 weave doctor -o json").stdout)["data"]
+    verdicts = {finding["code"]: finding["verdict"] for finding in data["findings"]}
+    assert (verdicts["access.http-api"], verdicts["access.proxy"]) == ("warning", "warning")
 
 
-def test_requests_that_are_never_finished_stop_nobody(host: LabHost) -> None:
+def test_unfinished_requests_do_not_block_the_api(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
     hold = (
         "import socket, time;"
@@ -103,26 +109,26 @@ def test_requests_that_are_never_finished_stop_nobody(host: LabHost) -> None:
 
 @on_engines("28.5", night=("20.10",))
 def test_containers_reach_no_port_of_the_mesh(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("docker network create before; (timeout 180 python3 -m http.server 7070 >/dev/null 2>&1 &)")
+    host1, host2 = two_hosts
+    host1.run("docker network create before; (timeout 180 python3 -m http.server 7070 >/dev/null 2>&1 &)")
     for host in two_hosts:
         host.run("WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
-    one.run("docker network create -o com.docker.network.bridge.name=lan0 named")
-    one.run("docker network create --internal inner")
+    host1.run("docker network create -o com.docker.network.bridge.name=lan0 named")
+    host1.run("docker network create --internal inner")
     for network in ("bridge", "before", "named", "inner"):
-        gateway = one.run(
+        gateway = host1.run(
             f"docker network inspect -f '{{{{(index .IPAM.Config 0).Gateway}}}}' {network} | cut -d/ -f1"
         )
         connect = f"docker run --rm --net {network} busybox nc -w 2"
         if network == "before":
-            one.run(f"{connect} {gateway} 7070 </dev/null")
+            host1.run(f"{connect} {gateway} 7070 </dev/null")
         for address in (gateway, "$HOST1", "$HOST2"):
-            shut = partial(_fails, one, f"{connect} {address} 6783 </dev/null")
-            until(shut, 20, f"{network} is shut out")
+            shut = partial(_fails, host1, f"{connect} {address} 6783 </dev/null")
+            until(shut, 20, f"{network} is blocked")
     # The hosts themselves reach each other.
-    meets(one, 0)
-    two.run("weave connect $HOST1")
-    meets(one, 1)
+    wait_for_connections(host1, 0)
+    host2.run("weave connect $HOST1")
+    wait_for_connections(host1, 1)
 
 
 def _fails(host: LabHost, command: str) -> bool:
@@ -130,15 +136,15 @@ def _fails(host: LabHost, command: str) -> bool:
 
 
 def test_other_hosts_get_no_answers_from_weave_dns(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
-    server = one.run("weave dns-args").split()[0].removeprefix("--dns=")
-    two.run(f"ip route add {server}/32 via $HOST1 || ip route replace {server}/32 via $HOST1")
-    two.run(f"ip address del {server}/16 dev docker0")
+    host1, host2 = two_hosts
+    host1.run("WEAVE_NO_PLUGIN=1 weave launch --proxy=false", timeout=120)
+    server = host1.run("weave dns-args").split()[0].removeprefix("--dns=")
+    host2.run(f"ip route add {server}/32 via $HOST1 || ip route replace {server}/32 via $HOST1")
+    host2.run(f"ip address del {server}/16 dev docker0")
     query = f"busybox nslookup -type=a host1.weave.local {server}"
     try:
-        until(lambda: "timed out" in two.sh(query).stdout, 40, "a stranger gets no answer")
-        assert "timed out" not in one.sh(query).stdout
-        assert "timed out" not in one.sh(f"docker run --rm busybox {query.removeprefix('busybox ')}").stdout
+        until(lambda: "timed out" in host2.sh(query).stdout, 40, "the other host's query times out")
+        assert "timed out" not in host1.sh(query).stdout
+        assert "timed out" not in host1.sh(f"docker run --rm busybox {query.removeprefix('busybox ')}").stdout
     finally:
-        two.run(f"ip route del {server}/32 via $HOST1; ip address add {server}/16 dev docker0")
+        host2.run(f"ip route del {server}/32 via $HOST1; ip address add {server}/16 dev docker0")

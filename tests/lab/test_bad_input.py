@@ -1,4 +1,4 @@
-"""Wrong words, a wrong machine, garbage on every port: each is told, nothing is left behind or broken."""
+"""Invalid arguments, an unsuitable host and garbage on every port are rejected without side effects."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from tests.lab.asking import connections, launch_joined, report, start
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
-from tests.lab.mesh_garbage import PACKETS, STRANGERS
+from tests.lab.mesh_garbage import IDLE_CONNECTIONS, PACKETS
 
-_TRACES: Final = """
+_LEFTOVERS: Final = """
 ip -o link | grep -E ': v?weave|: vethw'
 (iptables-nft-save; iptables-legacy-save) 2>/dev/null | grep -i weave
 ls /run/docker/plugins | grep weave
 ss -Hlntu '( sport = :6783 or sport = :6784 )'
 true
 """
-_ENGINE_TRACES: Final = "docker ps -aq; docker volume ls -q; docker network ls -q --filter type=custom"
+_ENGINE_LEFTOVERS: Final = "docker ps -aq; docker volume ls -q; docker network ls -q --filter type=custom"
 
 #: A process that holds a port: kind of socket, address and port are its arguments.
-_OCCUPANT: Final = """
+_PORT_HOLDER: Final = """
 import signal, socket, sys
 held = socket.socket(socket.AF_INET, getattr(socket, sys.argv[1]))
 held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # connections of an earlier router may linger
@@ -36,7 +36,7 @@ if held.type == socket.SOCK_STREAM:
 signal.pause()
 """
 
-#: An engine of the version and API version that its arguments tell, on /run/fake.sock.
+#: A fake engine on /run/fake.sock. Its arguments are the version and the API version.
 _FAKE_ENGINE: Final = """
 import http.server, json, socketserver, sys
 class Engine(http.server.BaseHTTPRequestHandler):
@@ -52,7 +52,7 @@ class Engine(http.server.BaseHTTPRequestHandler):
 socketserver.UnixStreamServer("/run/fake.sock", Engine).serve_forever()
 """
 
-#: Something on /run/fake.sock that is no engine.
+#: A server on /run/fake.sock that is not Docker.
 _NO_ENGINE: Final = """
 import socketserver
 class Babbler(socketserver.StreamRequestHandler):
@@ -67,7 +67,7 @@ _GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab"
 
 
 @pytest.mark.parametrize(
-    ("words", "says"),
+    ("arguments", "message"),
     [
         ("", "Start and stop:"),
         ("lunch", "unknown command: lunch"),
@@ -84,19 +84,21 @@ _GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab"
         ("stop now", "now"),
     ],
 )
-def test_wrong_words_are_named_and_start_nothing(host: LabHost, words: str, says: str) -> None:
-    is_refused(host.sh(f"weave {words}"), says)
-    _has_no_trace(host)
+def test_invalid_arguments_are_reported_and_start_nothing(
+    host: LabHost, arguments: str, message: str
+) -> None:
+    is_refused(host.sh(f"weave {arguments}"), message)
+    _assert_no_leftovers(host)
 
 
-def test_wrong_variables_are_named_and_start_nothing(host: LabHost) -> None:
+def test_invalid_variables_are_reported_and_start_nothing(host: LabHost) -> None:
     for variable in ("WEAVE_PORT=none", "WEAVE_MTU=3", "WEAVE_HTTP_ADDR=localhost"):
         name, _, value = variable.partition("=")
         is_refused(host.sh(f"{variable} weave launch"), f"invalid value in {name}: '{value}'")
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
-def test_a_stopped_engine_is_told(host: LabHost) -> None:
+def test_stopped_engine_is_reported(host: LabHost) -> None:
     host.stop_engine()
     for command in ("launch", "launch-plugin", "setup", "stop", "reset", "ps"):
         refused = host.sh(f"weave {command}")
@@ -105,22 +107,22 @@ def test_a_stopped_engine_is_told(host: LabHost) -> None:
     status = host.sh("weave status")
     assert status.status == 1 and "127.0.0.1:6784" in status.stderr, status
     host.start_engine()
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
 @pytest.mark.parametrize(
     "where", ["unix:///run/nowhere.sock", "tcp://127.0.0.1:1", "bogus://there", "tcp://:99999", "/run"]
 )
-def test_a_wrong_docker_host_is_told(host: LabHost, where: str) -> None:
+def test_invalid_docker_host_is_reported(host: LabHost, where: str) -> None:
     for command in ("launch", "reset"):
         refused = host.sh(f"DOCKER_HOST={where} weave {command}")
         is_refused(refused, f"cannot reach Docker at {where}: ")
         assert "DOCKER_HOST" in refused.stderr, refused
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
 @pytest.mark.parametrize(
-    ("engine_script", "says"),
+    ("engine_script", "message"),
     [
         (f"{shlex.quote(_FAKE_ENGINE)} 19.03.15 1.40", "Docker Engine 19.03.15 is too old"),
         (f"{shlex.quote(_FAKE_ENGINE)} 1.11.2 1.23", "Docker Engine at unix:///run/fake.sock is too old: "),
@@ -128,24 +130,24 @@ def test_a_wrong_docker_host_is_told(host: LabHost, where: str) -> None:
     ],
     ids=["19.03", "1.11", "no engine"],
 )
-def test_an_engine_that_will_not_do_is_told(host: LabHost, engine_script: str, says: str) -> None:
+def test_unsupported_engine_is_reported(host: LabHost, engine_script: str, message: str) -> None:
     with _running(host, f"python3 -c {engine_script}", "test -S /run/fake.sock"):
         for command in ("launch", "reset"):
-            is_refused(host.sh(f"DOCKER_HOST=unix:///run/fake.sock weave {command}"), says)
+            is_refused(host.sh(f"DOCKER_HOST=unix:///run/fake.sock weave {command}"), message)
     host.run("rm /run/fake.sock")
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
-def test_users_other_than_root_are_told(host: LabHost) -> None:
+def test_non_root_user_is_refused(host: LabHost) -> None:
     nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     for command in ("launch", "launch-router", "launch-plugin", "setup", "stop", "reset --force"):
         is_refused(host.sh(f"{nobody} weave {command}"), "weave must be run as root\nTry again with sudo.")
     is_refused(host.sh(f"{nobody} weave ps foo"), "cannot reach Docker at unix:///var/run/docker.sock: ")
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
 @pytest.mark.parametrize(
-    ("kind", "address", "port", "place"),
+    ("kind", "address", "port", "listener"),
     [
         ("SOCK_STREAM", "0.0.0.0", 6783, "port 6783/tcp for the mesh"),
         ("SOCK_STREAM", "127.0.0.1", 6784, "127.0.0.1:6784/tcp for the HTTP API"),
@@ -154,24 +156,26 @@ def test_users_other_than_root_are_told(host: LabHost) -> None:
         ("SOCK_STREAM", "0.0.0.0", 53, "172.17.0.1:53/tcp for weaveDNS"),
     ],
 )
-def test_who_has_our_port_is_named(host: LabHost, kind: str, address: str, port: int, place: str) -> None:
-    occupant = f"python3 -c {shlex.quote(_OCCUPANT)} {kind} {address} {port}"
-    with _running(host, occupant, f"ss -Hlntu '( sport = :{port} )' | grep -q .") as process:
+def test_port_conflict_names_the_process(
+    host: LabHost, kind: str, address: str, port: int, listener: str
+) -> None:
+    holder = f"python3 -c {shlex.quote(_PORT_HOLDER)} {kind} {address} {port}"
+    with _running(host, holder, f"ss -Hlntu '( sport = :{port} )' | grep -q .") as process:
         refused = host.sh("weave launch")
-        is_refused(refused, f"cannot use {place}: in use by python3 (pid {process})")
+        is_refused(refused, f"cannot use {listener}: in use by python3 (pid {process})")
         assert "Stop that program, or " in refused.stderr, refused
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
-def test_a_default_range_that_the_host_routes_elsewhere_is_refused(host: LabHost) -> None:
+def test_default_range_that_overlaps_a_route_is_refused(host: LabHost) -> None:
     with _route(host, "10.33.0.0/16"):
         refused = host.sh("weave launch")
         is_refused(refused, "10.32.0.0/12 overlaps with the route 10.33.0.0/16 of this host (lo)")
         assert "--ipalloc-range" in refused.stderr, refused
-    _has_no_trace(host)
+    _assert_no_leftovers(host)
 
 
-def test_a_given_range_that_the_host_routes_elsewhere_is_taken_with_a_warning(host: LabHost) -> None:
+def test_explicit_range_that_overlaps_a_route_is_accepted_with_a_warning(host: LabHost) -> None:
     with _route(host, "10.33.0.0/16"):
         launched = host.sh("weave launch-router --ipalloc-range=10.32.0.0/12", timeout=120)
     assert launched.status == 0, launched
@@ -180,46 +184,53 @@ def test_a_given_range_that_the_host_routes_elsewhere_is_taken_with_a_warning(ho
 
 
 def test_garbage_on_every_port_is_refused_and_breaks_nothing(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
-    one.run("weave stop-plugin")
-    one.run(f"{plugin_hooks(reconcile_interval_s=5)} weave launch-plugin", timeout=120)
-    target = start(one, "target")
-    before, devices, owned = _lives(two_hosts), _devices(one), _addresses_in_use(one)
+    host1.run("weave stop-plugin")
+    host1.run(f"{plugin_hooks(reconcile_interval_s=5)} weave launch-plugin", timeout=120)
+    target = start(host1, "target")
+    before, devices, owned = _processes_and_connections(two_hosts), _devices(host1), _addresses_in_use(host1)
 
-    two.run(f"{_GARBAGE}.mesh_garbage tcp $HOST1", timeout=120)
-    with two.terminal(f"{_GARBAGE}.mesh_garbage hold $HOST1") as strangers:
-        strangers.wait_for(f"holding {STRANGERS}")
-        assert "(1 established)" in one.run("weave status")
-    names = " ".join(host.run("weave report -f '{{.Router.Name}}'") for host in (two, one))
-    heard = _frames_heard(one)
-    two.run(f"{_GARBAGE}.mesh_garbage udp $HOST1 {names}", timeout=120)
-    assert _frames_heard(one) - heard > PACKETS / 4, "the garbage did not arrive"
+    host2.run(f"{_GARBAGE}.mesh_garbage tcp $HOST1", timeout=120)
+    with host2.terminal(f"{_GARBAGE}.mesh_garbage hold $HOST1") as idle_clients:
+        idle_clients.wait_for(f"holding {IDLE_CONNECTIONS}")
+        assert "(1 established)" in host1.run("weave status")
+    names = " ".join(host.run("weave report -f '{{.Router.Name}}'") for host in (host2, host1))
+    received = _frames_received(host1)
+    host2.run(f"{_GARBAGE}.mesh_garbage udp $HOST1 {names}", timeout=120)
+    assert _frames_received(host1) - received > PACKETS / 4, "the garbage did not arrive"
     for driver in ("weavemesh", "weave"):
-        one.run(f"{_GARBAGE}.plugin_garbage /run/docker/plugins/{driver}.sock", timeout=240)
+        host1.run(f"{_GARBAGE}.plugin_garbage /run/docker/plugins/{driver}.sock", timeout=240)
 
-    assert _lives(two_hosts) == before
+    assert _processes_and_connections(two_hosts) == before
     for host in two_hosts:
         assert "(1 established)" in host.run("weave status")
         assert len(host.run("weave status peers").splitlines()) == 4, "two peers with a connection each"
-    _tells_why_it_refused(one)
-    # What nobody has goes when the plugin has looked at it twice.
-    until(lambda: _devices(one) == devices, 90, "no device is left of the plugin's garbage", every=1)
-    until(lambda: _addresses_in_use(one) == owned, 90, "no address is left of it", every=1)
-    start(one, "later")
-    start(two, "other")
-    pings(two, "other", target)
+    _check_logged_reasons(host1)
+    # The plugin removes unused resources after two reconciliation passes.
+    until(lambda: _devices(host1) == devices, 90, "the devices created by the garbage are removed", every=1)
+    until(
+        lambda: _addresses_in_use(host1) == owned,
+        90,
+        "the addresses allocated by the garbage are released",
+        every=1,
+    )
+    start(host1, "later")
+    start(host2, "other")
+    pings(host2, "other", target)
 
 
-def _lives(hosts: tuple[LabHost, LabHost]) -> list[str]:
-    """Which processes and which connection there are."""
+def _processes_and_connections(hosts: tuple[LabHost, LabHost]) -> list[str]:
+    """Identify the daemon processes and mesh connections, to detect restarts."""
     inspect = "docker inspect -f '{{.State.StartedAt}} {{.State.Pid}} {{.RestartCount}}' weave weaveplugin"
-    links = [f"{one['Address']} {one['State']}" for host in hosts for one in connections(host)]
+    links = [
+        f"{connection['Address']} {connection['State']}" for host in hosts for connection in connections(host)
+    ]
     return [*(host.run(inspect) for host in hosts), *links]
 
 
 def _devices(host: LabHost) -> set[str]:
-    """But for those of isolated networks, which go when no container was there for a minute."""
+    """All devices except those of isolated networks, which are removed after a minute without containers."""
     return set(host.run("ip -o link | cut -d: -f2 | grep -vE 'weave(br|vx|tp)-'").split())
 
 
@@ -227,11 +238,11 @@ def _addresses_in_use(host: LabHost) -> int:
     return report(host)["IPAM"]["ActiveIPs"]
 
 
-def _frames_heard(host: LabHost) -> int:
+def _frames_received(host: LabHost) -> int:
     return int(host.run("cat /sys/class/net/weave-vxlan/statistics/rx_packets"))
 
 
-def _tells_why_it_refused(host: LabHost) -> None:
+def _check_logged_reasons(host: LabHost) -> None:
     log = host.run("docker logs weave 2>&1")
     for reason in (
         "not the weave protocol",
@@ -247,13 +258,13 @@ def _tells_why_it_refused(host: LabHost) -> None:
     assert "Traceback" not in log, log[log.index("Traceback") - 300 :][:3000]
 
 
-def _has_no_trace(host: LabHost) -> None:
-    assert host.run(f"{_ENGINE_TRACES}; {_TRACES}") == ""
+def _assert_no_leftovers(host: LabHost) -> None:
+    assert host.run(f"{_ENGINE_LEFTOVERS}; {_LEFTOVERS}") == ""
 
 
 @contextmanager
 def _running(host: LabHost, command: str, is_up: str) -> Iterator[str]:
-    """The command in the background of the host, from when `is_up` succeeds; gives its process id."""
+    """Run the command in the background, wait until `is_up` succeeds, and yield its PID."""
     process = host.run(f"{command} >/dev/null 2>&1 & echo $!")
     try:
         until(lambda: host.sh(is_up).status == 0, 20, f"{command} is up")

@@ -78,7 +78,7 @@ def full_size_ping(target: Address) -> str:
 
 
 def check_doctor(deployment: Deployment) -> None:
-    """No failure, and no warning but those that are true of this machine."""
+    """Doctor reports no failure, and only warnings that are expected on this machine."""
     doctors = (partial(host.sh, "weave doctor -o json", timeout=180) for host in deployment.members)
     problems = [
         f"{host.name}: {finding}"

@@ -1,4 +1,4 @@
-"""Completion in real shells, of what is really there: containers, networks, peers and names of a host."""
+"""Completion of containers, networks, peers and DNS names in real shells."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.lab.terminal import Terminal
 
 _SCRIPTS: Final = Path(__file__).parents[2] / "completions"
 
-#: What is typed, and the word that a shell with nothing else to offer completes it to.
+#: A partial command line, and its only possible completion.
 _TYPED: Final = (
     ("weave attach we", "web-1"),
     ("weave start sl", "sleeper"),
@@ -23,21 +23,21 @@ _TYPED: Final = (
 )
 
 
-def test_shells_complete_what_is_there(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
+def test_shells_complete_live_objects(two_hosts: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
-    one.run(f"weave connect {two.ip}")
-    one.run("docker run -tdi --net weave --name web-1 -h web-1.weave.local busybox")
-    one.run("docker create --name sleeper busybox")
-    typed = [(line, word.format(two=two.ip)) for line, word in _TYPED]
-    _in_bash(one, typed)
-    _in_zsh(one, typed)
+    host1.run(f"weave connect {host2.ip}")
+    host1.run("docker run -tdi --net weave --name web-1 -h web-1.weave.local busybox")
+    host1.run("docker create --name sleeper busybox")
+    typed = [(line, word.format(host2=host2.ip)) for line, word in _TYPED]
+    _in_bash(host1, typed)
+    _in_zsh(host1, typed)
     for line, word in typed:
-        offered = one.run(f"fish --no-config -c 'source {_SCRIPTS}/weave.fish; complete -C \"{line}\"'")
+        offered = host1.run(f"fish --no-config -c 'source {_SCRIPTS}/weave.fish; complete -C \"{line}\"'")
         assert word.split()[-1] in [row.partition("\t")[0] for row in offered.splitlines()]
 
 
-def test_shells_hear_nothing_of_a_host_without_docker_and_router(host: LabHost) -> None:
+def test_completion_is_silent_without_docker_and_router(host: LabHost) -> None:
     for shell, begin in (
         ("bash --norc -i", f"source {_SCRIPTS}/weave.bash"),
         ("zsh -f -i", f"autoload -Uz compinit; compinit -u -D; source {_SCRIPTS}/weave.zsh"),
@@ -74,13 +74,13 @@ def _in_zsh(host: LabHost, typed: list[tuple[str, str]]) -> None:
 
 
 def _press_tab(shell: Terminal, line: str, word: str) -> None:
-    """As somebody does who sees nothing come of it: an answer may be given up on a busy machine."""
+    """Press Tab, with retries, because completion can time out on a busy machine."""
     for _ in range(4):
         shell.press(f"\x15{line}\t")
         try:
             shell.wait_for(f"{word} ", within_s=5)
-        except AssertionError as never:
-            last = never
+        except AssertionError as error:
+            last = error
         else:
             return
     raise last

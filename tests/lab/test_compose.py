@@ -1,4 +1,4 @@
-"""Compose files on the network: the very one of docs/networks.md, also under an engine with live-restore."""
+"""The Compose file of docs/networks.md, also on an engine with live-restore."""
 
 from __future__ import annotations
 
@@ -27,55 +27,63 @@ def read_example() -> str:
 
 
 def test_the_compose_file_of_the_documentation(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
-    one.run("mkdir -p /tmp/site && cat >/tmp/site/docker-compose.yml", stdin=read_example())
-    one.run("cd /tmp/site && docker-compose up -d")
-    place = one.run("docker exec site_web_1 ip -o -4 address show ethwe0").split()[3].split("/")[0]
-    one.run("docker run -d --init --name near --net=weave $(weave dns-args) busybox sleep 1d")
-    two.run("docker run -d --init --name far --net=weave $(weave dns-args) busybox sleep 1d")
-    finds(one, "near", place)
-    finds(two, "far", place)
-    until(lambda: resolves(one, "site_web_1", "far.weave.local"), 30, "the service asks weaveDNS")
+    host1.run("mkdir -p /tmp/site && cat >/tmp/site/docker-compose.yml", stdin=read_example())
+    host1.run("cd /tmp/site && docker-compose up -d")
+    web_ip = host1.run("docker exec site_web_1 ip -o -4 address show ethwe0").split()[3].split("/")[0]
+    host1.run("docker run -d --init --name near --net=weave $(weave dns-args) busybox sleep 1d")
+    host2.run("docker run -d --init --name far --net=weave $(weave dns-args) busybox sleep 1d")
+    check_service_reachable(host1, "near", web_ip)
+    check_service_reachable(host2, "far", web_ip)
+    until(
+        lambda: resolves(host1, "site_web_1", "far.weave.local"), 30, "the service resolves through weaveDNS"
+    )
 
-    # With live-restore the engine may come and go; it makes another socket than the one that it had.
+    # With live-restore, containers survive an engine restart, which recreates Docker's socket.
     try:
-        one.run(LIVE, stdin=json.dumps({"live-restore": True}))
-        until(lambda: "true" in one.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "live-restore is on")
-        before = one.run("docker inspect -f '{{.State.Pid}}' site_web_1 near weave weaveplugin")
-        one.restart_engine()
-        assert one.run("docker inspect -f '{{.State.Pid}}' site_web_1 near weave weaveplugin") == before
+        host1.run(LIVE, stdin=json.dumps({"live-restore": True}))
+        until(
+            lambda: "true" in host1.run("docker info -f '{{.LiveRestoreEnabled}}'"), 30, "live-restore is on"
+        )
+        before = host1.run("docker inspect -f '{{.State.Pid}}' site_web_1 near weave weaveplugin")
+        host1.restart_engine()
+        assert host1.run("docker inspect -f '{{.State.Pid}}' site_web_1 near weave weaveplugin") == before
     finally:
-        one.run(LIVE, stdin="{}")
-    assert address(one, "site_web_1") == place and one.run("weave dns-lookup web") == place
-    pings(two, "far", "web.weave.local")
-    one.run("docker run -d --init --name late --net=weave busybox sleep 1d")
-    pings(one, "late", place)
-    found = address(one, "late")
-    until(lambda: one.sh("weave dns-lookup late").stdout.strip() == found, 60, "the plugin hears of a start")
-    one.run("docker rm -f late")
-    until(lambda: not one.sh("weave dns-lookup late").stdout.strip(), 60, "the plugin hears of an end")
-    until(lambda: found not in owned(one), 60, "its address is free")
-    one.run("eval $(weave env) && docker run -d --init --name attached busybox sleep 1d")
-    pings(one, "attached", place)
-    project_has_both_networks(one, two)
-    one.run("cd /tmp/site && docker-compose down")
-    assert one.run("docker network ls -q --filter name=^weave$")
+        host1.run(LIVE, stdin="{}")
+    assert address(host1, "site_web_1") == web_ip and host1.run("weave dns-lookup web") == web_ip
+    pings(host2, "far", "web.weave.local")
+    host1.run("docker run -d --init --name late --net=weave busybox sleep 1d")
+    pings(host1, "late", web_ip)
+    late_ip = address(host1, "late")
+    until(
+        lambda: host1.sh("weave dns-lookup late").stdout.strip() == late_ip,
+        60,
+        "the plugin handles the start",
+    )
+    host1.run("docker rm -f late")
+    until(lambda: not host1.sh("weave dns-lookup late").stdout.strip(), 60, "the plugin handles the removal")
+    until(lambda: late_ip not in owned(host1), 60, "its address is free")
+    host1.run("eval $(weave env) && docker run -d --init --name attached busybox sleep 1d")
+    pings(host1, "attached", web_ip)
+    check_project_on_both_networks(host1, host2)
+    host1.run("cd /tmp/site && docker-compose down")
+    assert host1.run("docker network ls -q --filter name=^weave$")
 
 
-def project_has_both_networks(one: LabHost, two: LabHost) -> None:
-    """Compose gives it one of its own; through the proxy, one line puts a service on ours as well."""
-    one.run("mkdir -p /tmp/shop && cat >/tmp/shop/docker-compose.yml", stdin=SHOP)
-    one.run('eval "$(weave env)" && cd /tmp/shop && docker-compose up -d')
-    pings(two, "far", "shop_web_1.weave.local")
-    pings(one, "shop_web_1", "db")
-    assert "ethwe" not in one.run("docker exec shop_db_1 ip link")
-    one.run("cd /tmp/shop && docker-compose down")
+def check_project_on_both_networks(host1: LabHost, host2: LabHost) -> None:
+    """Compose creates a project network; through the proxy, WEAVE_CIDR also attaches a service to weave."""
+    host1.run("mkdir -p /tmp/shop && cat >/tmp/shop/docker-compose.yml", stdin=SHOP)
+    host1.run('eval "$(weave env)" && cd /tmp/shop && docker-compose up -d')
+    pings(host2, "far", "shop_web_1.weave.local")
+    pings(host1, "shop_web_1", "db")
+    assert "ethwe" not in host1.run("docker exec shop_db_1 ip link")
+    host1.run("cd /tmp/shop && docker-compose down")
 
 
-def finds(host: LabHost, name: str, place: str) -> None:
-    """That container reaches the service by its name, and gets a page of it."""
-    until(lambda: resolves(host, name, "web.weave.local") == place, 30, "weaveDNS knows the service")
+def check_service_reachable(host: LabHost, name: str, web_ip: str) -> None:
+    """The container reaches the service by name and fetches a page from it."""
+    until(lambda: resolves(host, name, "web.weave.local") == web_ip, 30, "weaveDNS knows the service")
     pings(host, name, "web.weave.local")
     page = host.run(f"docker exec {name} wget -q -O - http://web.weave.local:8000/hostname")
     assert page == "web.weave.local"

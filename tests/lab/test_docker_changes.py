@@ -1,4 +1,4 @@
-"""Docker comes back different: another address of its bridge, or no bridge at all."""
+"""Docker restarts with a different bridge address, or without a bridge."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.lab.hosts import LabHost
 
 @pytest.fixture
 def replaced(host: LabHost) -> Iterator[LabHost]:
-    """A host that keeps nothing of what its engine was told."""
+    """A host that is replaced after the test, which discards its engine settings."""
     yield host
     host.replace()
 
@@ -20,9 +20,9 @@ def replaced(host: LabHost) -> Iterator[LabHost]:
 def test_weavedns_follows_dockers_bridge(replaced: LabHost) -> None:
     host = replaced
     host.run("weave launch", timeout=120)
-    words = "-d --init --restart=always --net=weave $(weave dns-args)"
-    host.run(f"docker run --name web {words} busybox sleep 1d")
-    host.run(f"docker run --name before {words} busybox sleep 1d")
+    run_options = "-d --init --restart=always --net=weave $(weave dns-args)"
+    host.run(f"docker run --name web {run_options} busybox sleep 1d")
+    host.run(f"docker run --name before {run_options} busybox sleep 1d")
     assert resolves(host, "before", "web")
     for options, address in (
         (["--bip=172.30.7.1/24"], "172.30.7.1"),
@@ -32,10 +32,10 @@ def test_weavedns_follows_dockers_bridge(replaced: LabHost) -> None:
         host.stop_engine()
         host.start_engine(*options)
         until(lambda: host.sh("weave status").status == 0, 60, f"the router is up with {options}")
-        until(lambda: resolves(host, "before", "web"), 30, f"names go on with {options}")
+        until(lambda: resolves(host, "before", "web"), 30, f"names still resolve with {options}")
         assert host.run("weave dns-args").startswith(f"--dns={address}")
-        host.run(f"docker rm -f after || true; docker run --name after {words} busybox sleep 1d")
-        until(lambda: resolves(host, "after", "web"), 10, f"new containers know names with {options}")
+        host.run(f"docker rm -f after || true; docker run --name after {run_options} busybox sleep 1d")
+        until(lambda: resolves(host, "after", "web"), 10, f"new containers resolve names with {options}")
         assert host.run("docker inspect -f '{{.RestartCount}}' weave") == "0"
     host.run("docker rm -f web before after && weave reset")
     assert "WEAVE" not in host.run("iptables -t nat -S")

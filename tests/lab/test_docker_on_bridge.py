@@ -1,4 +1,4 @@
-"""Docker's own containers on weave's bridge (`dockerd --bridge=weave`), as scripts from 2015 on have them."""
+"""Docker's containers on the weave bridge (`dockerd --bridge=weave`), as in older setup scripts."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.asking import at_once, meets
+from tests.lab.asking import at_once, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 
 def make_bridge(host: LabHost) -> None:
@@ -19,7 +19,7 @@ def make_bridge(host: LabHost) -> None:
 
 
 @pytest.fixture
-def bridged(two_hosts: Two) -> Iterator[Two]:
+def bridged(two_hosts: TwoHosts) -> Iterator[TwoHosts]:
     """Their engines put all containers on the bridge, also after a reboot."""
     for host in two_hosts:
         host.stop_engine()
@@ -33,29 +33,31 @@ def bridged(two_hosts: Two) -> Iterator[Two]:
         host.replace()  # Docker remembers the bridge, and would make its rules again after a crash
 
 
-def exchanges(host: LabHost, address: str) -> bool:
-    """Whether packets that fill the network's MTU, and larger ones, are answered."""
+def pings_all_sizes(host: LabHost, address: str) -> bool:
+    """Whether pings up to and beyond the network's MTU succeed."""
     return all(
         host.sh(f"docker exec one ping -c1 -W1 -q -s {size} {address}").status == 0
         for size in (56, 1422, 1460, 4000)
     )
 
 
-def test_large_packets_travel_between_hosts(bridged: Two) -> None:
-    one, two = bridged
+def test_large_packets_travel_between_hosts(bridged: TwoHosts) -> None:
+    host1, host2 = bridged
     launch = "weave launch"
-    one.run(launch, timeout=120)
-    two.run(f"{launch} $HOST1", timeout=120)
-    meets(one, 1)
+    host1.run(launch, timeout=120)
+    host2.run(f"{launch} $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
     at_once(
-        lambda: one.run("docker run -d --init --restart=always --name one busybox sleep 1d"),
-        lambda: two.run("docker run -d --init --name two busybox sleep 1d"),
+        lambda: host1.run("docker run -d --init --restart=always --name one busybox sleep 1d"),
+        lambda: host2.run("docker run -d --init --name two busybox sleep 1d"),
     )
-    until(lambda: "mtu 1450" in one.run("docker exec one ip link show eth0"), 10, "the proxy lowers the MTU")
-    address = two.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' two")
-    until(lambda: exchanges(one, address), 10, "large packets are answered")
-    assert "sends packets" not in one.sh("weave doctor").stdout
+    until(
+        lambda: "mtu 1450" in host1.run("docker exec one ip link show eth0"), 10, "the proxy lowers the MTU"
+    )
+    address = host2.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' two")
+    until(lambda: pings_all_sizes(host1, address), 10, "large packets are answered")
+    assert "sends packets" not in host1.sh("weave doctor").stdout
 
-    one.power_off()
-    one.boot()
-    until(lambda: exchanges(one, address), 60, "large packets are answered after a reboot")
+    host1.power_off()
+    host1.boot()
+    until(lambda: pings_all_sizes(host1, address), 60, "large packets are answered after a reboot")

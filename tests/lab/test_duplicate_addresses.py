@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.asking import launch_joined, meets, start
+from tests.lab.asking import launch_joined, start, wait_for_connections
 from tests.lab.checks import pings, resolves, until
 from tests.lab.hosts import LabHost
 
@@ -14,12 +14,12 @@ def findings(host: LabHost) -> dict[str, tuple[str, str]]:
     return {row["code"]: (row["verdict"], row["seen"]) for row in rows}
 
 
-def has_name(host: LabHost, name: str, address: str) -> None:
+def wait_for_name(host: LabHost, name: str, address: str) -> None:
     until(lambda: address in host.run(f"weave dns-lookup {name}").split(), 30, f"{name} is {address}")
 
 
 def test_an_address_from_docker_is_not_used_on_two_hosts(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
     for host in two_hosts:
         for options in (
@@ -31,45 +31,45 @@ def test_an_address_from_docker_is_not_used_on_two_hosts(two_hosts: tuple[LabHos
         ):
             host.run(f"docker network create {options}")
     for network in ("shop", "mall", "six"):
-        taken = start(one, f"{network}-db", f"--net={network}")
-        has_name(one, f"{network}-db", taken)
-        refused = two.sh(f"docker run --rm --net={network} busybox true")
+        taken = start(host1, f"{network}-db", f"--net={network}")
+        wait_for_name(host1, f"{network}-db", taken)
+        refused = host2.sh(f"docker run --rm --net={network} busybox true")
         assert refused.status == 125, refused
         assert (
             f"address {'fd00:5::2' if network == 'six' else taken} is already in use on host1"
             in refused.stderr
         )
-    assert "already in use on host1" in two.run("docker logs weaveplugin 2>&1")
-    pings(one, "mall-db", start(one, "mall-web", "--net=mall"))
+    assert "already in use on host1" in host2.run("docker logs weaveplugin 2>&1")
+    pings(host1, "mall-db", start(host1, "mall-web", "--net=mall"))
 
     # Addresses that the user keeps apart work, and so do their names.
     for network, options in (("divided", ""), ("mall", "--ip 172.29.0.77")):
-        has_name(one, f"{network}-far", start(two, f"{network}-far", f"--net={network} {options}"))
-        start(one, f"{network}-near", f"--net={network} $(weave dns-args)")
-        pings(one, f"{network}-near", f"{network}-far.weave.local")
-    assert not two.sh("weave dns-lookup shop-db").stdout.strip()
-    found = findings(one)
-    assert found["containers.ipam"][0] == "warning" and "containers.duplicate" not in found
+        wait_for_name(host1, f"{network}-far", start(host2, f"{network}-far", f"--net={network} {options}"))
+        start(host1, f"{network}-near", f"--net={network} $(weave dns-args)")
+        pings(host1, f"{network}-near", f"{network}-far.weave.local")
+    assert not host2.sh("weave dns-lookup shop-db").stdout.strip()
+    by_code = findings(host1)
+    assert by_code["containers.ipam"][0] == "warning" and "containers.duplicate" not in by_code
 
 
-def test_duplicates_that_arose_while_hosts_were_apart_are_reported(
+def test_duplicates_created_while_disconnected_are_reported(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:
-    one, two = two_hosts
-    for host, name in ((one, "db"), (two, "web")):
+    host1, host2 = two_hosts
+    for host, name in ((host1, "db"), (host2, "web")):
         host.run("weave launch", timeout=120)
         host.run("docker network create -d weavemesh --subnet 172.30.0.0/16 --ip-range 172.30.1.0/24 shop")
         shared = start(host, name, "--net=shop $(weave dns-args)")
-        has_name(host, name, shared)
-    alone = start(one, "cache", "--net=shop")
-    has_name(one, "cache", alone)
-    two.run("weave connect $HOST1")
-    meets(two, 1)
-    has_name(two, "cache", alone)
-    assert resolves(two, "web", "db.weave.local") is None
-    assert findings(two)["containers.duplicate"] == (
+        wait_for_name(host, name, shared)
+    alone = start(host1, "cache", "--net=shop")
+    wait_for_name(host1, "cache", alone)
+    host2.run("weave connect $HOST1")
+    wait_for_connections(host2, 1)
+    wait_for_name(host2, "cache", alone)
+    assert resolves(host2, "web", "db.weave.local") is None
+    assert findings(host2)["containers.duplicate"] == (
         "failure",
         f"container web has the address {shared}, which is also in use on host1",
     )
-    two.run("docker rm -f web")
-    has_name(two, "db", shared)
+    host2.run("docker rm -f web")
+    wait_for_name(host2, "db", shared)

@@ -13,7 +13,7 @@ def pairs(host: LabHost) -> list[str]:
 
 
 def traffic(host: LabHost, container: str) -> str:
-    """What `docker stats` says that the container received and sent."""
+    """The container's network I/O according to `docker stats`."""
     return host.run(f"docker stats --no-stream --format '{{{{.NetIO}}}}' {container}")
 
 

@@ -1,7 +1,6 @@
-"""Containers come and go on two hosts while plugin, router and engine are killed: in the end nothing is left.
+"""Containers start and stop on two hosts while plugin, router and engine are killed. Nothing may leak.
 
-A short form; WEAVE_LAB_ENDURANCE=500 has so many containers, and a kill for each twenty. WEAVE_LAB_SEED
-chooses another course of things.
+WEAVE_LAB_ENDURANCE sets the number of containers, with one kill per 20. WEAVE_LAB_SEED sets the seed.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ _KILLS: Final = max(3, _CONTAINERS // 20)
 _SEED: Final = int(os.environ.get("WEAVE_LAB_SEED", "1"))
 #: Containers at a time on a host.
 _AT_A_TIME: Final = 3
-#: Seconds between two looks of the plugin for what is left.
+#: Seconds between the plugin's reconciliation passes.
 _RECONCILE_INTERVAL_S: Final = 3
 _VICTIMS: Final = ("weaveplugin", "weave", "engine")
 
 
-def come_and_go(host: LabHost, name: str) -> bool:
-    """Run a container and remove it; False when Docker would not run it, which is no wonder here."""
+def run_and_remove(host: LabHost, name: str) -> bool:
+    """Run and remove a container. Returns False if it did not start, which is expected during a crash."""
     try:
         ran = host.sh(f"docker run -d --init --name {name} --net weave busybox sleep 1d", timeout=90)
     except CommandFailed:
@@ -51,33 +50,33 @@ def _is_removed(host: LabHost, name: str) -> bool:
 
 
 def kill(host: LabHost, victim: str) -> None:
-    """As a crash would; then wait until all of it is back."""
+    """Kill the process with SIGKILL and wait for recovery."""
     if victim == "engine":
         host.kill_engine()
         host.start_engine()
     else:
         host.sh(f"kill -KILL $(docker inspect -f '{{{{.State.Pid}}}}' {victim})")
-    _becomes_whole(host, f"{victim} was killed")
+    _wait_until_healthy(host, f"{victim} was killed")
 
 
-def _becomes_whole(host: LabHost, after: str) -> None:
-    until(lambda: _is_whole(host), 120, f"{host.name} is whole after {after}", every=0.5)
+def _wait_until_healthy(host: LabHost, after: str) -> None:
+    until(lambda: _is_healthy(host), 120, f"{host.name} is healthy after {after}", every=0.5)
 
 
-def _is_whole(host: LabHost) -> bool:
-    said = host.sh("timeout 20 weave status", timeout=30)
-    return said.status == 0 and "Service: plugin" in said.stdout
+def _is_healthy(host: LabHost) -> bool:
+    result = host.sh("timeout 20 weave status", timeout=30)
+    return result.status == 0 and "Service: plugin" in result.stdout
 
 
-def _becomes_as_before(host: LabHost, rest: dict[str, Any]) -> None:
-    until(lambda: state_of(host) == rest, 120, f"{host.name} is as before: {rest}", every=1)
+def _wait_for_baseline(host: LabHost, baseline: dict[str, Any]) -> None:
+    until(lambda: state_of(host) == baseline, 120, f"{host.name} is as before: {baseline}", every=1)
 
 
 @pytest.mark.timeout(3600)
-def test_nothing_is_left_of_containers_that_came_and_went_under_fire(
+def test_nothing_leaks_when_daemons_are_killed_during_container_churn(
     two_hosts: tuple[LabHost, LabHost],
 ) -> None:
-    chance = random.Random(_SEED)
+    rng = random.Random(_SEED)
     for host in two_hosts:
         host.run("weave setup", timeout=120)
     launch_joined(two_hosts)
@@ -86,34 +85,35 @@ def test_nothing_is_left_of_containers_that_came_and_went_under_fire(
         host.run(
             f"{plugin_hooks(reconcile_interval_s=_RECONCILE_INTERVAL_S)} weave launch-plugin", timeout=120
         )
-        _becomes_whole(host, "launched")
-        assert come_and_go(host, "first")  # Docker makes the bridge for the outside for it, and keeps it
-    at_rest = [state_of(host) for host in two_hosts]
+        _wait_until_healthy(host, "launched")
+        assert run_and_remove(host, "first")  # Docker creates docker_gwbridge for the first container
+    baselines = [state_of(host) for host in two_hosts]
     victims = [(host, victim) for host in two_hosts for victim in _VICTIMS]
-    kills = [chance.choice(victims) for _ in range(_KILLS - len(_VICTIMS))]
-    kills += [(chance.choice(two_hosts), victim) for victim in _VICTIMS]
-    chance.shuffle(kills)
+    kills = [rng.choice(victims) for _ in range(_KILLS - len(_VICTIMS))]
+    kills += [(rng.choice(two_hosts), victim) for victim in _VICTIMS]
+    rng.shuffle(kills)
     is_over = threading.Event()
 
     def fire() -> int:
         for host, victim in kills:
-            is_over.wait(chance.uniform(1, 4))
+            is_over.wait(rng.uniform(1, 4))
             kill(host, victim)
         return len(kills)
 
     with ThreadPoolExecutor(2 * _AT_A_TIME + 1) as workers:
         fired = workers.submit(fire)
         ran = [
-            workers.submit(come_and_go, two_hosts[number % 2], f"c{number}") for number in range(_CONTAINERS)
+            workers.submit(run_and_remove, two_hosts[number % 2], f"c{number}")
+            for number in range(_CONTAINERS)
         ]
-        succeeded = sum(one.result() for one in ran)
+        succeeded = sum(future.result() for future in ran)
         is_over.set()
         assert fired.result() == _KILLS
-    assert succeeded, "containers run all the same"
-    for host, rest in zip(two_hosts, at_rest, strict=True):
-        _becomes_as_before(host, rest)
+    assert succeeded, "some containers ran despite the kills"
+    for host, baseline in zip(two_hosts, baselines, strict=True):
+        _wait_for_baseline(host, baseline)
 
-    # No address is given out twice, to those that come now.
+    # New containers get unique addresses.
     names = [f"n{number}" for number in range(4)]
     at_once(
         *(
@@ -124,7 +124,7 @@ def test_nothing_is_left_of_containers_that_came_and_went_under_fire(
             for name in names
         )
     )
-    found = [address(host, name) for host in two_hosts for name in names]
-    assert len(set(found)) == len(found) and all(found)
+    addresses = [address(host, name) for host in two_hosts for name in names]
+    assert len(set(addresses)) == len(addresses) and all(addresses)
     assert [len(owned(host)) for host in two_hosts] == [4, 4]
     assert all(sum(leaks(host)["suspected"].values()) == 0 for host in two_hosts)

@@ -1,4 +1,4 @@
-"""Engines that map user ids, or look for SELinux: our containers work, and others get their network."""
+"""Weave works on engines with user namespace remapping or SELinux enabled."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ from tests.lab.hosts import LabHost
 
 @pytest.fixture
 def mapping(host: LabHost) -> Iterator[LabHost]:
-    """Its engine makes the user dockremap, and a directory of its own for images and volumes."""
+    """A host with --userns-remap, which uses separate storage for images and volumes."""
     host.stop_engine()
     host.start_engine("--userns-remap=default")
-    # A user namespace may mount /proc only where all of a /proc is seen; the host's has a file of the lab.
+    # A user namespace may mount /proc only if an unobstructed /proc is visible; the lab covers a file of the
+    # host's.
     host.run("mkdir /run/proc && mount -t proc proc /run/proc")
     host.run(f"docker import --change 'CMD [\"sh\"]' {busybox.image_tar()} busybox:latest")
     yield host
@@ -44,8 +45,8 @@ def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> Non
     mapping.run("weave reset --force", timeout=60)
 
 
-def test_an_engine_that_wants_selinux_takes_our_containers(host: LabHost) -> None:
-    """This kernel has none: the engine says so, and goes on."""
+def test_daemons_start_on_an_engine_with_selinux_enabled(host: LabHost) -> None:
+    """This kernel has no SELinux, so the engine warns and continues."""
     host.stop_engine()
     host.start_engine("--selinux-enabled")
     host.run("weave launch", timeout=200)

@@ -1,4 +1,4 @@
-"""The example of README.md, on the oldest and the newest engine, and what the hosts say then."""
+"""The example of README.md on the oldest and newest engine, and the resulting status output."""
 
 from __future__ import annotations
 
@@ -9,27 +9,27 @@ from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.shell import CommandFailed
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 oldest_and_newest = on_engines(VERSIONS[-1], night=(VERSIONS[0],))
 
 
 @oldest_and_newest
-def test_containers_of_two_hosts_meet_by_name_and_both_hosts_tell_so(two_hosts: Two) -> None:
-    one, two = two_hosts
-    one.run("weave launch", timeout=120)
-    one.run("docker run --net=weave -h foo.weave.local $(weave dns-args) -tdi --name first busybox")
-    two.run("weave launch $HOST1", timeout=120)
-    _until_answered(two, "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q foo")
-    bar = start(two, "second", "--net=weave -h bar.weave.local $(weave dns-args)")
-    _until_answered(one, "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q bar")
-    _until_answered(one, f"docker exec first ping -c1 -W2 -q {bar}")
-    for host, other in ((one, two), (two, one)):
-        _shows_one_connection(host, other, outbound=host is two)
-        _shows_both_peers(host, other)
-        _shows_both_names(host)
-        _shows_shares_of_the_range(host, other)
-        _overview_agrees_with_report(host)
+def test_containers_on_two_hosts_connect_by_name_and_status_agrees(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
+    host1.run("weave launch", timeout=120)
+    host1.run("docker run --net=weave -h foo.weave.local $(weave dns-args) -tdi --name first busybox")
+    host2.run("weave launch $HOST1", timeout=120)
+    _wait_for_reply(host2, "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q foo")
+    bar = start(host2, "second", "--net=weave -h bar.weave.local $(weave dns-args)")
+    _wait_for_reply(host1, "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q bar")
+    _wait_for_reply(host1, f"docker exec first ping -c1 -W2 -q {bar}")
+    for host, other in ((host1, host2), (host2, host1)):
+        _check_connections(host, other, outbound=host is host2)
+        _check_peers(host, other)
+        _check_names(host)
+        _check_ipam(host, other)
+        _check_overview(host)
 
 
 def test_three_hosts_that_know_only_the_first_are_all_connected(
@@ -48,8 +48,8 @@ def test_three_hosts_that_know_only_the_first_are_all_connected(
         }
 
 
-def _until_answered(host: LabHost, command: str) -> None:
-    """A name or a MAC address may be on its way between hosts that have just met."""
+def _wait_for_reply(host: LabHost, command: str) -> None:
+    """Retry, because a name or MAC address may still be propagating between newly connected hosts."""
 
     def answered() -> bool:
         try:
@@ -60,7 +60,7 @@ def _until_answered(host: LabHost, command: str) -> None:
     until(answered, 10, command)
 
 
-def _shows_one_connection(host: LabHost, other: LabHost, *, outbound: bool) -> None:
+def _check_connections(host: LabHost, other: LabHost, *, outbound: bool) -> None:
     arrow, address, state, overlay, peer, *attributes = host.run("weave status connections").split()
     assert (arrow, state, overlay) == ("->" if outbound else "<-", "established", "vxlan")
     assert address.startswith(f"{other.ip}:")
@@ -68,7 +68,7 @@ def _shows_one_connection(host: LabHost, other: LabHost, *, outbound: bool) -> N
     assert attributes == ["mtu=1450"]
 
 
-def _shows_both_peers(host: LabHost, other: LabHost) -> None:
+def _check_peers(host: LabHost, other: LabHost) -> None:
     lines = host.run("weave status peers").splitlines()
     peers = [line for line in lines if not line.startswith(" ")]
     assert sorted(line.split("(")[1] for line in peers) == sorted((f"{host.name})", f"{other.name})"))
@@ -76,7 +76,7 @@ def _shows_both_peers(host: LabHost, other: LabHost) -> None:
     assert [line.split()[-1] for line in links] == ["established", "established"]
 
 
-def _shows_both_names(host: LabHost) -> None:
+def _check_names(host: LabHost) -> None:
     until(
         lambda: {"foo", "bar"} <= {line.split()[0] for line in host.run("weave status dns").splitlines()},
         5,
@@ -85,24 +85,24 @@ def _shows_both_names(host: LabHost) -> None:
     assert host.run("weave dns-lookup foo") == host.run("weave dns-lookup foo.weave.local")
 
 
-def _shows_shares_of_the_range(host: LabHost, other: LabHost) -> None:
+def _check_ipam(host: LabHost, other: LabHost) -> None:
     own, others = host.run("weave status ipam").splitlines()
     assert f"({host.name})" in own and own.endswith("(1 active)")
     assert f"({other.name})" in others and "active" not in others
     assert int(own.split()[1]) + int(others.split()[1]) == 2**20
 
 
-def _overview_agrees_with_report(host: LabHost) -> None:
-    told = report(host)
-    assert {peer["NickName"] for peer in told["Router"]["Peers"]} == {"host1", "host2"}
-    assert "IPAM" in told and "DNS" in told
+def _check_overview(host: LabHost) -> None:
+    status = report(host)
+    assert {peer["NickName"] for peer in status["Router"]["Peers"]} == {"host1", "host2"}
+    assert "IPAM" in status and "DNS" in status
     overview = dict(
         line.strip().split(": ", 1) for line in host.run("weave status").splitlines() if ": " in line
     )
-    assert overview["Name"] == f"{told['Router']['Name']}({host.name})"
+    assert overview["Name"] == f"{status['Router']['Name']}({host.name})"
     assert overview["Peers"] == "2 (with 2 established connections)"
     assert overview["Connections"] == "1 (1 established)"
     assert overview["Status"] == "ready"
-    assert overview["Range"] == told["IPAM"]["Range"] == "10.32.0.0/12"
-    assert overview["DefaultSubnet"] == told["IPAM"]["DefaultSubnet"]
-    assert overview["Domain"] == told["DNS"]["Domain"] == "weave.local."
+    assert overview["Range"] == status["IPAM"]["Range"] == "10.32.0.0/12"
+    assert overview["DefaultSubnet"] == status["IPAM"]["DefaultSubnet"]
+    assert overview["Domain"] == status["DNS"]["Domain"] == "weave.local."

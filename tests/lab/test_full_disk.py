@@ -1,4 +1,4 @@
-"""The disk with the databases of router and plugin is full: commands name it, and all recovers with room."""
+"""Commands report a full database disk, and router and plugin recover once space is freed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.lab.hosts import LabHost
 _SMALL: Final = "docker volume create -o type=tmpfs -o device=tmpfs -o o=size=16m weavedb"
 
 
-def test_full_disk_is_named_until_there_is_room(host: LabHost) -> None:
+def test_full_disk_is_reported_until_space_is_freed(host: LabHost) -> None:
     host.run(_SMALL)
     host.run("weave launch", timeout=120)
     start(host, "before")
@@ -23,7 +23,7 @@ def test_full_disk_is_named_until_there_is_room(host: LabHost) -> None:
     seen = host.sh("weave doctor").stdout
     assert "disk tmpfs is full" in seen and "Free some space on tmpfs" in seen, seen
     host.run("docker restart weave")
-    until(lambda: "Storage" in host.run("weave status"), 20, "the router starts all the same")
+    until(lambda: "Storage" in host.run("weave status"), 20, "the router starts despite the full disk")
     host.run(f"rm {place}/filler")
     until(lambda: "Storage" not in host.run("weave status"), 10, "the database can be written again")
     host.run("docker rm -f during")

@@ -1,4 +1,4 @@
-"""Names outside the mesh, whatever the host's own configuration of resolvers is and becomes."""
+"""Resolution of external names as the host's resolver configuration changes."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.lab.dns_client import a, ask
 from tests.lab.hosts import LabHost
 
 _NAME = "www.example.com."
-_FOUND = ("NOERROR", ["192.0.2.9"])
+_EXPECTED = ("NOERROR", ["192.0.2.9"])
 
 
 @contextmanager
 def server(host: LabHost, address: str, rcode: str = "") -> Iterator[None]:
-    """A name server of the world outside at that address of the host."""
+    """Run a fake upstream name server at this address of the host."""
     log = f"/run/dns-{address}"
     number = host.run(f"python -m tests.lab.dns_client serve {address} {rcode} >{log} 2>&1 & echo $!")
     shown = address.partition("%")[0]
@@ -38,7 +38,7 @@ def configured(host: LabHost) -> Iterator[LabHost]:
     host.run("rm /etc/resolv.conf; mv /etc/resolv.before /etc/resolv.conf")
 
 
-def test_a_dead_or_refusing_first_server_costs_little(configured: LabHost) -> None:
+def test_dead_or_refusing_first_server_adds_little_delay(configured: LabHost) -> None:
     host = configured
     with ExitStack() as stack:
         host.run("ip address add fe80::53/64 dev eth0 nodad")
@@ -52,29 +52,29 @@ def test_a_dead_or_refusing_first_server_costs_little(configured: LabHost) -> No
         host.run("printf 'nameserver 127.0.0.6%s\\n' 1 2 3 >/etc/resolv.conf")
         host.run("echo 'nameserver fe80::53%eth0' >>/etc/resolv.conf")
         host.run("weave launch", timeout=120)
-        # By Docker's own DNS, which gives up after 4 s.
+        # Through Docker's DNS server, which times out after 4 s.
         host.run("docker run -d --init --net=weave $(weave dns-args) --name c1 busybox sleep 1d")
         taken = []
         for _ in range(3):
             started = time.monotonic()
             assert "192.0.2.9" in host.run(f"docker exec c1 nslookup -type=a {_NAME}")
             taken.append(time.monotonic() - started)
-        shown = ", ".join(f"{one:.2f}" for one in taken)
+        shown = ", ".join(f"{seconds:.2f}" for seconds in taken)
         sys.stdout.write(f"\nseconds for a name, first server dead: {shown}\n")
         assert taken[0] < 4 and max(taken[1:]) < 1
-        said = "name server 127.0.0.61 does not answer"
-        until(lambda: said in host.run("docker logs weave 2>&1"), 10, "the log names the dead one")
+        message = "name server 127.0.0.61 does not answer"
+        until(lambda: message in host.run("docker logs weave 2>&1"), 10, "the log names the dead server")
 
 
-def test_the_hosts_configuration_is_followed_whatever_it_becomes(configured: LabHost) -> None:
+def test_changes_to_resolv_conf_are_followed(configured: LabHost) -> None:
     host = configured
     with server(host, "127.0.0.53"):
         host.run("mkdir -p /run/systemd/resolve")
         host.run("echo nameserver 127.0.0.53 >/run/systemd/resolve/stub-resolv.conf")
         host.run("ln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf")
         host.run("weave launch", timeout=120)
-        assert ask(host, a(_NAME)) == [_FOUND]
-    for number, becoming in enumerate(
+        assert ask(host, a(_NAME)) == [_EXPECTED]
+    for number, change in enumerate(
         (
             "rm /etc/resolv.conf; echo nameserver {} >/etc/resolv.conf",
             ": >/etc/resolv.conf; sleep 2; echo nameserver {} >/etc/resolv.conf",
@@ -87,5 +87,5 @@ def test_the_hosts_configuration_is_followed_whatever_it_becomes(configured: Lab
         1,
     ):
         with server(host, f"127.0.1.{number}"):
-            host.run(becoming.format(f"127.0.1.{number}"))
-            until(lambda: ask(host, a(_NAME)) == [_FOUND], 15, becoming)
+            host.run(change.format(f"127.0.1.{number}"))
+            until(lambda: ask(host, a(_NAME)) == [_EXPECTED], 15, change)

@@ -1,4 +1,4 @@
-"""The image that weave makes of its installation holds all that router and plugin run, and is made once."""
+"""The image built from the installation has everything that router and plugin need, and is built once."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def _id(host: LabHost, name: str = _IMAGE) -> str:
 
 
 @every_engine
-def test_image_starts_everything_without_rights(host: LabHost) -> None:
+def test_daemons_start_in_the_image_without_capabilities(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
     in_image = f"docker run --rm --net=none --cap-drop=ALL {_IMAGE}"
     assert host.run(f"{in_image} python -c 'import {_IMPORTS}; print(ssl.OPENSSL_VERSION)'").startswith(
@@ -33,11 +33,11 @@ def test_iptables_of_both_backends_work_in_it(host: LabHost) -> None:
         host.run(f"{in_image} {program} {rule}")
 
 
-def test_second_setup_makes_nothing(host: LabHost) -> None:
+def test_second_setup_does_not_rebuild(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
-    made = _id(host)
+    image_id = _id(host)
     host.run("weave setup")
-    assert _id(host) == made
+    assert _id(host) == image_id
 
 
 def test_stale_image_is_replaced_and_leaves_nothing_behind(host: LabHost) -> None:

@@ -1,4 +1,4 @@
-"""Commands that are interrupted at any moment: what was begun is undone or finished, and told in one line.
+"""An interrupted command is rolled back or completed, and reports which in one line.
 
 WEAVE_LAB_INTERRUPTS multiplies the moments at which each command is interrupted.
 """
@@ -19,7 +19,7 @@ from tests.lab.shell import Result
 _TIMES: Final = int(os.environ.get("WEAVE_LAB_INTERRUPTS", "1"))
 pytestmark = pytest.mark.timeout(900 * _TIMES)
 
-#: All that a command may change, but for what the router and the plugin keep in memory, and process ids.
+#: All state that a command may change, except process IDs and what router and plugin keep in memory.
 _STATE: Final = r"""
 docker ps -a --format '{{.Names}} {{.State}}' | sort
 docker network ls --filter type=custom --format '{{.Name}} {{.Driver}}' | sort
@@ -36,7 +36,7 @@ true
 
 
 def state(host: LabHost) -> str:
-    """Allocated addresses without their numbers: the same command gets another one each time."""
+    """The host's state, with allocated addresses masked because they differ on each run."""
     seen = re.sub(r"\b10\.32\.\d+\.\d+", "10.32.x.x", host.run(_STATE))
     if "weave running" in seen.splitlines():
         seen += f"\n{report(host)['IPAM']['ActiveIPs']} addresses in use"
@@ -44,21 +44,21 @@ def state(host: LabHost) -> str:
 
 
 def interrupted(host: LabHost, command: str, after_s: float) -> Result:
-    """Type the command and Ctrl-C, which reaches all processes of the command."""
+    """Run the command and send SIGINT to all of its processes, like Ctrl-C."""
     return host.sh(f"timeout --preserve-status --signal=INT {after_s:.3f} weave {command}", timeout=90)
 
 
-def tells_one_line(result: Result) -> None:
-    """Unless it was done before: what came of it, and nothing else."""
+def check_one_line_message(result: Result) -> None:
+    """Assert that the command succeeded, or reported the outcome of the interrupt in one line."""
     if result.status == 0:
         assert "interrupted" not in result.stderr, result
         return
     if "KeyboardInterrupt" in result.stderr and ", in main" not in result.stderr:
-        return  # Python was on its way to our first line, if only by the names of what it imports
+        return  # interrupted during Python's startup or imports
     assert result.status == 130, result
-    said = [line for line in result.stderr.splitlines() if line and not line.startswith(("Cut off", "WARN"))]
-    # Without more it has not looked at anything yet.
-    assert len(said) == 1 and said[0].startswith("interrupted") and "half-way" not in said[0], result
+    lines = [line for line in result.stderr.splitlines() if line and not line.startswith(("Cut off", "WARN"))]
+    # A bare "interrupted" means that the command had not started its work.
+    assert len(lines) == 1 and lines[0].startswith("interrupted") and "half-way" not in lines[0], result
 
 
 @pytest.fixture
@@ -70,7 +70,7 @@ def launched(host: LabHost) -> LabHost:
 
 
 @pytest.mark.parametrize(
-    ("command", "back", "count"),
+    ("command", "undo", "count"),
     [
         ("attach 10.2.1.1/24 net:default --rewrite-hosts web", "weave detach 10.2.1.1/24 net:default web", 9),
         ("expose 10.2.1.9/24 net:default", "weave hide 10.2.1.9/24 net:default", 5),
@@ -79,56 +79,56 @@ def launched(host: LabHost) -> LabHost:
     ids=["attach", "expose", "run"],
 )
 def test_attach_expose_and_run_do_all_or_nothing(
-    launched: LabHost, command: str, back: str, count: int
+    launched: LabHost, command: str, undo: str, count: int
 ) -> None:
-    _does_all_or_nothing(launched, command, back, count)
+    _check_atomic(launched, command, undo, count)
 
 
 def test_detach_and_hide_do_all_or_nothing(launched: LabHost) -> None:
     host = launched
     host.run("weave attach 10.2.1.1/24 net:default web && weave expose 10.2.1.9/24")
-    _does_all_or_nothing(
+    _check_atomic(
         host, "detach 10.2.1.1/24 net:default web", "weave attach 10.2.1.1/24 net:default web >/dev/null", 4
     )
-    _does_all_or_nothing(host, "hide 10.2.1.9/24", "weave expose 10.2.1.9/24 >/dev/null", 3)
+    _check_atomic(host, "hide 10.2.1.9/24", "weave expose 10.2.1.9/24 >/dev/null", 3)
 
 
 def test_launch_does_all_or_nothing(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
-    _does_all_or_nothing(host, "launch", "weave reset --force", 4)
+    _check_atomic(host, "launch", "weave reset --force", 4)
 
 
 def test_stop_and_reset_do_all_or_nothing(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
-    _does_all_or_nothing(host, "stop", "weave launch", 2)
-    _does_all_or_nothing(host, "reset", "weave launch", 2)
+    _check_atomic(host, "stop", "weave launch", 2)
+    _check_atomic(host, "reset", "weave launch", 2)
 
 
-def _does_all_or_nothing(host: LabHost, command: str, back: str, count: int) -> None:
-    """back: takes back what the command does."""
+def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
+    """undo: a shell command that reverts `command`."""
     unchanged = state(host)
     began = time.monotonic()
     host.run(f"weave {command}", timeout=120)
     lasted = time.monotonic() - began
     changed = state(host)
     assert changed != unchanged
-    host.run(back, timeout=120)
+    host.run(undo, timeout=120)
     for index in range(count * _TIMES):
         moment = lasted * (index + 0.5) / (count * _TIMES)
         result = interrupted(host, command, moment)
-        tells_one_line(result)
-        found = state(host)
-        words = f"after {moment:.2f} s of 'weave {command}': {result}"
+        check_one_line_message(result)
+        current = state(host)
+        context = f"after {moment:.2f} s of 'weave {command}': {result}"
         if result.status == 0 or "brought to its end" in result.stderr:
-            assert found == changed, words
+            assert current == changed, context
         else:
-            assert found == unchanged, words
+            assert current == unchanged, context
             if "undone" not in result.stderr:
                 continue
             host.run(f"weave {command}", timeout=120)
-            assert state(host) == changed, f"run again {words}"
-        host.run(back, timeout=120)
-    if found == unchanged and "undone" not in result.stderr:
+            assert state(host) == changed, f"run again {context}"
+        host.run(undo, timeout=120)
+    if current == unchanged and "undone" not in result.stderr:
         host.run(f"weave {command}", timeout=120)
-        assert state(host) == changed, f"run again {words}"
-        host.run(back, timeout=120)
+        assert state(host) == changed, f"run again {context}"
+        host.run(undo, timeout=120)

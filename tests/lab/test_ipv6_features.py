@@ -7,11 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.asking import start, write_password
+from tests.lab.asking import list_problems, start, write_password
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.test_ipv6_containers import downloads, start6
-from tests.lab.test_listeners import list_problems
+from tests.lab.ipv6 import start6, wait_for_download
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -46,35 +45,37 @@ def test_doctor_and_web_page_work_on_an_exposed_host(lab: Lab, host: LabHost) ->
 
 
 def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoHosts) -> None:
-    one, two = two_hosts
+    host1, host2 = two_hosts
     limit = "IPv6 needs an MTU of at least 1280"
     for host in two_hosts:
         lab.set_families(host, 4, 6)
         host.run("ip link set eth0 mtu 1340")
     try:
-        is_refused(one.sh("WEAVE_MTU=1279 weave launch --ipv6"), limit)
-        is_refused(one.sh(f"weave launch --ipv6 {write_password(one, 'corr3ct-h0rse')}"), limit)
-        one.run("WEAVE_MTU=1200 weave launch", timeout=120)
-        is_refused(one.sh("weave network create --ipv6 shop"), limit)
-        one.run("docker network create --ipv6 --driver weave --subnet fd00:4::/64 local6")
-        assert limit in one.sh("docker run --rm --net=local6 busybox true").stderr
-        until(lambda: "vethwl" not in one.run("ip link"), 10, "its veth pair is removed")
-        one.run("weave reset --force; weave launch --ipv6", timeout=120)
-        is_refused(one.sh("weave network create --ipv6 --opt com.docker.network.driver.mtu=1279 shop"), limit)
-        server = start6(one, "server")
+        is_refused(host1.sh("WEAVE_MTU=1279 weave launch --ipv6"), limit)
+        is_refused(host1.sh(f"weave launch --ipv6 {write_password(host1, 'corr3ct-h0rse')}"), limit)
+        host1.run("WEAVE_MTU=1200 weave launch", timeout=120)
+        is_refused(host1.sh("weave network create --ipv6 shop"), limit)
+        host1.run("docker network create --ipv6 --driver weave --subnet fd00:4::/64 local6")
+        assert limit in host1.sh("docker run --rm --net=local6 busybox true").stderr
+        until(lambda: "vethwl" not in host1.run("ip link"), 10, "its veth pair is removed")
+        host1.run("weave reset --force; weave launch --ipv6", timeout=120)
+        is_refused(
+            host1.sh("weave network create --ipv6 --opt com.docker.network.driver.mtu=1279 shop"), limit
+        )
+        server = start6(host1, "server")
         # The first connection by IPv6 would lower the MTU from 1290 to 1270.
-        two.run("weave launch --ipv6 --wait $HOST1_IPV6", timeout=120)
-        start6(two, "client")
+        host2.run("weave launch --ipv6 --wait $HOST1_IPV6", timeout=120)
+        start6(host2, "client")
         for host in two_hosts:
             assert host.run("cat /sys/class/net/weave/mtu") == "1280"
-        pings(two, "client", f"-6 -s 1232 {server}", timeout=60)
-        downloads(two, "client", one, "server", server)
+        pings(host2, "client", f"-6 -s 1232 {server}", timeout=60)
+        wait_for_download(host2, "client", host1, "server", server)
     finally:
         for host in two_hosts:
             host.run("ip link set eth0 mtu 1500")
 
 
-def has_ipv6_outside(lab: Lab, host: LabHost, client: LabHost) -> None:
+def check_external_ipv6(lab: Lab, host: LabHost, client: LabHost) -> None:
     """A published port sees the client's own address, and the container reaches the client."""
     start(host, "mail", "--net=weave -p 8080:80")
     host.run("docker exec -d mail sh -c 'httpd -fv -h /etc 2>/log'")
@@ -99,13 +100,13 @@ def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: Tw
     assert [problem.split(":")[0] for problem in list_problems(host, "gateway")] == ["gateway.ipv6"]
     host.run(output.partition("To change it: ")[2].splitlines()[0], timeout=120)
     assert "proto ra" in host.run("ip -6 route show default")
-    has_ipv6_outside(lab, host, client)
+    check_external_ipv6(lab, host, client)
     host.run("weave reset --force")
     assert (host.run(_HAS_IPV6), host.run(_SUBNETS)) == ("false", "172.30.0.0/24")
 
 
 @pytest.mark.parametrize("engine", ["20.10"], indirect=True)
-def test_an_engine_without_ip6tables_is_named_with_the_remedy(lab: Lab, dual_stack: TwoHosts) -> None:
+def test_engine_without_ip6tables_is_reported_with_a_fix(lab: Lab, dual_stack: TwoHosts) -> None:
     host, client = dual_stack
     assert '"ip6tables": true and "experimental": true' in host.run("weave launch --ipv6 2>&1", timeout=120)
     assert host.sh(_HAS_IPV6).status != 0
@@ -113,7 +114,7 @@ def test_an_engine_without_ip6tables_is_named_with_the_remedy(lab: Lab, dual_sta
     host.stop_engine()
     host.start_engine("--experimental", "--ip6tables")
     assert "Created docker_gwbridge with IPv6" in host.run("weave launch --ipv6 2>&1", timeout=120)
-    has_ipv6_outside(lab, host, client)
+    check_external_ipv6(lab, host, client)
     host.run("weave reset --force")
     assert host.sh(_HAS_IPV6).status != 0
 
@@ -126,7 +127,9 @@ def advertise(router: LabHost, host: LabHost) -> None:
         "s.sendto(bytes.fromhex('8600000040000708') + bytes(8),"
         " (os.environ['TO'], 0, 0, if_nametoindex('eth0')))"
     )
-    router.run("sysctl -qw net.ipv6.conf.eth0.forwarding=1")  # or neighbour discovery denies that it is one
+    router.run(
+        "sysctl -qw net.ipv6.conf.eth0.forwarding=1"
+    )  # or neighbor discovery says that it is not a router
     target = host.run("ip -6 -o address show eth0 scope link").split()[3].partition("/")[0]
 
     def has_route() -> bool:

@@ -2,27 +2,14 @@
 
 from __future__ import annotations
 
-import json
-
-from tests.lab.asking import start
+from tests.lab.asking import list_problems, start
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.test_ipv6_hosts import connects
+from tests.lab.ipv6 import wait_for_overlays
 
 #: A broadcast frame of the automatic network from MAC address 02:de:ad:be:ef:01.
 _VXLAN_PACKET = "bytes.fromhex('0800000077657600' + 'ff' * 6 + '02deadbeef01' + '88b5') + bytes(50)"
-
-
-def list_problems(host: LabHost, *codes: str) -> list[str]:
-    """Doctor's failures, and its warnings whose codes begin like one of these."""
-    output = host.sh("weave doctor -o json", timeout=120).stdout
-    return [
-        f"{finding['code']}: {finding['seen']}"
-        for finding in json.loads(output)["data"]["findings"]
-        if finding["verdict"] == "failure"
-        or (finding["verdict"] == "warning" and finding["code"].startswith(codes))
-    ]
 
 
 def accepts_vxlan(host: LabHost, sender: LabHost, address: str) -> bool:
@@ -43,7 +30,9 @@ def test_host_applies_to_every_listener(lab: Lab, three_hosts: tuple[LabHost, La
     both.run("weave launch", timeout=120)
     new.run("weave launch-router --wait $HOST1_IPV6", timeout=120)
     limited.run("weave launch --host 0.0.0.0 --wait $HOST1", timeout=120)
-    until(lambda: limited.run("cat /sys/class/net/weave/mtu") == "1430", 30, "it knows that IPv6 is in use")
+    until(
+        lambda: limited.run("cat /sys/class/net/weave/mtu") == "1430", 30, "the host lowers its MTU for IPv6"
+    )
     listeners = limited.run("ss -Hlntu 'sport >= 6783 and sport <= 6785'")
     assert "[::]" not in listeners and "*:678" not in listeners, listeners
     assert list_problems(limited, "firewall", "ports") == []
@@ -53,7 +42,7 @@ def test_host_applies_to_every_listener(lab: Lab, three_hosts: tuple[LabHost, La
     limited.run(f"weave stop; ip address add {second}/24 dev eth0")
     try:
         limited.run(f"weave launch --host {second} --wait $HOST1", timeout=120)
-        connects(limited, (4, "vxlan"))
+        wait_for_overlays(limited, (4, "vxlan"))
         both.run("weave network create shop")
         until(lambda: limited.sh("docker network inspect shop").status == 0, 20, "it has the network")
         for network in ("weave", "shop"):
@@ -92,6 +81,6 @@ def test_other_machines_get_recursion_on_request_only(two_hosts: tuple[LabHost, 
             assert "192.0.2.9" in host.run(lookup)
         host.run("weave stop")
         host.run("weave launch-router --dns-listen-address $HOST1:53 --dns-allow-recursion $HOST2/32")
-        until(lambda: ask(outsider, *questions, server=host.ip) == resolved, 20, "it is allowed now")
+        until(lambda: ask(outsider, *questions, server=host.ip) == resolved, 20, "recursion is allowed")
     finally:
         host.run(f"kill {upstream}; mv /etc/resolv.before /etc/resolv.conf")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import address, launch_joined, meets, start
+from tests.lab.asking import address, launch_joined, start, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
@@ -14,12 +14,12 @@ def attach(host: LabHost, name: str) -> str:
 
 
 def test_addresses_in_use_are_not_allocated_again(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
-    attached, plugged = attach(one, "attached"), start(one, "plugged")
-    one.run("eval $(weave env) && docker run -d --init --name proxied busybox sleep 1d")
-    proxied = address(one, "proxied")
-    in_use = [attached, plugged, proxied, one.run("weave expose"), start(two, "remote")]
+    attached, plugged = attach(host1, "attached"), start(host1, "plugged")
+    host1.run("eval $(weave env) && docker run -d --init --name proxied busybox sleep 1d")
+    proxied = address(host1, "proxied")
+    in_use = [attached, plugged, proxied, host1.run("weave expose"), start(host2, "remote")]
 
     for number, (daemons, damage) in enumerate(
         (
@@ -27,18 +27,20 @@ def test_addresses_in_use_are_not_allocated_again(two_hosts: tuple[LabHost, LabH
             ("weave weaveplugin", "rm weave.db* share.json plugin/plugin.db*"),
         )
     ):
-        one.run(f"docker kill {daemons} && {_IN_VOLUME} {damage} && docker start {daemons}")
-        until(lambda: one.run("weave status"), 60, "the router is ready")
-        meets(one, 1, timeout=90)
-        in_use += [attach(one, f"attached{number}"), start(one, f"plugged{number}")]
+        host1.run(f"docker kill {daemons} && {_IN_VOLUME} {damage} && docker start {daemons}")
+        until(lambda: host1.run("weave status"), 60, "the router is ready")
+        wait_for_connections(host1, 1, timeout=90)
+        in_use += [attach(host1, f"attached{number}"), start(host1, f"plugged{number}")]
         assert len(set(in_use)) == len(in_use), (damage, in_use)
         for taken in (attached, plugged, proxied):
-            refused = one.sh(f"docker run --rm --net=weave --ip {taken} busybox true")
+            refused = host1.sh(f"docker run --rm --net=weave --ip {taken} busybox true")
             assert refused.status == 125 and "in use" in refused.stderr, (damage, refused)
-        until(lambda: one.run("weave dns-lookup proxied") == proxied, 60, "the names are back")
+        until(lambda: host1.run("weave dns-lookup proxied") == proxied, 60, "the names are back")
         until(
-            lambda: "weave:recovered" not in one.run("curl -sf 127.0.0.1:6784/ip"), 60, "all owners are known"
+            lambda: "weave:recovered" not in host1.run("curl -sf 127.0.0.1:6784/ip"),
+            60,
+            "all owners are known",
         )
 
-    assert one.run("weave attach attached") == attached
-    assert f"{len(in_use) - 1} addresses in use, each recorded" in one.sh("weave doctor").stdout
+    assert host1.run("weave attach attached") == attached
+    assert f"{len(in_use) - 1} addresses in use, each recorded" in host1.sh("weave doctor").stdout

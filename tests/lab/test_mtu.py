@@ -1,4 +1,4 @@
-"""Containers whose MTU is larger than the network's: large packets would be lost without a word."""
+"""Containers whose MTU exceeds the network's, so that large packets would be silently dropped."""
 
 from __future__ import annotations
 

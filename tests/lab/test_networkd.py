@@ -1,11 +1,11 @@
-"""systemd-networkd with a configuration for all interfaces takes no container off the network."""
+"""systemd-networkd with a catch-all configuration does not disconnect containers."""
 
 from __future__ import annotations
 
 from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
 
-# It is alone with its D-Bus here; with /sys read-only it does not wait for udev.
+# With /sys read-only, networkd does not wait for udev, which does not run here.
 _START = """
 mkdir -p /etc/systemd/network /run/systemd/netif/{links,leases,lldp} /run/dbus
 chown -R systemd-network: /run/systemd/netif
@@ -18,7 +18,7 @@ _STOP = "pkill -x systemd-network"
 
 
 def manages(host: LabHost, device: str) -> bool:
-    """Whether it has looked at the device, and what came of it."""
+    """Whether networkd manages the device. Fails while that is undecided."""
     state = host.run(f"networkctl --no-legend list {device}").split()[-1]
     assert state not in ("pending", "initialized"), state
     return state != "unmanaged"

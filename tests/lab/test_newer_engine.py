@@ -1,4 +1,4 @@
-"""Newer engines: beneath a weave that runs on, and as Docker 29 is, as far as an older one can be like it.
+"""Engine upgrades under a running weave, and an engine configured to behave like Docker 29.
 
 The newest is Debian's, or yours: `--engine DIRECTORY`.
 """
@@ -16,9 +16,9 @@ from tests.lab.asking import address, start
 from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
 
-_DOOR: Final = "docker -H unix:///var/run/weave/weave.sock"
+_PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 _NAMED: Final = "-h {0}.weave.local $(weave dns-args)"
-#: Docker 29.0 speaks no version of the API before that; 29.7 does, unless told not to.
+#: The lowest API version of Docker 29.0. Docker 29.7 accepts older ones by default.
 _LOWEST_API: Final = "1.44"
 _REFUSAL: Final = f"Minimum supported API version is {_LOWEST_API}"
 _PIDS: Final = "docker inspect -f '{{.State.Pid}}' weave weaveplugin weaveproxy one two"
@@ -26,7 +26,7 @@ _PIDS: Final = "docker inspect -f '{{.State.Pid}}' weave weaveplugin weaveproxy 
 
 @pytest.fixture
 def newest(request: pytest.FixtureRequest) -> str:
-    """The newest engine that there is here."""
+    """The newest available engine."""
     chosen = request.config.getoption("--engine")
     assert isinstance(chosen, str)
     return chosen if os.sep in chosen else engines.VERSIONS[-1]
@@ -34,13 +34,13 @@ def newest(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def engine(request: pytest.FixtureRequest, newest: str) -> str:
-    """The newest, where a test names no other."""
+    """The newest engine, unless the test specifies another."""
     return getattr(request, "param", newest)
 
 
 @pytest.fixture
 def disposable(host: LabHost) -> Iterator[LabHost]:
-    """Its disk is for no other test."""
+    """A host that is replaced after the test."""
     engine = host.engine
     yield host
     host.change_engine(engine)
@@ -62,7 +62,7 @@ def test_plugin_and_proxy_outlive_an_upgrade_of_the_engine(disposable: LabHost, 
     host.start_engine("--live-restore")
     host.run("weave launch", timeout=120)
     host.run(f"docker run --net weave {_named('one')} busybox sleep 1d")
-    host.run(f"{_DOOR} run {_named('two')} busybox sleep 1d")
+    host.run(f"{_PROXY} run {_named('two')} busybox sleep 1d")
     host.run("docker run -d --init --name gone --net weave busybox sleep 1d")
     pids = host.run(_PIDS)
 
@@ -72,9 +72,9 @@ def test_plugin_and_proxy_outlive_an_upgrade_of_the_engine(disposable: LabHost, 
     assert _refuses_old_versions(host) and host.run(_PIDS) == pids
     pings(host, "one", "two")
     host.run("docker rm -f gone")
-    # Names are what plugin and proxy ask Docker for, with what they know of its version.
+    # To register names, plugin and proxy query Docker with the API version that they negotiated earlier.
     host.run(f"docker run --net weave {_named('three')} busybox sleep 1d")
-    host.run(f"{_DOOR} run {_named('four')} busybox sleep 1d")
+    host.run(f"{_PROXY} run {_named('four')} busybox sleep 1d")
     for container, target in (("three", "one"), ("four", "three"), ("one", "four"), ("two", "three")):
         pings(host, container, target, timeout=60)
     host.run("docker restart -t 0 one two")
@@ -83,8 +83,8 @@ def test_plugin_and_proxy_outlive_an_upgrade_of_the_engine(disposable: LabHost, 
     assert host.run("weave reset --force && ls /run/docker/plugins") == ""
 
 
-# Debian has no Docker 29; 28.5 can be told to be like it.
-def test_an_engine_as_docker_29_is_served(disposable: LabHost) -> None:
+# Debian has no Docker 29, but 28.5 can be configured to behave like it.
+def test_engine_configured_like_docker_29_works(disposable: LabHost) -> None:
     host = disposable
     host.stop_engine()
     host.start_engine("--feature=containerd-snapshotter=true", DOCKER_MIN_API_VERSION=_LOWEST_API)
@@ -93,23 +93,23 @@ def test_an_engine_as_docker_29_is_served(disposable: LabHost) -> None:
     host.run(f"docker import --change 'CMD [\"sh\"]' {busybox.image_tar()} busybox:latest")
 
     host.run("weave launch", timeout=120)
-    one = start(host, "one", f"--net weave {_NAMED.format('one')}")
+    host1 = start(host, "one", f"--net weave {_NAMED.format('one')}")
     host.run(f"docker run {_named('two')} busybox sleep 1d")
-    two = host.run("weave attach two")
-    host.run(f"{_DOOR} run {_named('three')} busybox sleep 1d")
-    three = address(host, "three")
-    assert len({one, two, three}) == 3 and all((one, two, three))
-    for container, target in (("one", "two"), ("two", "one"), ("three", "one"), ("one", three)):
+    host2 = host.run("weave attach two")
+    host.run(f"{_PROXY} run {_named('three')} busybox sleep 1d")
+    host3 = address(host, "three")
+    assert len({host1, host2, host3}) == 3 and all((host1, host2, host3))
+    for container, target in (("one", "two"), ("two", "one"), ("three", "one"), ("one", host3)):
         pings(host, container, target)
-    assert f" {two}/12" in host.run("weave ps two")
+    assert f" {host2}/12" in host.run("weave ps two")
 
     host.run("docker network disconnect weave one && docker network connect weave one")
     host.run("docker restart -t 0 one three")
     pings(host, "one", "two")
-    until(lambda: address(host, "three") == three, 30, "attached again")
-    for word in ("weave detach two", "weave doctor"):
-        host.run(word)
+    until(lambda: address(host, "three") == host3, 30, "attached again")
+    for command in ("weave detach two", "weave doctor"):
+        host.run(command)
     host.run("weave stop && weave launch", timeout=120)
     assert host.run("docker images -q weave-cli | wc -l") == "1", "the image of the first launch was known"
-    pings(host, "one", three)
+    pings(host, "one", host3)
     assert host.run("docker rm -f one two three >&2 && weave reset && docker volume ls -q") == ""

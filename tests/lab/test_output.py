@@ -1,4 +1,4 @@
-"""What commands answer on a real host, for programs and for people; and what they refuse, with its status."""
+"""Output of commands on a real host, as JSON and as text, and the exit statuses of errors."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Any, Final
 from tests.documents import read_document
 from tests.lab.hosts import LabHost
 
-#: Words that ask, in an order that they can be typed in while Weave runs, and the kind of their answer.
-_ASKING: Final = {
+#: Read-only commands in a valid order, and the kind of document that each returns.
+_QUERIES: Final = {
     "status": "Status",
     "status targets": "Targets",
     "status connections": "Connections",
@@ -30,7 +30,7 @@ _ASKING: Final = {
 }
 
 #: What is refused while Weave runs, `box` is attached, `idle` is stopped and `naked` on the host's network:
-#: exit status, code, and how the words on stderr begin.
+#: exit status, error code, and the start of stderr.
 _REFUSED: Final = {
     "launch": (1, "already-running", "weave is already running"),
     "launch-router": (1, "already-running", "weave is already running"),
@@ -51,53 +51,53 @@ _REFUSED: Final = {
 }
 
 
-def test_answers_of_a_running_weave(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    two.run("weave launch", timeout=120)
-    launched = _answer(one, f"launch {two.ip}", "Launched")
+def test_output_while_weave_is_running(two_hosts: tuple[LabHost, LabHost]) -> None:
+    host1, host2 = two_hosts
+    host2.run("weave launch", timeout=120)
+    launched = _run_json(host1, f"launch {host2.ip}", "Launched")
     assert launched["router"] and launched["plugin"]
-    one.run("docker run -tdi --name box -h box.weave.local busybox")
-    given = _answer(one, "attach 10.2.1.1/24 net:default box", "Addresses")["addresses"]
+    host1.run("docker run -tdi --name box -h box.weave.local busybox")
+    given = _run_json(host1, "attach 10.2.1.1/24 net:default box", "Addresses")["addresses"]
     assert given[0] == {"address": "10.2.1.1", "prefixLength": 24} and len(given) == 2
-    assert _answer(one, "attach 10.2.1.1/24 box", "Addresses")["addresses"] == given[:1]
-    assert _answer(one, "expose", "Addresses")["addresses"]
-    for words, kind in _ASKING.items():
-        _answer(one, words, kind)
-    assert _answer(one, "ps box", "Interfaces")["interfaces"][0]["owner"] == "box"
-    assert _answer(one, "dns-lookup box", "Lookup")["addresses"]
-    assert _answer(one, "dns-args --name=web", "DockerArguments")["arguments"][0].startswith("--dns=")
-    assert _answer(one, "run -d --name ran busybox sleep 1000", "Container")["container"]
+    assert _run_json(host1, "attach 10.2.1.1/24 box", "Addresses")["addresses"] == given[:1]
+    assert _run_json(host1, "expose", "Addresses")["addresses"]
+    for arguments, kind in _QUERIES.items():
+        _run_json(host1, arguments, kind)
+    assert _run_json(host1, "ps box", "Interfaces")["interfaces"][0]["owner"] == "box"
+    assert _run_json(host1, "dns-lookup box", "Lookup")["addresses"]
+    assert _run_json(host1, "dns-args --name=web", "DockerArguments")["arguments"][0].startswith("--dns=")
+    assert _run_json(host1, "run -d --name ran busybox sleep 1000", "Container")["container"]
 
-    one.run("docker create --name idle busybox; docker run -tdi --net=host --name naked busybox")
-    for words, (status, code, begins) in _REFUSED.items():
-        refused = one.sh(f"weave {words}", timeout=60)
+    host1.run("docker create --name idle busybox; docker run -tdi --net=host --name naked busybox")
+    for arguments, (status, code, prefix) in _REFUSED.items():
+        refused = host1.sh(f"weave {arguments}", timeout=60)
         assert refused.status == status and refused.stdout == "", refused
-        assert refused.stderr.startswith(begins) and "defect" not in refused.stderr, refused
-        answered = one.sh(f"weave -o json {words}", timeout=60)
-        assert answered.status == status, answered
-        assert read_document(answered.stdout)["error"]["code"] == code, answered
+        assert refused.stderr.startswith(prefix) and "defect" not in refused.stderr, refused
+        json_result = host1.sh(f"weave -o json {arguments}", timeout=60)
+        assert json_result.status == status, json_result
+        assert read_document(json_result.stdout)["error"]["code"] == code, json_result
 
-    for words in ("hide", "detach net:default box"):
-        _answer(one, words, "Addresses")
-    for words in ("forget nobody", "dns-add box", "dns-remove box", "stop"):
-        assert _answer(one, words, "Done") == {"command": words.split()[0]}
-    _is_told_to_be_stopped(one)
+    for arguments in ("hide", "detach net:default box"):
+        _run_json(host1, arguments, "Addresses")
+    for arguments in ("forget nobody", "dns-add box", "dns-remove box", "stop"):
+        assert _run_json(host1, arguments, "Done") == {"command": arguments.split()[0]}
+    _check_stopped(host1)
 
 
-def _is_told_to_be_stopped(host: LabHost) -> None:
-    """After `weave stop` its containers are gone: so is what could be reset in good order."""
+def _check_stopped(host: LabHost) -> None:
+    """After `weave stop`, status reports the router as absent, and reset still succeeds."""
     down = host.sh("weave -o json status")
     document = read_document(down.stdout)
     assert (down.status, document["error"]["code"]) == (1, "router-absent"), down
     assert document["data"]["router"] is None
-    assert _answer(host, "reset", "Done", told=None) == {"command": "reset"}
+    assert _run_json(host, "reset", "Done", stderr=None) == {"command": "reset"}
 
 
-def _answer(host: LabHost, words: str, kind: str, *, told: str | None = "") -> Any:
-    """The data of a command that succeeds. told: what it may say on stderr; None: anything."""
-    found = host.sh(f"weave -o json {words}", timeout=120)
-    assert found.status == 0, found
-    assert told is None or found.stderr == told, found
-    document = read_document(found.stdout)
+def _run_json(host: LabHost, arguments: str, kind: str, *, stderr: str | None = "") -> Any:
+    """Run a command that must succeed and return its data. stderr: the expected text, or None for any."""
+    result = host.sh(f"weave -o json {arguments}", timeout=120)
+    assert result.status == 0, result
+    assert stderr is None or result.stderr == stderr, result
+    document = read_document(result.stdout)
     assert (document["kind"], document["error"]) == (kind, None), json.dumps(document)
     return document["data"]

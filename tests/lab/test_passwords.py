@@ -1,10 +1,10 @@
-"""The password of a network, as an operator gives it: where it ends up, where it does not, whom it admits."""
+"""The network password: where it is stored, where it must not appear, and which hosts it admits."""
 
 from __future__ import annotations
 
 import json
 
-from tests.lab.asking import meets, report, start, write_password
+from tests.lab.asking import report, start, wait_for_connections, write_password
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
@@ -16,8 +16,8 @@ PASSWORD = "corr3ct-h0rse"
 OTHER = "b4ttery-st4ple"
 
 
-def kept(host: LabHost) -> str:
-    """What the router's container keeps, with mode and owner; the empty text: nothing."""
+def stored_password(host: LabHost) -> str:
+    """The password stored in the router's container, or ""."""
     return host.sh("docker exec weave python -c \"print(open('/weave/password').read())\"").stdout.strip()
 
 
@@ -28,7 +28,7 @@ def is_encrypting(host: LabHost) -> bool:
 @every_engine
 def test_password_is_in_a_file_that_only_root_reads_and_nowhere_else(host: LabHost) -> None:
     host.run(f"weave launch {write_password(host, PASSWORD)}", timeout=120)
-    assert kept(host) == PASSWORD
+    assert stored_password(host) == PASSWORD
     stat = "import os; s = os.stat('/weave/password'); print(oct(s.st_mode), s.st_uid, s.st_gid)"
     assert host.run(f'docker exec weave python -c "{stat}"') == "0o100600 0 0"
     process = host.run("docker inspect -f '{{.State.Pid}}' weave")
@@ -55,18 +55,22 @@ def test_password_survives_restarts_and_is_replaced_or_removed_by_the_next_launc
     host.run(f"kill -KILL {process}")
     until(lambda: is_encrypting(host), 30, "the router is back, with its password")
     host.restart_engine()
-    until(lambda: is_encrypting(host) and kept(host) == PASSWORD, 60, "and after a restart of the engine")
+    until(
+        lambda: is_encrypting(host) and stored_password(host) == PASSWORD,
+        60,
+        "the password survives an engine restart",
+    )
     host.run("weave stop-router")
     host.run(f"WEAVE_PASSWORD={OTHER} weave launch-router")
-    assert (kept(host), is_encrypting(host)) == (OTHER, True)
+    assert (stored_password(host), is_encrypting(host)) == (OTHER, True)
     host.run("weave stop-router && weave launch-router")
-    assert (kept(host), is_encrypting(host)) == ("", False)
+    assert (stored_password(host), is_encrypting(host)) == ("", False)
     host.run("weave stop-router")
     host.run(f"WEAVE_PASSWORD={OTHER} weave launch-router --password=")
-    assert (kept(host), is_encrypting(host)) == ("", False)
+    assert (stored_password(host), is_encrypting(host)) == ("", False)
     host.run("weave stop-router")
     host.run(f"echo {PASSWORD} | weave launch-router --password-file -")
-    assert kept(host) == PASSWORD
+    assert stored_password(host) == PASSWORD
 
 
 def test_password_file_that_others_can_read_starts_nothing(host: LabHost) -> None:
@@ -80,28 +84,30 @@ def test_password_file_that_others_can_read_starts_nothing(host: LabHost) -> Non
     assert host.run("docker ps -aq") == ""
 
 
-def test_hosts_with_different_passwords_say_so(two_hosts: TwoHosts) -> None:
-    one, two = two_hosts
-    one.run(f"weave launch-router {write_password(one, PASSWORD)}", timeout=120)
-    two.run(f"weave launch-router {write_password(two, OTHER)} $HOST1", timeout=120)
+def test_password_mismatch_is_reported(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
+    host1.run(f"weave launch-router {write_password(host1, PASSWORD)}", timeout=120)
+    host2.run(f"weave launch-router {write_password(host2, OTHER)} $HOST1", timeout=120)
     reason = "Unable to decrypt TCP msg: the password of the peer is not ours"
-    until(lambda: reason in two.run("weave status connections"), 20, "the dialler tells the reason")
-    until(lambda: reason in one.run("docker logs weave 2>&1"), 20, "so does the log of the other")
-    two.run("weave stop-router && weave launch-router $HOST1")
+    until(
+        lambda: reason in host2.run("weave status connections"), 20, "the connecting host reports the reason"
+    )
+    until(lambda: reason in host1.run("docker logs weave 2>&1"), 20, "the accepting host logs the reason")
+    host2.run("weave stop-router && weave launch-router $HOST1")
     reason = "no password specified, but peer requested an encrypted connection"
-    until(lambda: reason in two.run("weave status connections"), 20, "a missing password is told as well")
+    until(lambda: reason in host2.run("weave status connections"), 20, "the missing password is reported")
 
 
-def test_containers_behind_the_same_password_meet_by_sealed_frames(two_hosts: TwoHosts) -> None:
-    one, two = two_hosts
-    one.run(f"weave launch {write_password(one, PASSWORD)}", timeout=120)
-    two.run(f"weave launch {write_password(two, PASSWORD)} $HOST1", timeout=120)
-    meets(one, 1)
-    meets(two, 1)
-    start(one, "foo", "--net=weave -h foo.weave.local")
-    start(two, "bar", "--net=weave $(weave dns-args)")
-    pings(two, "bar", "foo")
-    for host in (one, two):
+def test_same_password_gives_encrypted_traffic(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
+    host1.run(f"weave launch {write_password(host1, PASSWORD)}", timeout=120)
+    host2.run(f"weave launch {write_password(host2, PASSWORD)} $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
+    wait_for_connections(host2, 1)
+    start(host1, "foo", "--net=weave -h foo.weave.local")
+    start(host2, "bar", "--net=weave $(weave dns-args)")
+    pings(host2, "bar", "foo")
+    for host in (host1, host2):
         until(
             lambda: f" established encrypted   {sealed_overlay()} " in host.run("weave status connections"),  # noqa: B023
             30,
@@ -109,18 +115,18 @@ def test_containers_behind_the_same_password_meet_by_sealed_frames(two_hosts: Tw
         )
 
 
-def test_trusted_hosts_talk_in_clear_behind_the_same_password(two_hosts: TwoHosts) -> None:
-    one, two = two_hosts
-    trusting = f"--trusted-subnets {one.ip}/32,{two.ip}/32"
-    one.run(f"weave launch-router {trusting} {write_password(one, PASSWORD)}", timeout=120)
-    two.run(f"weave launch-router {trusting} {write_password(two, PASSWORD)} $HOST1", timeout=120)
-    meets(one, 1)
-    meets(two, 1)
-    for host in (one, two):
+def test_trusted_hosts_send_unencrypted_traffic(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
+    trusting = f"--trusted-subnets {host1.ip}/32,{host2.ip}/32"
+    host1.run(f"weave launch-router {trusting} {write_password(host1, PASSWORD)}", timeout=120)
+    host2.run(f"weave launch-router {trusting} {write_password(host2, PASSWORD)} $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
+    wait_for_connections(host2, 1)
+    for host in (host1, host2):
         assert " established unencrypted vxlan " in host.run("weave status connections")
-        assert f"TrustedSubnets: {one.ip}/32, {two.ip}/32" in host.run("weave status")
-    # Doctor must not advise removing what guards the port meanwhile.
-    findings = one.sh("weave stop-router; weave doctor").stdout
+        assert f"TrustedSubnets: {host1.ip}/32, {host2.ip}/32" in host.run("weave status")
+    # Doctor must not advise removing the rules that guard the port while the router is stopped.
+    findings = host1.sh("weave stop-router; weave doctor").stdout
     assert "our rules are there" in findings and "WEAVE-INPUT" not in findings
 
 
@@ -130,38 +136,44 @@ def relaunch(host: LabHost, *files: str) -> None:
 
 
 def test_hosts_change_the_password_one_after_the_other(two_hosts: TwoHosts) -> None:
-    one, two = two_hosts
+    host1, host2 = two_hosts
     old, new, other = "/run/weave-old", "/run/weave-new", "/run/weave-other"
     for host in two_hosts:
         host.run(f"umask 077; echo {PASSWORD} > {old}; echo {OTHER} > {new}; echo 0ther > {other}")
-    one.run(f"weave launch-router --password-file {old}", timeout=120)
-    two.run(f"weave launch-router --password-file {old} $HOST1", timeout=120)
-    meets(one, 1)
-    two.run("weave expose")  # now both own addresses
+    host1.run(f"weave launch-router --password-file {old}", timeout=120)
+    host2.run(f"weave launch-router --password-file {old} $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
+    host2.run("weave expose")  # now both own addresses
 
-    relaunch(one, new, old)
-    meets(one, 1)
-    assert "OldPassword: used by host2" in one.run("weave status")
-    assert "host2: connected with the old password" in one.sh("weave doctor").stdout
+    relaunch(host1, new, old)
+    wait_for_connections(host1, 1)
+    assert "OldPassword: used by host2" in host1.run("weave status")
+    assert "host2: connected with the old password" in host1.sh("weave doctor").stdout
 
     # A host that restarts, or has a wrong password, is not gone, and has one entry.
-    two.run("weave stop-router")
-    until(lambda: "restarting or stopped; owns" in absent(one), 20, "it may come back")
-    two.run(f"weave launch-router --resume --password-file {other}")
-    until(lambda: "it has another password; owns" in absent(one), 30, "the true reason")
-    relaunch(one, new, old)
-    until(lambda: "it has another password; owns" in absent(one), 30, "also after our own restart")
-    is_refused(one.sh("weave rmpeer host2"), "host2) runs, and its addresses may be in use")
+    host2.run("weave stop-router")
+    until(
+        lambda: "restarting or stopped; owns" in absent(host1), 20, "host2 is shown as restarting or stopped"
+    )
+    host2.run(f"weave launch-router --resume --password-file {other}")
+    until(lambda: "it has another password; owns" in absent(host1), 30, "the password mismatch is shown")
+    relaunch(host1, new, old)
+    until(
+        lambda: "it has another password; owns" in absent(host1),
+        30,
+        "the mismatch is shown after a local restart",
+    )
+    is_refused(host1.sh("weave rmpeer host2"), "host2) runs, and its addresses may be in use")
 
-    relaunch(two, new)
-    meets(one, 1)
-    assert "OldPassword: accepted, but no connected host uses it" in one.run("weave status")
-    relaunch(one, new)
-    meets(two, 1)
-    assert "OldPassword" not in one.run("weave status")
+    relaunch(host2, new)
+    wait_for_connections(host1, 1)
+    assert "OldPassword: accepted, but no connected host uses it" in host1.run("weave status")
+    relaunch(host1, new)
+    wait_for_connections(host2, 1)
+    assert "OldPassword" not in host1.run("weave status")
 
 
 def absent(host: LabHost) -> str:
-    """What the topology says of the only host that is not there; nothing if it calls it gone."""
+    """The topology's entry for the only absent host, or "" if it is duplicated or shown as gone."""
     lines = " ".join(host.run("weave status topology").partition("Not there:")[2].split())
     return lines if lines.count("host2") == 1 and "gone" not in lines else ""

@@ -1,4 +1,4 @@
-"""Peers that are given by name: names change, and all hosts are given the same list."""
+"""Peers specified by name: names that change, and the same list on all hosts."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.asking import at_once, connections, meets, start
+from tests.lab.asking import at_once, connections, start, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
@@ -16,7 +16,7 @@ _ALL = "host1 host2 host3"
 
 @pytest.fixture
 def named(three_hosts: tuple[LabHost, LabHost, LabHost]) -> Iterator[tuple[LabHost, LabHost, LabHost]]:
-    """Hosts that know each other by name, and themselves as 127.0.1.1, as Debian has it."""
+    """Hosts that resolve each other by name, and themselves to 127.0.1.1 as on Debian."""
     for host in three_hosts:
         host.run("cp /etc/hosts /etc/hosts.before")
         known = {f"host{other.number}": other.ip for other in three_hosts} | {
@@ -29,36 +29,38 @@ def named(three_hosts: tuple[LabHost, LabHost, LabHost]) -> Iterator[tuple[LabHo
         host.run("mv /etc/hosts.before /etc/hosts")
 
 
-def test_one_list_of_peers_is_for_all_hosts(named: tuple[LabHost, LabHost, LabHost]) -> None:
-    one, two, three = named
-    one.run("weave launch --wait=20s host1", timeout=120)
-    assert start(one, "alone"), "a host that was given itself only"
-    one.run("docker rm -f alone && weave reset --force")
+def test_all_hosts_can_use_the_same_peer_list(named: tuple[LabHost, LabHost, LabHost]) -> None:
+    host1, host2, host3 = named
+    host1.run("weave launch --wait=20s host1", timeout=120)
+    assert start(host1, "alone"), "a host whose only peer is itself"
+    host1.run("docker rm -f alone && weave reset --force")
     # Two of three are enough to agree on addresses.
-    at_once(*(lambda host=host: host.run(f"weave launch {_ALL}", timeout=120) for host in (one, two)))
-    assert all(at_once(lambda: start(one, "c1"), lambda: start(two, "c2")))
-    three.run(f"weave launch --wait=30s {_ALL}", timeout=120)
+    at_once(*(lambda host=host: host.run(f"weave launch {_ALL}", timeout=120) for host in (host1, host2)))
+    assert all(at_once(lambda: start(host1, "c1"), lambda: start(host2, "c2")))
+    host3.run(f"weave launch --wait=30s {_ALL}", timeout=120)
     for host in named:
         assert host.run("weave status targets").split() == _ALL.split()
-        said = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
-        verdicts = [one["verdict"] for one in said if one["code"] == "connections.state"]
-        assert verdicts == ["ok"] * 3, said
+        findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
+        verdicts = [finding["verdict"] for finding in findings if finding["code"] == "connections.state"]
+        assert verdicts == ["ok"] * 3, findings
 
 
-def test_a_name_may_come_to_mean_another_address(named: tuple[LabHost, LabHost, LabHost]) -> None:
-    one, two, _ = named
-    two.run("weave launch --no-discovery", timeout=120)
-    one.run("echo $HOST9 peer >>/etc/hosts; weave launch --no-discovery peer", timeout=120)
-    until(lambda: [line for line in connections(one) if line["State"] == "failed"], 20, "nobody is there")
-    one.run("sed -i '/ peer$/d' /etc/hosts; echo $HOST2 peer >>/etc/hosts")
-    meets(one, 1, timeout=20)
-    until(lambda: len(connections(one)) == 1, 15, "the old address is forgotten")  # it may be being dialled
+def test_peer_name_can_resolve_to_a_new_address(named: tuple[LabHost, LabHost, LabHost]) -> None:
+    host1, host2, _ = named
+    host2.run("weave launch --no-discovery", timeout=120)
+    host1.run("echo $HOST9 peer >>/etc/hosts; weave launch --no-discovery peer", timeout=120)
+    until(
+        lambda: [line for line in connections(host1) if line["State"] == "failed"], 20, "the connection fails"
+    )
+    host1.run("sed -i '/ peer$/d' /etc/hosts; echo $HOST2 peer >>/etc/hosts")
+    wait_for_connections(host1, 1, timeout=20)
+    until(lambda: len(connections(host1)) == 1, 15, "the old address is forgotten")  # it may be being dialled
     # At a boot the name may be known late.
-    one.run("sed -i '/ peer$/d' /etc/hosts")
-    one.power_off()
-    one.boot()
-    until(lambda: one.run("weave status targets") == "peer", 60, "it is wanted as it was typed")
-    one.run("echo $HOST2 peer >>/etc/hosts")
-    meets(one, 1, timeout=30)
-    one.run("weave forget peer")
-    assert one.run("weave status targets") == ""
+    host1.run("sed -i '/ peer$/d' /etc/hosts")
+    host1.power_off()
+    host1.boot()
+    until(lambda: host1.run("weave status targets") == "peer", 60, "the target is kept by name")
+    host1.run("echo $HOST2 peer >>/etc/hosts")
+    wait_for_connections(host1, 1, timeout=30)
+    host1.run("weave forget peer")
+    assert host1.run("weave status targets") == ""

@@ -1,4 +1,4 @@
-"""The proxy's TCP ports let nobody in whom Docker's own would not."""
+"""The proxy's TCP ports admit no client that Docker's own ports would refuse."""
 
 from __future__ import annotations
 
@@ -7,25 +7,25 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
+from tests.lab.certificates import MAKE_CERTIFICATES
 from tests.lab.hosts import LabHost
 from tests.lab.systemd import bring_systemd
-from tests.lab.test_elsewhere import _CERTIFICATES as MAKE_CERTIFICATES
 
-_WHERE: Final = "/etc/docker/tls"
+_TLS_DIR: Final = "/etc/docker/tls"
 _FILES: Final = {
-    "tlscacert": f"{_WHERE}/ca.pem",
-    "tlscert": f"{_WHERE}/server-cert.pem",
-    "tlskey": f"{_WHERE}/server-key.pem",
+    "tlscacert": f"{_TLS_DIR}/ca.pem",
+    "tlscert": f"{_TLS_DIR}/server-cert.pem",
+    "tlskey": f"{_TLS_DIR}/server-key.pem",
 }
 _SOCKET: Final = "unix:///var/run/docker.sock"
-_PROXY: Final = f"docker -H tcp://127.0.0.1:12376 --tlsverify --tlscacert {_WHERE}/ca.pem"
-_CERTIFICATE: Final = f"--tlscert {_WHERE}/client-cert.pem --tlskey {_WHERE}/client-key.pem"
+_PROXY: Final = f"docker -H tcp://127.0.0.1:12376 --tlsverify --tlscacert {_TLS_DIR}/ca.pem"
+_CERTIFICATE: Final = f"--tlscert {_TLS_DIR}/client-cert.pem --tlskey {_TLS_DIR}/client-key.pem"
 
 
 @contextmanager
-def configured(host: LabHost, **words: Any) -> Iterator[None]:
+def configured(host: LabHost, **settings: Any) -> Iterator[None]:
     """The host's engine has this daemon.json."""
-    host.run("mkdir -p /etc/docker && cat >/etc/docker/daemon.json", stdin=json.dumps(words))
+    host.run("mkdir -p /etc/docker && cat >/etc/docker/daemon.json", stdin=json.dumps(settings))
     host.restart_engine()
     try:
         yield
@@ -34,26 +34,26 @@ def configured(host: LabHost, **words: Any) -> Iterator[None]:
         host.restart_engine()
 
 
-def _refuses_strangers(host: LabHost) -> None:
-    """As Docker does with `tls` and nothing else in daemon.json."""
+def _check_certificate_required(host: LabHost) -> None:
+    """The proxy requires a client certificate, as Docker does with only `tls` in daemon.json."""
     host.run("weave launch-proxy -H tcp://127.0.0.1:12376", timeout=120)
     assert host.run(f"{_PROXY} {_CERTIFICATE} ps -q") != ""
-    stranger = host.sh(f"{_PROXY} ps")
-    assert stranger.status == 1 and "certificate" in stranger.stderr, stranger
+    anonymous = host.sh(f"{_PROXY} ps")
+    assert anonymous.status == 1 and "certificate" in anonymous.stderr, anonymous
     host.run("weave stop-proxy")
 
 
 def test_clients_need_a_certificate_where_docker_wants_one(host: LabHost) -> None:
-    host.run(MAKE_CERTIFICATES.format(where=_WHERE, ip="127.0.0.1"))
+    host.run(MAKE_CERTIFICATES.format(where=_TLS_DIR, ip="127.0.0.1"))
     with configured(host, tls=True, hosts=[_SOCKET], **_FILES):
-        _refuses_strangers(host)
+        _check_certificate_required(host)
         host.run("touch /etc/docker/daemon.json")
-        doubtful = host.sh("weave launch-proxy -H tcp://127.0.0.1:12376")
-        assert doubtful.status == 1 and "was changed after Docker had started" in doubtful.stderr
-    # systemd listens for Docker there, and another process than Docker has called listen().
+        refused = host.sh("weave launch-proxy -H tcp://127.0.0.1:12376")
+        assert refused.status == 1 and "was changed after Docker had started" in refused.stderr
+    # With socket activation, systemd rather than Docker has called listen().
     bring_systemd(host)
     with configured(host, tls=True, **_FILES):
-        _refuses_strangers(host)
+        _check_certificate_required(host)
     host.replace()
 
 
@@ -62,8 +62,8 @@ def test_the_proxy_is_reached_from_where_docker_is(host: LabHost) -> None:
     host.stop_engine()
     host.start_engine("-H", _SOCKET, "-H", "tcp://127.0.0.1:2375")
     try:
-        told = host.sh(f"{reached} weave launch-proxy", timeout=120)
-        assert (told.status, told.stderr.count("-H tcp://0.0.0.0:12375")) == (0, 1), told
+        result = host.sh(f"{reached} weave launch-proxy", timeout=120)
+        assert (result.status, result.stderr.count("-H tcp://0.0.0.0:12375")) == (0, 1), result
         assert host.run(f"{reached} weave config") == "-H=tcp://127.0.0.1:12375"
         assert host.run("docker -H tcp://127.0.0.1:12375 run --rm -e WEAVE_CIDR=none busybox hostname") != ""
         assert host.sh("docker -H tcp://$HOST1:12375 ps").status == 1
@@ -84,18 +84,18 @@ HTTPServer(("127.0.0.1", 7171), Allow).serve_forever()
 """
 
 
-def test_no_port_leads_around_an_authorization_plugin_unless_asked_for(host: LabHost) -> None:
+def test_authorization_plugin_is_not_bypassed_by_default(host: LabHost) -> None:
     host.run("weave setup && cat >/tmp/plugin.py", stdin=_AUTHORIZATION_PLUGIN, timeout=120)
     host.run("python /tmp/plugin.py >/dev/null 2>&1 &")
     host.run("mkdir -p /etc/docker/plugins; echo tcp://127.0.0.1:7171 >/etc/docker/plugins/policy.spec")
     try:
         host.stop_engine()
         host.start_engine("-H", _SOCKET, "-H", "tcp://127.0.0.1:2375", "--authorization-plugin=policy")
-        told = host.run("DOCKER_HOST=tcp://127.0.0.1:2375 weave launch-proxy 2>&1", timeout=120)
-        assert "authorization plugin policy" in told and "-H tcp://" in told
+        output = host.run("DOCKER_HOST=tcp://127.0.0.1:2375 weave launch-proxy 2>&1", timeout=120)
+        assert "authorization plugin policy" in output and "-H tcp://" in output
         assert host.sh("docker -H tcp://127.0.0.1:12375 ps").status == 1
-        told = host.run("weave stop-proxy; weave launch-proxy -H tcp://127.0.0.1:12375 2>&1", timeout=120)
-        assert "WARNING: Docker's authorization plugin policy" in told
+        output = host.run("weave stop-proxy; weave launch-proxy -H tcp://127.0.0.1:12375 2>&1", timeout=120)
+        assert "WARNING: Docker's authorization plugin policy" in output
         assert host.run("docker -H tcp://127.0.0.1:12375 ps -q") != ""
     finally:
         host.replace()

@@ -1,4 +1,4 @@
-"""Whatever an image holds and however a container is started: its program begins with its network."""
+"""A container's program starts with its network attached, for any image and way of starting it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.lab.asking import address
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 
-_DOOR: Final = "docker -H unix:///var/run/weave/weave.sock"
+_PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 
 #: Name and recipe. The first three hold nothing but one static program, not even a shell.
 _IMAGES: Final = {
@@ -24,7 +24,7 @@ _IMAGES: Final = {
     "health": r"FROM busybox\nHEALTHCHECK --interval=1s CMD ip addr show ethwe | grep inet\nCMD sleep 1d",
 }
 
-#: Words of `docker run`, its exit status, and what it prints; an empty text: an address of the network.
+#: Arguments of `docker run`, exit status, and expected output ("" means a weave address).
 _RUNS: Final = (
     ("scratch", 0, ""),
     ("scratch echo x 'y z'", 0, "x y z"),
@@ -54,78 +54,78 @@ _SIGNALLED: Final = (
 
 
 @pytest.fixture
-def through(host: LabHost) -> LabHost:
+def with_proxy(host: LabHost) -> LabHost:
     """A host with router and proxy."""
     host.run("weave launch-router --ipalloc-range=10.32.0.0/16", timeout=120)
     host.run("weave launch-proxy", timeout=120)
     return host
 
 
-def test_610_620_a_program_is_what_it_would_be_without_the_proxy(through: LabHost) -> None:
-    host = through
+def test_610_620_program_runs_as_without_the_proxy(with_proxy: LabHost) -> None:
+    host = with_proxy
     host.run("mkdir -p /tmp/images && cp /bin/busybox /tmp/images")
     for name, recipe in _IMAGES.items():
         build = "DOCKER_BUILDKIT=0 docker build -q -f - /tmp/images -t"
         host.run(rf"printf '{recipe}\n' | {build} {name}", timeout=120)
-    for words, status, says in _RUNS:
-        seen = host.sh(f"{_DOOR} run --rm {words} 2>&1")
-        assert seen.status == status, (words, seen)
-        assert seen.stdout.startswith(says or "10.32."), (words, seen)
+    for options, status, message in _RUNS:
+        seen = host.sh(f"{_PROXY} run --rm {options} 2>&1")
+        assert seen.status == status, (options, seen)
+        assert seen.stdout.startswith(message or "10.32."), (options, seen)
 
-    host.run(f"{_DOOR} run -d --name signalled busybox sh -c {shlex.quote(_SIGNALLED)}")
+    host.run(f"{_PROXY} run -d --name signalled busybox sh -c {shlex.quote(_SIGNALLED)}")
     until(lambda: host.run("docker logs signalled") == "1", 30, "it is process 1")
-    host.run(f"{_DOOR} kill -s HUP signalled")
-    until(lambda: "hung up" in host.run("docker logs signalled"), 30, "it hears signals")
-    host.run(f"{_DOOR} stop signalled")
+    host.run(f"{_PROXY} kill -s HUP signalled")
+    until(lambda: "hung up" in host.run("docker logs signalled"), 30, "it receives the signal")
+    host.run(f"{_PROXY} stop signalled")
     assert host.run("docker logs signalled") == "1\nhung up\nended"
     assert host.run("docker inspect -f '{{.State.ExitCode}}' signalled") == "9"
 
-    host.run(f"{_DOOR} run -d --name healthy health")
+    host.run(f"{_PROXY} run -d --name healthy health")
     until(
         lambda: host.run("docker inspect -f '{{.State.Health.Status}}' healthy") == "healthy",
         60,
         "its health check finds the network",
     )
-    assert host.run(f"{_DOOR} top healthy -eo pid,args").split()[-2:] == ["sleep", "1d"]
-    host.run(f"{_DOOR} run -d --name failing --restart=on-failure:2 busybox sh -c 'hostname -i; exit 4'")
-    until(lambda: host.run("docker logs failing").count("10.32.") == 3, 60, "each life has its network")
+    assert host.run(f"{_PROXY} top healthy -eo pid,args").split()[-2:] == ["sleep", "1d"]
+    host.run(f"{_PROXY} run -d --name failing --restart=on-failure:2 busybox sh -c 'hostname -i; exit 4'")
+    until(lambda: host.run("docker logs failing").count("10.32.") == 3, 60, "each run has its network")
     assert host.run("docker logs failing").count("\n") == 2
-    host.run(f'{_DOOR} commit -c \'CMD ["echo", "made"]\' failing committed')
+    host.run(f'{_PROXY} commit -c \'CMD ["echo", "made"]\' failing committed')
     assert host.run("docker run --rm committed") == "made", "it needs no proxy"
     host.run(f"docker rm -f signalled healthy failing; docker rmi -f committed {' '.join(_IMAGES)}")
 
 
-def test_640_containers_are_attached_again_when_docker_starts_again(through: LabHost) -> None:
-    host = through
+def test_640_containers_are_attached_again_when_docker_starts_again(with_proxy: LabHost) -> None:
+    host = with_proxy
     shown = "ip -4 -o addr show ethwe; exec sleep 1d"
-    for name, words in (("always", "--restart=always"), ("later", "--restart=no")):
-        host.run(f"{_DOOR} run -d --init --name {name} {words} busybox sh -c '{shown}'")
+    for name, options in (("always", "--restart=always"), ("later", "--restart=no")):
+        host.run(f"{_PROXY} run -d --init --name {name} {options} busybox sh -c '{shown}'")
     before = address(host, "always")
 
     host.restart_engine()
 
     until(lambda: address(host, "always") == before, 60, "attached as before")
-    until(lambda: _count_lives(host) == 2, 30, "no life without its network")
+    until(lambda: _count_starts(host) == 2, 30, "both runs have their network")
     until(lambda: host.run("weave dns-lookup always") == before, 60, "its name is back")
-    until(lambda: host.sh(f"{_DOOR} start later").status == 0, 60, "the proxy is back")
+    until(lambda: host.sh(f"{_PROXY} start later").status == 0, 60, "the proxy is back")
     assert address(host, "later").startswith("10.32.")
 
     host.kill_engine()
     host.start_engine()
-    until(lambda: address(host, "always") == before, 60, "after a crash, too")
-    until(lambda: host.sh(f"{_DOOR} restart -t 0 later").status == 0, 60, "the proxy is back")
-    until(lambda: _count_lives(host) == 3, 30, "nor after a crash")
+    until(lambda: address(host, "always") == before, 60, "the container is attached after a crash")
+    until(lambda: host.sh(f"{_PROXY} restart -t 0 later").status == 0, 60, "the proxy is back")
+    until(lambda: _count_starts(host) == 3, 30, "the run after the crash has its network")
 
 
-def _count_lives(host: LabHost) -> int:
-    """How often its program began with the network."""
+def _count_starts(host: LabHost) -> int:
+    """How often the program started with its network."""
     return host.run("docker logs always").count("inet 10.32.")
 
 
-def test_a_linked_name_follows_its_container(through: LabHost) -> None:
-    host = through
-    host.run(f"{_DOOR} run -d --init --name web busybox sleep 1d")
-    host.run(f"{_DOOR} run -d --init --name user --link web:db busybox sleep 1d")
-    host.run(f"{_DOOR} stop web; {_DOOR} run -d --init --name other busybox sleep 1d; {_DOOR} start web")
+def test_a_linked_name_follows_its_container(with_proxy: LabHost) -> None:
+    host = with_proxy
+    host.run(f"{_PROXY} run -d --init --name web busybox sleep 1d")
+    host.run(f"{_PROXY} run -d --init --name user --link web:db busybox sleep 1d")
+    host.run(f"{_PROXY} stop web; {_PROXY} run -d --init --name other busybox sleep 1d; {_PROXY} start web")
     now = host.run("docker inspect -f '{{.NetworkSettings.IPAddress}}' web")
-    assert host.run(f"{_DOOR} exec user grep -w db /etc/hosts").split()[0] == now
+    assert host.run(f"{_PROXY} exec user grep -w db /etc/hosts").split()[0] == now

@@ -1,4 +1,4 @@
-"""Docker cleans up: what `prune` takes of ours is there again, as it was."""
+"""Weave's networks and state are restored after `docker ... prune`."""
 
 from __future__ import annotations
 
@@ -10,45 +10,45 @@ from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 
 def networks(host: LabHost) -> dict[str, dict[str, Any]]:
     """Subnet, driver and options of each network of ours, by its name."""
     listed = host.run("docker network ls -q --filter driver=weave --filter driver=weavemesh | sort -u")
-    found = json.loads(host.run(f"docker network inspect {' '.join(listed.split())}")) if listed else []
+    details = json.loads(host.run(f"docker network inspect {' '.join(listed.split())}")) if listed else []
     return {
-        one["Name"]: {key: one[key] for key in ("Driver", "Options", "IPAM", "Labels", "Internal")}
-        for one in found
+        network["Name"]: {key: network[key] for key in ("Driver", "Options", "IPAM", "Labels", "Internal")}
+        for network in details
     }
 
 
-def test_pruned_networks_come_back_with_their_containers(two_hosts: Two) -> None:
+def test_pruned_networks_come_back_with_their_containers(two_hosts: TwoHosts) -> None:
     """Docker prunes a network although stopped containers belong to it."""
-    one, two = two_hosts
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
-    one.run("weave network create works")
-    before = networks(one)
+    host1.run("weave network create works")
+    before = networks(host1)
     assert sorted(before) == ["weave", "works"]
     for network in before:
-        words = f"--net={network} --network-alias=alias-{network}.weave.local"
-        one.run(f"docker create --init --name of-{network} {words} busybox sleep 1d")
-    one.run("docker create --init --name fixed --net=weave --ip=10.32.77.7 busybox sleep 1d")
-    assert "weave" in one.run("docker network prune -f")
-    until(lambda: networks(one) == before, 20, "both networks are there again")
-    until(lambda: one.run("docker start fixed") == "fixed", 10, "it starts on the new network")
-    one.run("docker start of-weave of-works")
-    assert "10.32.77.7/" in one.run("docker exec fixed ip -4 -o addr")
-    two.run("docker run -d --init --name far --net=weave $(weave dns-args) busybox sleep 1d")
-    pings(two, "far", "alias-weave.weave.local")
-    one.run("docker rm -f fixed of-weave of-works")
-    assert "weave" in one.run("docker system prune -f")
-    until(lambda: networks(one) == before, 20, "both networks are there again")
+        options = f"--net={network} --network-alias=alias-{network}.weave.local"
+        host1.run(f"docker create --init --name of-{network} {options} busybox sleep 1d")
+    host1.run("docker create --init --name fixed --net=weave --ip=10.32.77.7 busybox sleep 1d")
+    assert "weave" in host1.run("docker network prune -f")
+    until(lambda: networks(host1) == before, 20, "both networks are there again")
+    until(lambda: host1.run("docker start fixed") == "fixed", 10, "it starts on the new network")
+    host1.run("docker start of-weave of-works")
+    assert "10.32.77.7/" in host1.run("docker exec fixed ip -4 -o addr")
+    host2.run("docker run -d --init --name far --net=weave $(weave dns-args) busybox sleep 1d")
+    pings(host2, "far", "alias-weave.weave.local")
+    host1.run("docker rm -f fixed of-weave of-works")
+    assert "weave" in host1.run("docker system prune -f")
+    until(lambda: networks(host1) == before, 20, "both networks are there again")
 
 
 @on_engines("28.5", night=("20.10",))
 def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> None:
-    """The log names the one that cannot start any more."""
+    """The log names the container that can no longer start."""
     has_priority = engine == "28.5"
     host.run("weave launch", timeout=120)
     options = "--mac-address=02:00:00:00:00:11 --ip=10.32.77.8 --network-alias=kept"
@@ -60,7 +60,7 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
     host.run("docker stop set second")
     assert "weave" in host.run("docker network prune -f")
     log = "docker logs weaveplugin 2>&1 | grep -E 'connected container|cannot start any more'"
-    until(lambda: len(host.run(log).splitlines()) == 3, 20, "the plugin has looked after all three")
+    until(lambda: len(host.run(log).splitlines()) == 3, 20, "the plugin has handled all three containers")
     host.run("docker start set second")
     assert "02:00:00:00:00:11" in host.run("docker exec set ip -o link")
     assert "10.32.77.8/" in host.run("docker exec set ip -4 -o addr")
@@ -75,12 +75,12 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
         return
     # Since version 25, Docker looks for the id at each start.
     assert host.sh("docker start by-id").status != 0
-    told = "container by-id cannot start any more: it was created with the id of network weave"
-    assert host.run(log).count(told) == 1
+    message = "container by-id cannot start any more: it was created with the id of network weave"
+    assert host.run(log).count(message) == 1
     assert "container by-id was created with the id of a network weave" in host.sh("weave doctor").stdout
 
 
-def test_a_network_that_somebody_removed_by_name_stays_away_until_the_next_start(host: LabHost) -> None:
+def test_explicitly_removed_network_is_recreated_only_at_plugin_start(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
     host.run("docker network rm weave")
     seen = host.sh("weave doctor")
@@ -91,7 +91,7 @@ def test_a_network_that_somebody_removed_by_name_stays_away_until_the_next_start
 
 
 def test_addresses_stay_taken_without_the_volume(host: LabHost) -> None:
-    """`docker volume prune` removes it while weave is stopped, on engines before 23 without being told."""
+    """`docker volume prune` removes the volume while weave is stopped; before Docker 23, by default."""
     host.run("weave launch", timeout=120)
     host.run("weave network create works")
     taken = {start(host, f"on-{network}", f"--net={network}") for network in ("weave", "works")}
@@ -100,4 +100,4 @@ def test_addresses_stay_taken_without_the_volume(host: LabHost) -> None:
     later = {start(host, f"later{number}") for number in range(3)}
     assert not taken & later
     host.run("docker rm -f on-weave on-works later0 later1 later2")
-    until(lambda: "(0 active)" in host.run("weave status ipam"), 20, "all are given back")
+    until(lambda: "(0 active)" in host.run("weave status ipam"), 20, "all addresses are released")

@@ -1,4 +1,4 @@
-"""Random steps on three hosts: Docker, kernel and router agree after each, and in the end nothing is left.
+"""Random steps on three hosts: Docker, kernel and router agree after each round, and nothing leaks.
 
 The steps come from a seed. A failure prints them as lines that can be shortened and run again; see README.md.
 """
@@ -19,12 +19,12 @@ from tests.lab.random_steps import Chooser, Round, format_rounds, parse_rounds
 from tests.lab.step_runner import Runner
 
 _STEPS: Final = int(os.environ.get("WEAVE_LAB_STEPS", "40"))
-#: No more steps are begun after that.
+#: No step is started after this time.
 _LIMIT_S: Final = 60 * float(os.environ.get("WEAVE_LAB_MINUTES", "inf"))
 _SEED: Final = int(os.environ.get("WEAVE_LAB_SEED", "1"))
 #: Steps from a file, instead of random ones.
 _FILE: Final = os.environ.get("WEAVE_LAB_STEPS_FILE")
-#: Share of the rounds in which something is killed or cut off. The short run has no time for that.
+#: Fraction of rounds with a kill or partition. The short run has no time for those.
 _DISRUPTIONS: Final = 0.15 if _STEPS >= 100 else 0.0
 
 

@@ -1,4 +1,4 @@
-"""What `make demo` shows: the first example of README.md, typed word by word."""
+"""Runs the first example of README.md verbatim, as `make demo` does."""
 
 from __future__ import annotations
 

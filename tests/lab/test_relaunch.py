@@ -1,19 +1,19 @@
-"""What a launch takes over of the one before, and what it does not: peers, name, range, addresses, policy."""
+"""What a new launch keeps from the previous one: peers, name, range, addresses and restart policy."""
 
 from __future__ import annotations
 
 import re
 
-from tests.lab.asking import address, at_once, launch_joined, meets
+from tests.lab.asking import address, at_once, launch_joined, wait_for_connections
 from tests.lab.checks import is_refused, pings, until
 from tests.lab.hosts import LabHost
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 
 def targets(host: LabHost) -> list[str]:
-    said = host.run("weave report -f '{{range .Router.Targets}}{{.}} {{end}}'")
-    return sorted(said.split())
+    output = host.run("weave report -f '{{range .Router.Targets}}{{.}} {{end}}'")
+    return sorted(output.split())
 
 
 def name(host: LabHost) -> str:
@@ -21,81 +21,81 @@ def name(host: LabHost) -> str:
 
 
 def restart_router(host: LabHost) -> None:
-    """By Docker, as a crash or an update of the engine does: no command of ours takes part."""
+    """Restart the router through Docker, without a weave command, as after a crash or an engine update."""
     host.run("docker restart -t 5 weave")
     until(lambda: host.sh("weave status").status == 0, 60, "the router is back")
 
 
-def test_a_launch_knows_the_last_one_s_peers_and_name_as_far_as_it_is_told_to(two_hosts: Two) -> None:
-    one, two = two_hosts
-    one.run("weave launch --init-peer-count=1 --ipalloc-range=10.2.0.0/16 $HOST1 $HOST2", timeout=120)
-    called = name(one)
-    one.run("weave prime && weave forget $HOST1 && weave connect 10.2.2.2")
-    changed = sorted([two.ip, "10.2.2.2"])
-    restart_router(one)
-    assert targets(one) == changed
+def test_relaunch_keeps_peers_and_name_as_requested(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
+    host1.run("weave launch --init-peer-count=1 --ipalloc-range=10.2.0.0/16 $HOST1 $HOST2", timeout=120)
+    peer_name = name(host1)
+    host1.run("weave prime && weave forget $HOST1 && weave connect 10.2.2.2")
+    changed = sorted([host2.ip, "10.2.2.2"])
+    restart_router(host1)
+    assert targets(host1) == changed
 
     # As scripts for Weave Net resume; after a reboot, nothing starts by itself.
-    one.run("weave stop", timeout=120)
-    one.power_off()
-    one.boot()
-    assert one.run("docker ps -q") == "" and "is not present" in one.sh("weave status").stderr
-    one.run("docker start weave")
-    until(lambda: one.sh("weave status").status == 0, 60, "the router is back")
+    host1.run("weave stop", timeout=120)
+    host1.power_off()
+    host1.boot()
+    assert host1.run("docker ps -q") == "" and "is not present" in host1.sh("weave status").stderr
+    host1.run("docker start weave")
+    until(lambda: host1.sh("weave status").status == 0, 60, "the router is back")
     daemons = ["weaveplugin", "weaveproxy", "weave"]
-    until(lambda: one.run("docker ps -a --format '{{.Names}}'").split() == daemons, 20, "all are back")
-    assert (targets(one), name(one)) == (changed, called)
+    until(lambda: host1.run("docker ps -a --format '{{.Names}}'").split() == daemons, 20, "all are back")
+    assert (targets(host1), name(host1)) == (changed, peer_name)
 
-    # Another range: what was of the old one is forgotten, and addresses are there at once.
-    one.run("weave stop && ip link del weave", timeout=120)
-    one.run("weave launch --resume --init-peer-count=1 --ipalloc-range=10.3.0.0/16", timeout=120)
-    assert (targets(one), name(one)) == (changed, called)
-    assert one.run("weave run --init --name=c1 -ti busybox") and address(one, "c1") == "10.3.0.1"
+    # With another range, the old allocations are dropped and addresses are available immediately.
+    host1.run("weave stop && ip link del weave", timeout=120)
+    host1.run("weave launch --resume --init-peer-count=1 --ipalloc-range=10.3.0.0/16", timeout=120)
+    assert (targets(host1), name(host1)) == (changed, peer_name)
+    assert host1.run("weave run --init --name=c1 -ti busybox") and address(host1, "c1") == "10.3.0.1"
 
-    one.run("weave stop && weave launch --no-restart --ipalloc-range=10.3.0.0/16 $HOST2", timeout=180)
-    assert targets(one) == [two.ip]
-    restart_router(one)
-    assert (targets(one), name(one)) == ([two.ip], called)
-    one.run("kill -KILL $(docker inspect -f '{{.State.Pid}}' weave)")
+    host1.run("weave stop && weave launch --no-restart --ipalloc-range=10.3.0.0/16 $HOST2", timeout=180)
+    assert targets(host1) == [host2.ip]
+    restart_router(host1)
+    assert (targets(host1), name(host1)) == ([host2.ip], peer_name)
+    host1.run("kill -KILL $(docker inspect -f '{{.State.Pid}}' weave)")
     state = "docker inspect -f '{{.State.Status}} {{.HostConfig.RestartPolicy.Name}} {{.RestartCount}}' weave"
-    until(lambda: one.run(state) == "exited no 0", 30, "the router stays dead")
+    until(lambda: host1.run(state) == "exited no 0", 30, "the router stays dead")
 
-    # The name belongs to the addresses: where both are given up another machine id makes another one.
-    one.run("docker rm -f c1; cp /etc/machine-id /etc/machine-id.before")
+    # The name is stored with the addresses: after a reset, a new machine ID gives a new name.
+    host1.run("docker rm -f c1; cp /etc/machine-id /etc/machine-id.before")
     try:
-        one.run(
+        host1.run(
             "tr 0-9a-f 8-9a-f0-7 </etc/machine-id.before >/etc/machine-id && weave reset --force", timeout=120
         )
-        one.run("weave launch", timeout=120)
-        assert name(one) != called
+        host1.run("weave launch", timeout=120)
+        assert name(host1) != peer_name
     finally:
-        one.run("mv /etc/machine-id.before /etc/machine-id")
+        host1.run("mv /etc/machine-id.before /etc/machine-id")
 
 
-def test_addresses_are_known_again_and_those_of_the_dead_are_free(two_hosts: Two) -> None:
-    one, two = two_hosts
+def test_relaunch_restores_addresses_and_frees_those_of_removed_containers(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
     launch_joined(two_hosts, "--ipalloc-range=10.2.0.0/16")
-    exposed = one.run("weave expose")
-    for host, names in ((one, ("c1",)), (two, ("c2", "c3"))):
+    exposed = host1.run("weave expose")
+    for host, names in ((host1, ("c1",)), (host2, ("c2", "c3"))):
         for container in names:
             host.run(f"weave run --init --name={container} -ti busybox")
-    first, of_the_dead = address(one, "c1"), address(two, "c3")
-    pings(two, "c2", first)
-    one.run("weave stop", timeout=120)
-    two.run("weave stop && docker rm -f c3", timeout=120)
-    # Alone: had it forgotten everything, it would divide the range for itself and begin at the front.
-    kept = two.sh("weave launch", timeout=120)
+    first, freed = address(host1, "c1"), address(host2, "c3")
+    pings(host2, "c2", first)
+    host1.run("weave stop", timeout=120)
+    host2.run("weave stop && docker rm -f c3", timeout=120)
+    # Without peers: had it lost its state, it would claim the whole range and allocate from the start.
+    kept = host2.sh("weave launch", timeout=120)
     assert kept.status == 0 and "Keeping the address range 10.2.0.0/16" in kept.stderr, kept
-    assert of_the_dead not in two.run("curl -sS --unix-socket /run/weave/router.sock http://localhost/ip")
-    two.run("weave run --init --name=c4 -ti busybox")
-    assert address(two, "c4") not in (exposed, first)
+    assert freed not in host2.run("curl -sS --unix-socket /run/weave/router.sock http://localhost/ip")
+    host2.run("weave run --init --name=c4 -ti busybox")
+    assert address(host2, "c4") not in (exposed, first)
 
-    one.run("weave launch $HOST2", timeout=120)
-    meets(one, 1)
-    restart_router(one)
-    one.run("weave run --init --name=c5 -ti busybox")
-    assert address(one, "c5") not in (exposed, first)
-    pings(two, "c4", first)
+    host1.run("weave launch $HOST2", timeout=120)
+    wait_for_connections(host1, 1)
+    restart_router(host1)
+    host1.run("weave run --init --name=c5 -ti busybox")
+    assert address(host1, "c5") not in (exposed, first)
+    pings(host2, "c4", first)
 
 
 def test_a_container_that_stopped_without_the_plugin_starts_with_its_address(host: LabHost) -> None:
@@ -110,7 +110,7 @@ def test_a_container_that_stopped_without_the_plugin_starts_with_its_address(hos
 
 
 def run_four_ways(host: LabHost) -> None:
-    """The first addresses of the range, and a fixed one, for containers and the host."""
+    """Use the first addresses of the range and a fixed one, for containers and the host."""
     host.run("weave launch", timeout=120)
     host.run("docker run -d --init --net=weave --name docked busybox sleep 1d")
     host.run("docker run -d --init --name tied busybox sleep 1d && weave attach tied && weave expose")
@@ -119,37 +119,37 @@ def run_four_ways(host: LabHost) -> None:
     )
 
 
-def test_addresses_of_two_meshes_that_become_one_are_replaced_as_the_launch_says(two_hosts: Two) -> None:
+def test_merging_meshes_reports_duplicate_addresses_with_working_fixes(two_hosts: TwoHosts) -> None:
     """One of them gives up its database, and keeps its containers."""
-    _, two = two_hosts
+    _, host2 = two_hosts
     at_once(*(lambda host=host: run_four_ways(host) for host in two_hosts))
-    two.run("weave stop && docker volume rm weavedb", timeout=120)
-    launched = two.sh("weave launch $HOST1", timeout=120)
-    said = re.findall(
+    host2.run("weave stop && docker volume rm weavedb", timeout=120)
+    launched = host2.sh("weave launch $HOST1", timeout=120)
+    warnings = re.findall(
         r"^WARNING: (.*), which is also in use on host1.\nTo give .*: (.*)$", launched.stderr, re.M
     )
-    assert launched.status == 0 and len(said) == 3 and "docker restart docked" in dict(said).values(), (
-        launched
-    )
-    examined = two.sh("weave doctor")
-    assert examined.status == 11 and all(cure in examined.stdout for _, cure in said), examined
-    for _, cure in said:
-        two.run(cure)
-    assert "4 addresses in use, each recorded" in two.sh("weave doctor").stdout
-    assert address(two, "fixed") == "10.32.0.72"
+    assert (
+        launched.status == 0 and len(warnings) == 3 and "docker restart docked" in dict(warnings).values()
+    ), launched
+    doctor = host2.sh("weave doctor")
+    assert doctor.status == 11 and all(fix in doctor.stdout for _, fix in warnings), doctor
+    for _, fix in warnings:
+        host2.run(fix)
+    assert "4 addresses in use, each recorded" in host2.sh("weave doctor").stdout
+    assert address(host2, "fixed") == "10.32.0.72"
     given = [line.split()[2] for host in two_hosts for line in host.run("weave ps").splitlines()]
     assert len(set(given)) == 8, given
 
     # Now they share the range, and one cannot leave it by mistake.
-    two.run("weave stop", timeout=120)
-    for words, says in (
+    host2.run("weave stop", timeout=120)
+    for options, message in (
         (
             "--ipalloc-range=10.40.0.0/16 $HOST1",
             "shares the address range 10.32.0.0/12 with others, and cannot change to",
         ),
         ("--name=7a:00:00:00:00:99 $HOST1", "would lose them as 7a:00:00:00:00:99"),
     ):
-        is_refused(two.sh(f"weave launch {words}", timeout=120), says)
-    again = two.sh("weave launch", timeout=120)
+        is_refused(host2.sh(f"weave launch {options}", timeout=120), message)
+    again = host2.sh("weave launch", timeout=120)
     assert (again.status, again.stderr) == (0, ""), again
-    assert {line.split()[2] for line in two.run("weave ps").splitlines()} <= set(given)
+    assert {line.split()[2] for line in host2.run("weave ps").splitlines()} <= set(given)

@@ -1,4 +1,4 @@
-"""Cleaners of /run: sockets that somebody removes are there again, for commands and for Docker."""
+"""Sockets that are deleted from /run are recreated, for commands and for Docker."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from tests.lab.hosts import LabHost
 
 
 @pytest.mark.parametrize("removed", ["/run/weave/* /run/docker/plugins/*", "/run/weave /run/docker/plugins"])
-def test_sockets_are_made_again(host: LabHost, removed: str) -> None:
-    """Router and plugin have the directories mounted, so Docker has to mount new ones."""
+def test_deleted_sockets_are_recreated(host: LabHost, removed: str) -> None:
+    """Router and plugin have the directories mounted, so Docker has to mount the new ones."""
     host.run("weave launch", timeout=120)
     start(host, "attached", "")
     sockets = "ls /run/weave/{router,weave,proxy-addresses}.sock /run/docker/plugins/{weave,weavemesh}.sock"
     host.run(sockets)
     host.run(f"rm -rf {removed}")
-    until(lambda: host.run(sockets), 40, "all are there again")
-    until(lambda: host.run("weave attach attached"), 20, "the router takes changes")
+    until(lambda: host.run(sockets), 40, "all sockets exist again")
+    until(lambda: host.run("weave attach attached"), 20, "the router accepts changes")
     assert address(host, "attached")
     assert start(host, "plugged")
     host.run("weave expose && weave status")

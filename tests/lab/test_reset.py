@@ -1,4 +1,4 @@
-"""`weave reset`: nothing of ours is left, and Docker answers at once."""
+"""`weave reset` removes all of weave's resources, and Docker stays responsive."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import pytest
 
 from tests.lab.hosts import Lab, LabHost
 
-#: Docker waits 15 s for each call to a plugin that is gone; far less means that it waits for nobody.
-AT_ONCE_S = 8.0
+#: Docker waits 15 s for each call to a missing plugin, so a much shorter time means that it did not wait.
+MAX_RESPONSE_S = 8.0
 
-#: Each costs a second, in making it and in cutting it off.
+#: Each takes a second to create and to disconnect.
 _CONTAINERS = int(os.environ.get("WEAVE_LAB_ATTACHED", "5"))
 _END_S = 30.0
 
-_THINGS = "docker ps -aq; docker network ls -q; ls /sys/class/net; iptables -S; ls /run/docker/plugins"
+_LIST_STATE = "docker ps -aq; docker network ls -q; ls /sys/class/net; iptables -S; ls /run/docker/plugins"
 
 LEFTOVERS = {
     "containers": "docker ps -aq --filter label=works.weave",
@@ -37,7 +37,7 @@ def assert_nothing_left(host: LabHost) -> None:
     host.run("docker volume ls")
     host.run("docker network ls")
     host.run("docker run --rm busybox true")
-    assert time.monotonic() - began < AT_ONCE_S
+    assert time.monotonic() - began < MAX_RESPONSE_S
 
 
 def start(host: LabHost, network: str = "weave") -> str:
@@ -46,59 +46,59 @@ def start(host: LabHost, network: str = "weave") -> str:
 
 @pytest.fixture
 def launched(lab: Lab) -> tuple[LabHost, LabHost]:
-    one, two = lab.hosts(2)
-    one.run("weave launch")
-    two.run("weave launch $HOST1")
-    return one, two
+    host1, host2 = lab.hosts(2)
+    host1.run("weave launch")
+    host2.run("weave launch $HOST1")
+    return host1, host2
 
 
 def test_nothing_is_left_of_a_used_network(launched: tuple[LabHost, LabHost], lab: Lab) -> None:
-    one, two = launched
-    one.run("docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.33.0.0/16 other")
-    containers = [start(one), start(one, "other")]
-    one.run(f"weave attach 10.2.1.1/24 {start(one, 'bridge')}")
-    one.run("weave expose && weave attach-bridge")
-    lab.partition([one], [two])
-    one.run(f"docker rm -f {' '.join(containers)}")
+    host1, host2 = launched
+    host1.run("docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.33.0.0/16 other")
+    containers = [start(host1), start(host1, "other")]
+    host1.run(f"weave attach 10.2.1.1/24 {start(host1, 'bridge')}")
+    host1.run("weave expose && weave attach-bridge")
+    lab.partition([host1], [host2])
+    host1.run(f"docker rm -f {' '.join(containers)}")
     lab.unblock()
-    one.run("weave reset")
-    assert_nothing_left(one)
-    one.run("weave launch")
-    start(one)
+    host1.run("weave reset")
+    assert_nothing_left(host1)
+    host1.run("weave launch")
+    start(host1)
 
 
-def test_attached_containers_are_named_and_cut_off(launched: tuple[LabHost, LabHost]) -> None:
-    one, _ = launched
-    one.run("docker run --net=weave -d --init --name attached busybox sleep 1d")
-    one.run("docker run --net=weave -d --init --name ended busybox sleep 1d && docker stop ended")
-    before = one.run(_THINGS)
-    refused = one.sh("weave reset")
+def test_attached_containers_are_listed_and_disconnected(launched: tuple[LabHost, LabHost]) -> None:
+    host1, _ = launched
+    host1.run("docker run --net=weave -d --init --name attached busybox sleep 1d")
+    host1.run("docker run --net=weave -d --init --name ended busybox sleep 1d && docker stop ended")
+    before = host1.run(_LIST_STATE)
+    refused = host1.sh("weave reset")
     assert refused.status == 1 and refused.stdout == ""
     assert "  network weave: attached, ended (stopped)\n" in refused.stderr and "--force" in refused.stderr
-    assert one.run(_THINGS) == before
+    assert host1.run(_LIST_STATE) == before
 
-    # A stop and a launch, as for another version, leave both as they were.
-    one.run("docker rm -f attached")
-    assert "stay" in one.sh("weave stop").stderr
-    one.run("weave launch && docker start ended", timeout=120)
-    done = one.sh("weave reset --force")
-    assert (done.status, done.stderr) == (0, "Disconnected from network weave: ended.\n")
-    assert_nothing_left(one)
-    one.run("docker rm -f ended", timeout=10)
+    # A stop and a launch, as in an upgrade, leave both unchanged.
+    host1.run("docker rm -f attached")
+    assert "stay" in host1.sh("weave stop").stderr
+    host1.run("weave launch && docker start ended", timeout=120)
+    result = host1.sh("weave reset --force")
+    assert (result.status, result.stderr) == (0, "Disconnected from network weave: ended.\n")
+    assert_nothing_left(host1)
+    host1.run("docker rm -f ended", timeout=10)
 
 
 def test_range_goes_to_another_host(launched: tuple[LabHost, LabHost]) -> None:
-    one, two = launched
-    start(one)
-    start(two)
-    two.run("docker ps -q | xargs docker inspect -f '{{.Name}}' | grep -v weave | xargs docker rm -f")
-    two.run("weave reset")
-    shares = one.run("weave status ipam")
+    host1, host2 = launched
+    start(host1)
+    start(host2)
+    host2.run("docker ps -q | xargs docker inspect -f '{{.Name}}' | grep -v weave | xargs docker rm -f")
+    host2.run("weave reset")
+    shares = host1.run("weave status ipam")
     assert "100.0% of total" in shares, shares
 
 
 @pytest.mark.parametrize("trouble", ["router dead", "plugin dead", "Docker restarts"])
-def test_reset_of_a_host_full_of_containers_ends(host: LabHost, trouble: str) -> None:
+def test_reset_with_many_containers_finishes_in_time(host: LabHost, trouble: str) -> None:
     host.run("weave launch", timeout=120)
     names = [f"c{number}" for number in range(_CONTAINERS)]
     host.run(
@@ -114,12 +114,12 @@ def test_reset_of_a_host_full_of_containers_ends(host: LabHost, trouble: str) ->
     began = time.monotonic()
     with ThreadPoolExecutor(1) as worker:
         restarted = worker.submit(host.restart_engine) if dead is None else None
-        done = host.sh("weave reset --force", timeout=120)
+        result = host.sh("weave reset --force", timeout=120)
         took = time.monotonic() - began
         if restarted is not None:
             restarted.result()
-    assert done.status == 0 and took < _END_S, (took, done)
-    assert all(name in done.stderr for name in names), done
+    assert result.status == 0 and took < _END_S, (took, result)
+    assert all(name in result.stderr for name in names), result
     assert_nothing_left(host)
 
 

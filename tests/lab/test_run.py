@@ -1,70 +1,67 @@
-"""`weave run`, `start`, `restart`, `dns-add`, `dns-remove`, `prime`: as the script did."""
+"""`weave run`, `start`, `restart`, `dns-add`, `dns-remove` and `prime` behave as in Weave Net."""
 
 from __future__ import annotations
 
-from tests.lab.asking import launch_joined, names, report
+from tests.lab.asking import launch_joined, names, ps_addresses, report
 from tests.lab.checks import is_refused, pings, resolves, until
 from tests.lab.hosts import LabHost
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 
-def shown(host: LabHost, container: str) -> list[str]:
-    """The addresses in the container's line of `weave ps`."""
-    return host.run(f"weave ps {container}").split()[2:]
-
-
-def known(host: LabHost, name: str) -> list[str]:
+def lookup(host: LabHost, name: str) -> list[str]:
     """The addresses that weaveDNS has for a name, sorted."""
     return sorted(host.run(f"weave dns-lookup {name}").split())
 
 
-def becomes_known(host: LabHost, name: str, addresses: list[str]) -> None:
-    until(lambda: known(host, name) == addresses, 10, f"{name} is {addresses} on {host.name}")
+def wait_for_name(host: LabHost, name: str, addresses: list[str]) -> None:
+    until(lambda: lookup(host, name) == addresses, 10, f"{name} is {addresses} on {host.name}")
 
 
-def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_hosts: Two) -> None:
-    one, two = two_hosts
+def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
     launch_joined(two_hosts)
-    ident = one.run("weave run 10.2.1.1/24 net:default --name web --add-host box:10.9.9.9 -ti busybox")
-    assert len(ident) == 64 and ident == one.run("docker inspect -f '{{.Id}}' web")
-    first, default = (cidr.split("/")[0] for cidr in shown(one, "web"))
+    container_id = host1.run(
+        "weave run 10.2.1.1/24 net:default --name web --add-host box:10.9.9.9 -ti busybox"
+    )
+    assert len(container_id) == 64 and container_id == host1.run("docker inspect -f '{{.Id}}' web")
+    first, default = (cidr.split("/")[0] for cidr in ps_addresses(host1, "web"))
     assert first == "10.2.1.1"
-    two.run("weave run 10.2.1.2/24 net:default --name bar -h bar.weave.local -ti busybox")
-    for container, host, target in (("web", one, "bar"), ("bar", two, "web"), ("bar", two, "10.2.1.1")):
+    host2.run("weave run 10.2.1.2/24 net:default --name bar -h bar.weave.local -ti busybox")
+    for container, host, target in (("web", host1, "bar"), ("bar", host2, "web"), ("bar", host2, "10.2.1.1")):
         pings(host, container, target)
-    assert known(two, "web") == sorted((first, default))
-    hosts = one.run("docker exec web cat /etc/hosts").splitlines()
+    assert lookup(host2, "web") == sorted((first, default))
+    hosts = host1.run("docker exec web cat /etc/hosts").splitlines()
     assert {
         "10.2.1.1    web.weave.local web",
         f"{default}    web.weave.local web",
         "10.9.9.9     box",
     } <= set(hosts)
-    assert "224.0.0.0/4 dev ethwe" in one.run("docker exec web ip route")
-    assert one.run("docker exec web hostname") == "web.weave.local"
+    assert "224.0.0.0/4 dev ethwe" in host1.run("docker exec web ip route")
+    assert host1.run("docker exec web hostname") == "web.weave.local"
 
-    assert one.run("weave restart web") == "web"
-    assert shown(one, "web") == [f"{first}/24", f"{default}/12"]
-    until(lambda: known(two, "web") == sorted((first, default)), 10, "the names are back")
-    pings(two, "bar", "web")
-    records = [entry for entry in names(one) if entry["Hostname"] == "web.weave.local."]
+    assert host1.run("weave restart web") == "web"
+    assert ps_addresses(host1, "web") == [f"{first}/24", f"{default}/12"]
+    until(lambda: lookup(host2, "web") == sorted((first, default)), 10, "the names are back")
+    pings(host2, "bar", "web")
+    records = [entry for entry in names(host1) if entry["Hostname"] == "web.weave.local."]
     assert len(records) == 2, "no entry was added"
 
-    two.run("docker stop -t 0 bar")
-    until(lambda: known(one, "bar") == [], 10, "the dead have no name")
-    assert two.run("weave start 10.2.1.3/24 bar") == "bar"
-    until(lambda: known(one, "bar") == ["10.2.1.3"], 5, "the name is back")
-    pings(two, "bar", "10.2.1.1")
+    host2.run("docker stop -t 0 bar")
+    until(lambda: lookup(host1, "bar") == [], 10, "the stopped container has no name")
+    assert host2.run("weave start 10.2.1.3/24 bar") == "bar"
+    until(lambda: lookup(host1, "bar") == ["10.2.1.3"], 5, "the name is back")
+    pings(host2, "bar", "10.2.1.1")
 
-    one.run("weave run --without-dns --no-multicast-route --no-rewrite-hosts --name other -ti busybox")
-    assert "224.0.0.0/4" not in one.run("docker exec other ip route")
-    assert "weave.local" not in one.run("docker exec other cat /etc/resolv.conf")
-    assert "created by Weave" not in one.run("docker exec other cat /etc/hosts")
+    host1.run("weave run --without-dns --no-multicast-route --no-rewrite-hosts --name other -ti busybox")
+    assert "224.0.0.0/4" not in host1.run("docker exec other ip route")
+    assert "weave.local" not in host1.run("docker exec other cat /etc/resolv.conf")
+    assert "created by Weave" not in host1.run("docker exec other cat /etc/hosts")
 
 
-def test_what_cannot_be_run_is_told_and_killed(host: LabHost) -> None:
+def test_failed_run_is_reported_and_the_container_killed(host: LabHost) -> None:
     host.run("weave launch-router", timeout=120)
-    for words, status, says in (
+    for arguments, status, message in (
         ("run", 1, "missing image"),
         ("run 10.2.1.1/24", 1, "missing image"),
         ("run --name web no-such-image:0", 125, "no-such-image"),
@@ -75,7 +72,7 @@ def test_what_cannot_be_run_is_told_and_killed(host: LabHost) -> None:
         ("restart", 1, "CONTAINER"),
         ("restart nobody", 1, "Error: No such container: nobody"),
     ):
-        is_refused(host.sh(f"weave {words}"), says, status)
+        is_refused(host.sh(f"weave {arguments}"), message, status)
     assert host.run("docker inspect -f '{{.State.Running}}' web") == "false", "killed"
     refused = host.sh("weave start net:10.99.0.0/24 web")
     assert refused.status == 1 and "out of bounds" in refused.stderr, refused
@@ -83,40 +80,42 @@ def test_what_cannot_be_run_is_told_and_killed(host: LabHost) -> None:
     assert report(host)["IPAM"]["ActiveIPs"] == 0
 
 
-def test_names_are_added_and_removed_by_hand(two_hosts: Two) -> None:
-    one, two = two_hosts
-    refused = one.sh("weave dns-add 10.2.1.27 -h box.weave.local")
+def test_names_are_added_and_removed_by_hand(two_hosts: TwoHosts) -> None:
+    host1, host2 = two_hosts
+    refused = host1.sh("weave dns-add 10.2.1.27 -h box.weave.local")
     assert refused.status == 1 and refused.stderr.startswith("weave container is not present."), refused
     launch_joined(two_hosts)
-    assert two.sh("weave prime").stdout == ""
-    one.run("weave run 10.2.1.1/24 10.2.2.1/24 -h own.weave.local --name web -ti busybox")
-    one.run("docker create --name idle busybox")
-    assert one.run("weave dns-add web -h second.weave.local") == ""
-    assert one.run("weave dns-add 10.2.1.27 10.2.1.28 -h box.weave.local") == ""
-    assert one.run("weave dns-add 10.2.1.29 web -h third.weave.local") == ""
-    assert one.run("weave dns-add 10.2.1.30 web") == "", "its own name"
+    assert host2.sh("weave prime").stdout == ""
+    host1.run("weave run 10.2.1.1/24 10.2.2.1/24 -h own.weave.local --name web -ti busybox")
+    host1.run("docker create --name idle busybox")
+    assert host1.run("weave dns-add web -h second.weave.local") == ""
+    assert host1.run("weave dns-add 10.2.1.27 10.2.1.28 -h box.weave.local") == ""
+    assert host1.run("weave dns-add 10.2.1.29 web -h third.weave.local") == ""
+    assert host1.run("weave dns-add 10.2.1.30 web") == "", "its own name"
     for name, addresses in (
         ("second", ["10.2.1.1", "10.2.2.1"]),
         ("box", ["10.2.1.27", "10.2.1.28"]),
         ("third", ["10.2.1.29"]),
         ("own", ["10.2.1.1", "10.2.1.30", "10.2.2.1"]),
     ):
-        becomes_known(two, name, addresses)
-    two.run("docker run -tdi --name asks $(weave dns-args) busybox")
-    assert resolves(two, "asks", "box") in ("10.2.1.27", "10.2.1.28")
+        wait_for_name(host2, name, addresses)
+    host2.run("docker run -tdi --name asks $(weave dns-args) busybox")
+    assert resolves(host2, "asks", "box") in ("10.2.1.27", "10.2.1.28")
 
-    one.run("weave dns-remove 10.2.1.27 -h box.weave.local")
-    one.run("weave dns-remove web -h second.weave.local")
-    one.run("weave dns-remove 10.2.1.29 web")
+    host1.run("weave dns-remove 10.2.1.27 -h box.weave.local")
+    host1.run("weave dns-remove web -h second.weave.local")
+    host1.run("weave dns-remove 10.2.1.29 web")
     until(
-        lambda: (known(two, "box"), known(two, "second"), known(two, "third")) == (["10.2.1.28"], [], []),
+        lambda: (
+            (lookup(host2, "box"), lookup(host2, "second"), lookup(host2, "third")) == (["10.2.1.28"], [], [])
+        ),
         5,
         "gone",
     )
-    one.run("weave dns-remove web")
-    until(lambda: known(two, "own") == ["10.2.1.30"], 5, "all names of its addresses are gone")
+    host1.run("weave dns-remove web")
+    until(lambda: lookup(host2, "own") == ["10.2.1.30"], 5, "all names of its addresses are gone")
 
-    for words, status, says in (
+    for arguments, status, message in (
         ("dns-add", 1, "missing container, or addresses and -h FQDN"),
         ("dns-add 10.2.1.1", 1, "missing container"),
         ("dns-add -h box.weave.local", 1, "missing container"),
@@ -125,9 +124,9 @@ def test_names_are_added_and_removed_by_hand(two_hosts: Two) -> None:
         ("dns-remove nobody", 1, "Error: No such container: nobody"),
         ("dns-add idle", 2, "idle container is not running."),
     ):
-        refused = one.sh(f"weave {words}")
+        refused = host1.sh(f"weave {arguments}")
         assert (refused.status, refused.stdout) == (status, ""), refused
-        assert says in refused.stderr, refused
-    one.run("docker update --restart=no weave && docker stop -t 1 weave")
-    refused = one.sh("weave dns-add web")
+        assert message in refused.stderr, refused
+    host1.run("docker update --restart=no weave && docker stop -t 1 weave")
+    refused = host1.sh("weave dns-add web")
     assert (refused.status, refused.stderr.splitlines()[0]) == (2, "weave container is not running."), refused

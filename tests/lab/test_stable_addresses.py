@@ -82,35 +82,35 @@ def test_requests_that_name_the_container_get_its_last_addresses(host: LabHost) 
 
 
 def test_attached_containers_keep_their_mac_addresses(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("weave launch --ipv6", timeout=120)
-    two.run("weave launch --ipv6 --wait $HOST1", timeout=120)
-    one.run(f"{_PROXIED} run -d --init --restart=always --name proxied busybox sleep 1d")
-    one.run("docker run -d --init --restart=always --name attached busybox sleep 1d")
-    one.run("weave attach 10.32.9.1/12 attached")
-    two.run("docker run -d --init --net=weave --name client busybox sleep 1d")
+    host1, host2 = two_hosts
+    host1.run("weave launch --ipv6", timeout=120)
+    host2.run("weave launch --ipv6 --wait $HOST1", timeout=120)
+    host1.run(f"{_PROXIED} run -d --init --restart=always --name proxied busybox sleep 1d")
+    host1.run("docker run -d --init --restart=always --name attached busybox sleep 1d")
+    host1.run("weave attach 10.32.9.1/12 attached")
+    host2.run("docker run -d --init --net=weave --name client busybox sleep 1d")
 
     def read_interface(container: str) -> list[str]:
         """The MAC address, then the IPv4 and IPv6 addresses."""
         script = "cat /sys/class/net/ethwe/address; ip -o addr show ethwe scope global"
-        mac, *rows = one.run(f"docker exec {container} sh -c '{script}'").splitlines()
+        mac, *rows = host1.run(f"docker exec {container} sh -c '{script}'").splitlines()
         return [mac, *(row.split()[3].partition("/")[0] for row in rows)]
 
     before = {container: read_interface(container) for container in ("proxied", "attached")}
     _, ipv4, ipv6 = before["proxied"]
-    pings(two, "client", ipv4)
-    pings(two, "client", ipv6)
-    one.power_off()
-    one.boot()
+    pings(host2, "client", ipv4)
+    pings(host2, "client", ipv6)
+    host1.power_off()
+    host1.boot()
     until(lambda: len(read_interface("proxied")) == 3, 90, "the proxy has attached the container")
-    until(lambda: one.run("weave attach 10.32.9.1/12 attached"), 60, "the other container is attached")
+    until(lambda: host1.run("weave attach 10.32.9.1/12 attached"), 60, "the other container is attached")
     assert {container: read_interface(container) for container in before} == before
-    pings(two, "client", ipv4, timeout=60)
-    pings(two, "client", ipv6)
+    pings(host2, "client", ipv4, timeout=60)
+    pings(host2, "client", ipv6)
 
     # The interface keeps its MAC address when its first IP address moves to another container.
-    one.run("weave attach 10.32.9.2/12 attached && weave detach 10.32.9.1/12 attached")
-    one.run("docker run -d --init --name next busybox sleep 1d && weave attach 10.32.9.1/12 next")
+    host1.run("weave attach 10.32.9.2/12 attached && weave detach 10.32.9.1/12 attached")
+    host1.run("docker run -d --init --name next busybox sleep 1d && weave attach 10.32.9.1/12 next")
     assert read_interface("next")[0] != read_interface("attached")[0]
-    pings(two, "client", "10.32.9.1")
-    pings(two, "client", "10.32.9.2")
+    pings(host2, "client", "10.32.9.1")
+    pings(host2, "client", "10.32.9.2")

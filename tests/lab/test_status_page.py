@@ -29,44 +29,44 @@ def _on_terminal(host: LabHost, command: str) -> str:
 def test_page_and_terminal_follow_real_hosts(
     lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost], tmp_path: Path
 ) -> None:
-    one, two, three = three_hosts
+    host1, host2, host3 = three_hosts
     at_once(
-        lambda: one.run("weave launch-router", timeout=240),
-        lambda: two.run(f"weave launch --nickname '{_MARKUP}' $HOST1", timeout=240),
-        lambda: three.run("weave setup", timeout=240),
+        lambda: host1.run("weave launch-router", timeout=240),
+        lambda: host2.run(f"weave launch --nickname '{_MARKUP}' $HOST1", timeout=240),
+        lambda: host3.run("weave setup", timeout=240),
     )
-    address = start(two, "web")
-    url = one.run("weave status --web")
+    address = start(host2, "web")
+    url = host1.run("weave status --web")
     assert url == "http://127.0.0.1:6784/"
     for refused in (f"-H 'Host: other.example' {url}", f"-H 'Origin: http://other.example' {url}overview"):
-        assert "refuses" in one.run(f"curl -s {refused}")
-    with open_page(url, namespace=one.outside("/proc/1/ns/net"), directory=tmp_path) as page:
+        assert "refuses" in host1.run(f"curl -s {refused}")
+    with open_page(url, namespace=host1.outside("/proc/1/ns/net"), directory=tmp_path) as page:
         page.shows("OK: 2 hosts")
         page.shows(f"{_MARKUP} ✓ ok")
         page.shows(f"web.weave.local {address} weave")
         assert page.evaluate("document.images.length") == 0
-        assert _on_terminal(one, "weave status").startswith("OK 2 hosts")
-        assert one.run("weave status").split()[0] == "Version:"
+        assert _on_terminal(host1, "weave status").startswith("OK 2 hosts")
+        assert host1.run("weave status").split()[0] == "Version:"
 
-        three.run("WEAVE_PASSWORD=other weave launch-router $HOST1", timeout=120)
-        page.shows(f"{three.ip} ✕ refused")
+        host3.run("WEAVE_PASSWORD=other weave launch-router $HOST1", timeout=120)
+        page.shows(f"{host3.ip} ✕ refused")
         page.shows("it has a password, but this host has none Fix: weave stop")
         page.save_screenshot(tmp_path / "three-hosts.png")
-        assert " refused " in _on_terminal(three, "weave status")
-        listed = _on_terminal(three, "weave status connections")
+        assert " refused " in _on_terminal(host3, "weave status")
+        listed = _on_terminal(host3, "weave status connections")
         assert "SINCE" in listed and "UTC" not in listed
 
-        lab.cut(two)
+        lab.cut(host2)
         page.shows(f"{_MARKUP} ✕ not responding")
-        shown = _on_terminal(one, "weave status")
+        shown = _on_terminal(host1, "weave status")
         assert shown.startswith("PROBLEMS 2 of 3 hosts") and f"{_MARKUP} not responding" in shown
-        lab.heal(two)
+        lab.heal(host2)
         page.shows(f"{_MARKUP} ✓ ok", 90)
 
-        three.run("weave stop-router")
-        one.run("docker stop weave")
+        host3.run("weave stop-router")
+        host1.run("docker stop weave")
         page.shows("The router does not answer")
-        one.run("docker start weave")
+        host1.run("docker start weave")
         page.shows("OK: 2 hosts", 90)
 
 
@@ -105,7 +105,7 @@ def _hundred_hosts() -> Report:
     return report
 
 
-def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
+def _check_hundred_hosts(page: Page, directory: Path) -> None:
     page.shows("Problems: 2 of 100 hosts")
     labels = page.evaluate("[...document.querySelectorAll('summary b')].map(one => one.textContent)")
     assert labels[:4] == ["host70", "host30", "host1", "host2"] and len(labels) == 100
@@ -116,7 +116,7 @@ def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
     page.press("/", "Tab", "Enter")
     page.shows(f"{_MARKUP}.weave.local 10.32.70.2")
     page.press("/")
-    for query, answer in (
+    for query, expected in (
         ("APP42-17", "1 result on 1 host host42"),
         ("10.32.9.200", "host9's share"),
         ("nosuch", "Nothing matches"),
@@ -124,7 +124,7 @@ def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
         ("10.32.55.1/12", "1 result on 1 host host55"),
     ):
         page.press("Escape", *query)
-        page.shows(answer)
+        page.shows(expected)
     page.shows("No direct link to host12, host81")
 
     background = "getComputedStyle(document.body).backgroundColor"
@@ -142,14 +142,14 @@ def _look_at_hundred_hosts(page: Page, directory: Path) -> None:
 def test_page_with_a_hundred_hosts(tmp_path: Path, mocker: MockerFixture) -> None:
     mocker.patch.object(ApiRouter, "report", return_value=_hundred_hosts())
 
-    def look(url: str) -> None:
+    def browse(url: str) -> None:
         with open_page(url, namespace=Path("/run/netns", underlay.router), directory=tmp_path) as page:
-            _look_at_hundred_hosts(page, tmp_path)
+            _check_hundred_hosts(page, tmp_path)
 
     async def serve() -> None:
         router = ApiRouter(tmp_path / "weave.db")
         try:
-            await asyncio.to_thread(look, await router.start())
+            await asyncio.to_thread(browse, await router.start())
         finally:
             await router.stop()
 

@@ -1,4 +1,4 @@
-"""What containers of two hosts send each other arrives: multicast, the largest datagram, much data.
+"""Multicast, the largest datagram and bulk data arrive intact between containers on two hosts.
 
 The containers run weave's own image, for its Python.
 """
@@ -15,7 +15,7 @@ from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from weave_cli.base.names import image_name
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 _PYTHON: Final = f"--net=weave --entrypoint python {image_name()} -uc"
 
@@ -37,7 +37,7 @@ sender.connect(("224.1.2.3", 5000))
 sender.send(b"hello")
 print(sender.getsockname()[0])
 """
-# 65507 bytes are the most that a UDP datagram over IPv4 holds.
+# The largest UDP payload over IPv4 is 65507 bytes.
 _LISTEN_FOR_DATAGRAM: Final = """
 import hashlib, socket
 receiver = socket.socket(type=socket.SOCK_DGRAM)
@@ -76,43 +76,43 @@ print(100 << 20, digest.hexdigest())
 
 
 @pytest.fixture
-def joined(two_hosts: Two) -> Two:
+def joined(two_hosts: TwoHosts) -> TwoHosts:
     """Two hosts of one network."""
     launch_joined(two_hosts)
     return two_hosts
 
 
-def test_multicast_reaches_a_member_on_the_other_host(joined: Two) -> None:
+def test_multicast_reaches_a_member_on_the_other_host(joined: TwoHosts) -> None:
     receiving, sending = joined
     _listen(receiving, _JOIN_AND_LISTEN)
 
-    def is_heard() -> bool:  # once more if lost: nobody acknowledges a datagram
+    def is_received() -> bool:  # retried, since datagrams can be lost
         sender = _run(sending, _SEND_TO_GROUP)
-        return _said(receiving) == f"listening\nhello from {sender}"
+        return _receiver_log(receiving) == f"listening\nhello from {sender}"
 
-    until(is_heard, 20, "the member hears the group")
+    until(is_received, 20, "the member receives the multicast")
 
 
-def test_the_largest_datagram_and_100_megabytes_arrive_as_sent(joined: Two) -> None:
+def test_the_largest_datagram_and_100_megabytes_arrive_as_sent(joined: TwoHosts) -> None:
     receiving, sending = joined
     target = _listen(receiving, _LISTEN_FOR_DATAGRAM)
 
     def arrived() -> bool:
         sent = _run(sending, _SEND_DATAGRAM, target)
-        return _said(receiving) == f"listening\n{sent}"
+        return _receiver_log(receiving) == f"listening\n{sent}"
 
     until(arrived, 20, "the datagram arrives whole")
     receiving.run("docker rm -f receiver")
     target = _listen(receiving, _ACCEPT_STREAM)
     sent = _run(sending, _SEND_STREAM, target)
     assert sent.startswith(f"{100 << 20} ")
-    until(lambda: _said(receiving) == f"listening\n{sent}", 10, "the stream arrived whole")
+    until(lambda: _receiver_log(receiving) == f"listening\n{sent}", 10, "the stream arrived whole")
 
 
 def _listen(host: LabHost, program: str) -> str:
     """Start the program in container `receiver`, and wait until it listens; its address."""
     host.run(f"docker run -d --name receiver {_PYTHON} {shlex.quote(program)}")
-    until(lambda: _said(host) == "listening", 20, "the receiver listens")
+    until(lambda: _receiver_log(host) == "listening", 20, "the receiver listens")
     return host.run("docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' receiver")
 
 
@@ -121,5 +121,5 @@ def _run(host: LabHost, program: str, *arguments: str) -> str:
     return host.run(f"docker run --rm {_PYTHON} {shlex.quote(program)} {shlex.join(arguments)}", timeout=120)
 
 
-def _said(host: LabHost) -> str:
+def _receiver_log(host: LabHost) -> str:
     return host.run("docker logs receiver")

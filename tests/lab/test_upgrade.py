@@ -1,4 +1,4 @@
-"""Another version launched over one that runs with containers: a TCP connection between hosts stays alive."""
+"""A TCP connection between containers survives an upgrade of both hosts."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Final
 
 import weave_cli
-from tests.lab.asking import address, meets, report
+from tests.lab.asking import address, report, wait_for_connections
 from tests.lab.checks import ping, until
 from tests.lab.hosts import LabHost
 
 _OLDER: Final = "0.0.9"
-_PLACE: Final = "/var/lib/older"
+_DIRECTORY: Final = "/var/lib/older"
 #: Earlier releases had Docker find the guest end by an alternative name, so that it could not move it back.
 _KEPT_IN_CONTAINERS: Final = """
 def join_reply(endpoint_id, *, has_multicast_route, _reply=join_reply):
@@ -33,55 +33,55 @@ def join_reply(endpoint_id, *, has_multicast_route, _reply=join_reply):
 
 
 def install_older(host: LabHost) -> str:
-    """A copy of this installation that calls itself older; what to type for its `weave`."""
+    """Install a copy with an older version number, and return the command that runs it."""
     package = Path(weave_cli.__file__).parent
     host.run(
-        f"mkdir -p {_PLACE} && cp -r {package} {_PLACE}/ && cd {_PLACE}/weave_cli &&"
+        f"mkdir -p {_DIRECTORY} && cp -r {package} {_DIRECTORY}/ && cd {_DIRECTORY}/weave_cli &&"
         f" sed -i 's/^__version__ = .*/__version__ = \"{_OLDER}\"/' __init__.py"
     )
-    return f"PYTHONPATH={_PLACE} python -m weave_cli"
+    return f"PYTHONPATH={_DIRECTORY} python -m weave_cli"
 
 
 def echoed(host: LabHost) -> int:
-    """Lines that have come back to the client."""
+    """The number of lines echoed back to the client."""
     return int(host.run("docker exec client wc -l /echoed").split()[0])
 
 
-def _goes_on(host: LabHost) -> None:
+def _check_still_echoing(host: LabHost) -> None:
     before = echoed(host)
     until(lambda: echoed(host) > before + 3, 30, "lines come back over the connection")
 
 
 def test_connections_outlive_an_upgrade(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    older = install_older(one)
-    install_older(two)
-    one.run(f"{older} launch", timeout=120)
-    two.run(f"{older} launch $HOST1", timeout=120)
-    meets(one, 1)
-    assert report(one)["Version"] == report(two)["Version"] == _OLDER
-    two.run("docker run -d --init --name server --net weave busybox nc -l -p 5000 -e cat")
-    one.run("docker run -d --init --name ended --net weave busybox sleep 1d && docker stop ended")
+    host1, host2 = two_hosts
+    older = install_older(host1)
+    install_older(host2)
+    host1.run(f"{older} launch", timeout=120)
+    host2.run(f"{older} launch $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
+    assert report(host1)["Version"] == report(host2)["Version"] == _OLDER
+    host2.run("docker run -d --init --name server --net weave busybox nc -l -p 5000 -e cat")
+    host1.run("docker run -d --init --name ended --net weave busybox sleep 1d && docker stop ended")
     sends = "while :; do echo alive; sleep 0.1; done | nc $0 5000 >/echoed"
-    one.run(
-        f"docker run -d --init --name client --net weave busybox sh -c '{sends}' {address(two, 'server')}"
+    host1.run(
+        f"docker run -d --init --name client --net weave busybox sh -c '{sends}' {address(host2, 'server')}"
     )
-    until(lambda: echoed(one) > 3, 30, "the connection is there")
+    until(lambda: echoed(host1) > 3, 30, "the connection is established")
 
-    for host, peer in ((one, "$HOST2"), (two, "$HOST1")):
+    for host, peer in ((host1, "$HOST2"), (host2, "$HOST1")):
         host.run("weave stop", timeout=120)
         host.run(f"weave launch {peer}", timeout=120)
-        meets(host, 1, timeout=60)
-        _goes_on(one)
-    assert report(one)["Version"] == report(two)["Version"] == weave_cli.__version__
-    # And what stood still, or comes only now, is on the same network.
-    one.run("docker start ended && docker exec ended ping -c1 -W5 -q " + address(two, "server"))
-    assert len({address(one, "ended"), address(one, "client"), address(two, "server")}) == 3
+        wait_for_connections(host, 1, timeout=60)
+        _check_still_echoing(host1)
+    assert report(host1)["Version"] == report(host2)["Version"] == weave_cli.__version__
+    # Stopped containers rejoin the same network.
+    host1.run("docker start ended && docker exec ended ping -c1 -W5 -q " + address(host2, "server"))
+    assert len({address(host1, "ended"), address(host1, "client"), address(host2, "server")}) == 3
 
 
 def test_endpoints_of_earlier_releases_are_left_and_deleted(host: LabHost) -> None:
     older = install_older(host)
-    host.run(f"cat >>{_PLACE}/weave_cli/plugin/protocol.py", stdin=_KEPT_IN_CONTAINERS)
+    host.run(f"cat >>{_DIRECTORY}/weave_cli/plugin/protocol.py", stdin=_KEPT_IN_CONTAINERS)
     host.run(f"{older} launch", timeout=120)
     for name in ("left", "restarted", "removed", "lost"):
         host.run(f"docker run -d --init --name {name} --net=weave busybox sleep 1d")

@@ -11,7 +11,7 @@ from typing import Any, Final
 import pytest
 
 import weave_cli
-from tests.lab.asking import address, meets, names, report, write_password
+from tests.lab.asking import address, names, report, wait_for_connections, write_password
 from tests.lab.checks import ping, until
 from tests.lab.hosts import LabHost
 from tests.lab.systemd import bring_systemd
@@ -60,66 +60,68 @@ def _resume(host: LabHost) -> None:
 def test_upgrade_keeps_state_and_names(
     upgraded: LabHost, two_hosts: tuple[LabHost, LabHost], commit: str
 ) -> None:
-    one, two = two_hosts
-    _install_release(one, commit)
-    password = write_password(one, "secret")
-    two.run(f"weave launch {write_password(two, 'secret')}", timeout=120)
-    one.run(f"{_OTHER} launch {password} $HOST2", timeout=_BUILD_S)
-    meets(one, 1)
-    two.run(f"{_RUN} --name far --net=weave busybox sleep 1d")
-    one.run(f"{_RUN} --name plugged --net=weave busybox sleep 1d")
-    one.run(f"eval $({_OTHER} env) && {_RUN} --name proxied busybox sleep 1d")
-    one.run(f"{_RUN} --name attached busybox sleep 1d && {_OTHER} attach attached")
-    one.run(f"{_RUN} --name resting --net=weave busybox sleep 1d")
-    addresses = {name: address(one, name) for name in ("plugged", "proxied", "attached", "resting")}
-    one.run(f"docker stop resting && {_OTHER} network create shop")
-    old = report(one)
+    host1, host2 = two_hosts
+    _install_release(host1, commit)
+    password = write_password(host1, "secret")
+    host2.run(f"weave launch {write_password(host2, 'secret')}", timeout=120)
+    host1.run(f"{_OTHER} launch {password} $HOST2", timeout=_BUILD_S)
+    wait_for_connections(host1, 1)
+    host2.run(f"{_RUN} --name far --net=weave busybox sleep 1d")
+    host1.run(f"{_RUN} --name plugged --net=weave busybox sleep 1d")
+    host1.run(f"eval $({_OTHER} env) && {_RUN} --name proxied busybox sleep 1d")
+    host1.run(f"{_RUN} --name attached busybox sleep 1d && {_OTHER} attach attached")
+    host1.run(f"{_RUN} --name resting --net=weave busybox sleep 1d")
+    addresses = {name: address(host1, name) for name in ("plugged", "proxied", "attached", "resting")}
+    host1.run(f"docker stop resting && {_OTHER} network create shop")
+    old = report(host1)
 
     # The new command is installed. The old daemons can be told apart, and started again as they were.
-    versions = _read_versions(one)
+    versions = _read_versions(host1)
     assert (versions["router"], versions["outdated"]) == (old["Version"], _ALL)
-    assert "'weave launch' starts this one" in one.sh("weave stop", timeout=120).stderr
-    _resume(one)
-    meets(one, 1, timeout=60)
-    assert report(one)["Version"] == old["Version"] != weave_cli.__version__
+    assert "'weave launch' starts this one" in host1.sh("weave stop", timeout=120).stderr
+    _resume(host1)
+    wait_for_connections(host1, 1, timeout=60)
+    assert report(host1)["Version"] == old["Version"] != weave_cli.__version__
 
-    one.run(f"{_OTHER} dns-add 10.9.9.9 -h outside.weave.local")
-    exposed = one.run(f"{_OTHER} expose -h gate.weave.local")
+    host1.run(f"{_OTHER} dns-add 10.9.9.9 -h outside.weave.local")
+    exposed = host1.run(f"{_OTHER} expose -h gate.weave.local")
     added = {("outside", "10.9.9.9"), ("gate", exposed)}
     for name in ("plugged", "proxied", "attached"):
-        one.run(f"{_OTHER} dns-add {name} -h {name}-alias.weave.local")
+        host1.run(f"{_OTHER} dns-add {name} -h {name}-alias.weave.local")
         added.add((f"{name}-alias", addresses[name]))
-    one.run(f"{_RUN} --name gone --net=weave busybox sleep 1d && {_OTHER} dns-add gone -h ghost.weave.local")
-    two.run("weave dns-add 10.9.9.8 -h elsewhere.weave.local")
-    until(lambda: ("elsewhere", "10.9.9.8") in _list_names(one), 30, "the other host's name is known")
+    host1.run(
+        f"{_RUN} --name gone --net=weave busybox sleep 1d && {_OTHER} dns-add gone -h ghost.weave.local"
+    )
+    host2.run("weave dns-add 10.9.9.8 -h elsewhere.weave.local")
+    until(lambda: ("elsewhere", "10.9.9.8") in _list_names(host1), 30, "the other host's name is known")
 
-    one.run("weave setup && weave stop && docker kill gone", timeout=120)
-    one.run(f"weave launch --resume {password}", timeout=120)
-    meets(one, 1, timeout=60)
-    versions = _read_versions(one)
+    host1.run("weave setup && weave stop && docker kill gone", timeout=120)
+    host1.run(f"weave launch --resume {password}", timeout=120)
+    wait_for_connections(host1, 1, timeout=60)
+    versions = _read_versions(host1)
     assert (versions["router"], versions["outdated"]) == (weave_cli.__version__, [])
-    assert report(one)["Router"]["Name"] == old["Router"]["Name"]
-    assert "shop" in one.run("weave network ls")
+    assert report(host1)["Router"]["Name"] == old["Router"]["Name"]
+    assert "shop" in host1.run("weave network ls")
 
     # The names are stored now: they also survive a restart that no command sees.
-    one.run("docker restart weave")
-    until(lambda: one.sh("weave status").status == 0, 60, "the router is ready")
+    host1.run("docker restart weave")
+    until(lambda: host1.sh("weave status").status == 0, 60, "the router is ready")
     expected = added | {(name, addresses[name]) for name in ("plugged", "proxied")}
     for host in two_hosts:
         until(lambda host=host: expected <= _list_names(host), 60, f"{host.name} has all names")  # type: ignore[misc]
-    own = {entry["Hostname"] for entry in names(one) if entry["Origin"] == old["Router"]["Name"]}
+    own = {entry["Hostname"] for entry in names(host1) if entry["Origin"] == old["Router"]["Name"]}
     assert own.isdisjoint({"ghost.weave.local.", "elsewhere.weave.local."})
 
-    one.run(f"{_RUN} --name new --net=weave busybox sleep 1d && docker start resting")
-    one.run("docker restart proxied")
-    until(lambda: address(one, "proxied") != "", 30, "the proxy has attached the container")
+    host1.run(f"{_RUN} --name new --net=weave busybox sleep 1d && docker start resting")
+    host1.run("docker restart proxied")
+    until(lambda: address(host1, "proxied") != "", 30, "the proxy has attached the container")
     if commit == "aa0c403":  # it released the address of a container that stopped
-        addresses["resting"] = address(one, "resting")
-    assert {name: address(one, name) for name in addresses} == addresses
-    in_use = [*addresses.values(), exposed, address(one, "new"), address(two, "far")]
+        addresses["resting"] = address(host1, "resting")
+    assert {name: address(host1, name) for name in addresses} == addresses
+    in_use = [*addresses.values(), exposed, address(host1, "new"), address(host2, "far")]
     assert len(set(in_use)) == len(in_use)
     for target in addresses.values():
-        until(lambda target=target: ping(two, "far", target), 30, f"{target} answers")  # type: ignore[misc]
+        until(lambda target=target: ping(host2, "far", target), 30, f"{target} answers")  # type: ignore[misc]
 
 
 def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:

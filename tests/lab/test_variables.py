@@ -1,14 +1,14 @@
-"""Variables of the environment, each by what it changes on a real host."""
+"""The effect of each environment variable on a real host."""
 
 from __future__ import annotations
 
-from tests.lab.asking import meets, start
+from tests.lab.asking import start, wait_for_connections
 from tests.lab.checks import pings, until
 from tests.lab.hosts import LabHost
 from weave_cli import __version__
 
 
-def test_names_addresses_and_limits_are_the_operator_s(host: LabHost) -> None:
+def test_variables_set_names_addresses_and_limits(host: LabHost) -> None:
     host.run("docker network create -o com.docker.network.bridge.name=other --subnet 10.77.0.0/24 other")
     variables = (
         "export WEAVE_CONTAINER_NAME=w2 WEAVE_HTTP_ADDR=127.0.0.1:7784 WEAVE_STATUS_ADDR=127.0.0.1:7782"
@@ -17,8 +17,8 @@ def test_names_addresses_and_limits_are_the_operator_s(host: LabHost) -> None:
     )
     options = "--host=$HOST1 --dns-ttl=10 --metrics-addr=127.0.0.1:9100"
     host.run(f"{variables} weave launch {options}", timeout=120)
-    found = "{{.HostConfig.Memory}} {{.Config.Labels.a}} {{range .Mounts}}{{.Name}}{{end}}"
-    assert host.run(f"docker inspect -f '{found}' w2") == f"{300 << 20} b w2db"
+    template = "{{.HostConfig.Memory}} {{.Config.Labels.a}} {{range .Mounts}}{{.Name}}{{end}}"
+    assert host.run(f"docker inspect -f '{template}' w2") == f"{300 << 20} b w2db"
     assert "A=b" in host.run("docker inspect -f '{{.Config.Env}}' weaveplugin")
     assert host.run(f"{variables} weave dns-args") == "--dns=10.77.0.1 --dns-search=weave.local."
     assert "TTL: 10" in host.run(f"{variables} weave status")
@@ -27,7 +27,7 @@ def test_names_addresses_and_limits_are_the_operator_s(host: LabHost) -> None:
     assert host.run("ss -Hltn sport = :7783; ss -Hlun sport = :7784").count("\n") == 1
     host.run("docker run -d --init --name box --net=weave busybox sleep 1000")
     assert " mtu 1300 " in host.run("docker exec box ip link show ethwe0")
-    assert host.sh("weave status").status == 1, "it is another one that runs"
+    assert host.sh("weave status").status == 1, "the default name refers to another instance"
     assert host.run(f"{variables} weave version").splitlines() == [
         f"weave script {__version__}",
         f"weave {__version__}",
@@ -44,18 +44,18 @@ def test_names_addresses_and_limits_are_the_operator_s(host: LabHost) -> None:
 
 
 def test_without_fast_datapath_all_frames_go_by_sleeve(two_hosts: tuple[LabHost, LabHost]) -> None:
-    one, two = two_hosts
-    one.run("WEAVE_NO_FASTDP=1 WEAVE_NO_BRIDGED_FASTDP= weave launch", timeout=120)
-    two.run("weave launch $HOST1", timeout=120)
-    meets(one, 1)
-    address = start(one, "foo")
-    start(two, "bar")
-    pings(two, "bar", address)
+    host1, host2 = two_hosts
+    host1.run("WEAVE_NO_FASTDP=1 WEAVE_NO_BRIDGED_FASTDP= weave launch", timeout=120)
+    host2.run("weave launch $HOST1", timeout=120)
+    wait_for_connections(host1, 1)
+    address = start(host1, "foo")
+    start(host2, "bar")
+    pings(host2, "bar", address)
     # Larger than any frame, so the packets have to be cut to what the path carries.
-    one.run("docker exec -d foo sh -c 'nc -l -p 5555 </dev/null >/tmp/heard'")
-    until(lambda: ":5555" in one.run("docker exec foo netstat -ltn"), 20, "somebody listens")
-    two.run(f"docker exec bar sh -c 'head -c 10240 /dev/zero | nc {address} 5555'", timeout=60)
-    until(lambda: one.run("docker exec foo stat -c %s /tmp/heard") == "10240", 20, "10 kB have arrived")
-    assert " sleeve " in one.run("weave status connections")
-    assert "vxlan=switched off on this host, by WEAVE_NO_FASTDP" in one.run("weave status connections")
-    assert "vxlan=the peer does not offer it" in two.run("weave status connections")
+    host1.run("docker exec -d foo sh -c 'nc -l -p 5555 </dev/null >/tmp/heard'")
+    until(lambda: ":5555" in host1.run("docker exec foo netstat -ltn"), 20, "the server listens")
+    host2.run(f"docker exec bar sh -c 'head -c 10240 /dev/zero | nc {address} 5555'", timeout=60)
+    until(lambda: host1.run("docker exec foo stat -c %s /tmp/heard") == "10240", 20, "10 kB have arrived")
+    assert " sleeve " in host1.run("weave status connections")
+    assert "vxlan=switched off on this host, by WEAVE_NO_FASTDP" in host1.run("weave status connections")
+    assert "vxlan=the peer does not offer it" in host2.run("weave status connections")

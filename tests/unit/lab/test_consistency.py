@@ -1,4 +1,4 @@
-"""The rules that judge random steps in the lab find each planted fault, and none on hosts that are well."""
+"""The consistency rules detect each injected fault, and report none on healthy hosts."""
 
 from __future__ import annotations
 
@@ -6,57 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.lab.consistency import Container, Endpoint, Fault, Host, Interface, RingPart, find_faults
+from tests.lab.consistency import Container, Fault, Host, RingPart, find_faults
 from tests.lab.restarts import find_down, find_moved, list_started_together
-
-RANGE = "10.32.0.0/26"
-FIRST = 10 << 24 | 32 << 16
-RING = (RingPart(first=FIRST, size=32, peer="p1"), RingPart(first=FIRST + 32, size=32, peer="p2"))
-
-
-def running(name: str, address: str, wanted: str = "") -> Container:
-    """On network weave."""
-    mac = f"{name}:{address}"
-    ident = name * 32
-    return Container(
-        name=name,
-        id=ident,
-        is_running=True,
-        pid=int(name[1]) * 100,
-        always_restarts=True,
-        endpoints=(
-            Endpoint(id=ident, network="weave", address=address, mac=mac, wanted=wanted, former=address),
-        ),
-        interfaces=(Interface(name="ethwe0", mac=mac, mtu=1450, addresses=(address,)),),
-    )
-
-
-def stopped(one: Container) -> Container:
-    """The same container, as `docker stop` leaves it."""
-    endpoints = tuple(replace(endpoint, id="", address="", mac="") for endpoint in one.endpoints)
-    return replace(one, is_running=False, pid=0, endpoints=endpoints, interfaces=())
-
-
-def make_host(number: int, *containers: Container) -> Host:
-    """A host on which all agree."""
-    up = [one for one in containers if one.is_running]
-    return Host(
-        name=f"host{number}",
-        containers=containers,
-        devices=frozenset(f"vethwl{one.id[:9]}" for one in up),
-        bridge_mtu=1450,
-        exposed=frozenset(),
-        peer=f"p{number}",
-        allocation_range=RANGE,
-        ring=RING,
-        owned={address: frozenset({address}) for one in up for address in one.addresses},
-        named={one.id: one.addresses for one in up},
-    )
-
-
-DB = running("a1", "10.32.0.5", wanted="10.32.0.5")
-WEB = running("b1", "10.32.0.6")
-FAR = running("a2", "10.32.0.40")
+from tests.unit.lab.sample_hosts import DB, FAR, FIRST, WEB, make_host, running, stopped
 
 
 def rules(*hosts: Host) -> set[str]:
@@ -68,7 +20,7 @@ def test_nothing_is_found_on_hosts_that_agree() -> None:
     assert find_faults([make_host(1, stopped(DB), stopped(WEB)), make_host(2)]) == []
 
 
-def test_reservations_of_stopped_containers_are_no_leftovers() -> None:
+def test_reservations_of_stopped_containers_are_not_leftovers() -> None:
     host = make_host(1, stopped(DB), stopped(WEB))
     owned = {address: frozenset({address}) for address in ("10.32.0.5", "10.32.0.6")}
     assert rules(replace(host, owned=owned)) == set()
@@ -105,7 +57,7 @@ def test_the_address_of_a_stopped_container_is_taken() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "rule"),
+    ("container", "rule"),
     [
         (replace(WEB, interfaces=()), "no address"),
         (replace(WEB, endpoints=(replace(WEB.endpoints[0], address=""),)), "no address"),
@@ -114,8 +66,8 @@ def test_the_address_of_a_stopped_container_is_taken() -> None:
         (replace(WEB, interfaces=(replace(WEB.interfaces[0], mtu=1500),)), "mtu"),
     ],
 )
-def test_a_container_that_is_not_as_docker_says(found: Container, rule: str) -> None:
-    assert rule in rules(make_host(1, DB, found))
+def test_container_that_differs_from_dockers_view(container: Container, rule: str) -> None:
+    assert rule in rules(make_host(1, DB, container))
 
 
 def test_the_router_has_lost_an_address() -> None:
@@ -139,7 +91,7 @@ def test_the_router_has_lost_an_address() -> None:
         ({"named": {"d" * 64: frozenset({"10.32.0.9"})}}, "leftover name"),
     ],
 )
-def test_what_is_left_over(change: dict[str, object], rule: str) -> None:
+def test_leftovers_are_detected(change: dict[str, object], rule: str) -> None:
     assert rules(replace(make_host(1), **change)) == {rule}  # type: ignore[arg-type]
 
 
@@ -163,7 +115,7 @@ def test_a_container_that_came_back_with_another_address() -> None:
         assert not list(find_moved(before, [make_host(1, after)], {"b1"}))
         assert not list(find_moved(before, [make_host(1, WEB)], ()))
         taken = make_host(1, after, running("c1", "10.32.0.6"))
-        assert not list(find_moved(before, [taken], ())), "somebody else has it"
+        assert not list(find_moved(before, [taken], ())), "another container has it"
 
 
 def test_a_start_may_meet_the_restart_of_a_container_whose_address_is_taken() -> None:

@@ -1,4 +1,4 @@
-"""Random steps of the lab: the same from one seed, the same after being written down, and refusals judged."""
+"""Random steps are reproducible from a seed and from text, and expected failures are recognized."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import pytest
 
 from tests.lab.random_steps import (
     Chooser,
-    MalformedStep,
     Round,
     Step,
+    StepSyntaxError,
     format_rounds,
-    is_refusal_right,
+    is_failure_expected,
     parse_rounds,
 )
-from tests.unit.lab.test_consistency import DB, FAR, WEB, make_host, stopped
+from tests.unit.lab.sample_hosts import DB, FAR, WEB, make_host, stopped
 
 HOSTS = (make_host(1, DB, stopped(WEB)), make_host(2, FAR))
 
@@ -27,22 +27,22 @@ def test_a_seed_always_gives_the_same_steps() -> None:
     assert rounds_of(1) == rounds_of(1) != rounds_of(2)
 
 
-def test_steps_of_a_round_are_about_different_containers() -> None:
+def test_steps_of_a_round_use_different_containers() -> None:
     for steps in rounds_of(3):
-        names = [one.container for one in steps if one.container]
+        names = [step.container for step in steps if step.container]
         assert len(names) == len(set(names)), steps
 
 
-def test_what_was_written_down_can_be_read_again() -> None:
+def test_formatted_steps_can_be_parsed() -> None:
     rounds = [steps for steps in rounds_of(4) if steps]
     assert parse_rounds("# a comment\n\n" + format_rounds(rounds)) == rounds
-    with pytest.raises(MalformedStep, match="docker ps"):
+    with pytest.raises(StepSyntaxError, match="docker ps"):
         parse_rounds("docker ps")
 
 
-def test_a_command_may_fail_if_somebody_has_the_address() -> None:
+def test_command_may_fail_if_the_address_is_in_use() -> None:
     def is_right(command: str) -> bool:
-        return is_refusal_right(Step(2, command), HOSTS, HOSTS)
+        return is_failure_expected(Step(2, command), HOSTS, HOSTS)
 
     assert is_right("docker run --name b2 --net weave --ip 10.32.0.5 busybox")
     assert is_right("docker run --name b2 --net weave --ip 10.32.0.40 busybox")

@@ -1,4 +1,4 @@
-"""Firewalls of the operator's own: the commands that doctor names let the network through."""
+"""Custom firewalls: the commands that doctor suggests unblock the network."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def start_ufw(host: LabHost) -> None:
 
 
 def start_firewalld_first(host: LabHost) -> None:
-    """As at a boot: firewalld removes the rules that are there."""
+    """Start firewalld before Docker, as at boot, because it removes existing rules."""
     host.stop_engine()
     start_firewalld(host)
     host.start_engine()
@@ -46,13 +46,13 @@ def run_container(host: LabHost, name: str) -> None:
     host.run(f"docker run -d --init --net=weave $(weave dns-args) --name {name} busybox sleep 1d")
 
 
-def find_mends(host: LabHost, prefix: str = "") -> Mapping[str, str]:
-    """What doctor says about the firewall that is not well: its code, and what mends it."""
+def find_fixes(host: LabHost, prefix: str = "") -> Mapping[str, str]:
+    """The fix for each of doctor's firewall findings that is not ok, by code."""
     findings = json.loads(host.sh(f"{prefix} weave doctor -o json").stdout)["data"]["findings"]
     return {
-        one["code"]: one["mend"]
-        for one in findings
-        if one["code"].startswith("firewall.") and one["verdict"] != "ok"
+        finding["code"]: finding["mend"]
+        for finding in findings
+        if finding["code"].startswith("firewall.") and finding["verdict"] != "ok"
     }
 
 
@@ -67,47 +67,47 @@ def find_mends(host: LabHost, prefix: str = "") -> Mapping[str, str]:
 def test_doctors_commands_let_the_network_through(
     two_hosts: tuple[LabHost, LabHost], start: Callable[[LabHost], None], blocked: set[str]
 ) -> None:
-    one, two = two_hosts
-    with firewalls_on(one):
-        start(one)
-        launched = one.sh("weave launch", timeout=120)
+    host1, host2 = two_hosts
+    with firewalls_on(host1):
+        start(host1)
+        launched = host1.sh("weave launch", timeout=120)
         assert launched.status == 0
         assert ("containers of this host do not reach each other" in launched.stderr) == (
             "firewall.bridge" in blocked
         )
-        run_container(one, "foo")
-        run_container(one, "bar")
-        mends = find_mends(one)
-        assert set(mends) == blocked
-        told = one.sh("weave status connections").stderr
-        assert all(mend in told for mend in mends.values())
-        for mend in mends.values():
-            one.run(mend.partition(" (")[0])
-        assert find_mends(one) == {}
-        assert one.sh("weave status connections").stderr == ""
-        pings(one, "foo", "bar.weave.local")
-        two.run("weave launch $HOST1", timeout=120)
-        run_container(two, "far")
-        until(lambda: "vxlan" in two.run("weave status connections"), 60, "the hosts are connected")
-        pings(two, "far", "foo.weave.local")
+        run_container(host1, "foo")
+        run_container(host1, "bar")
+        fixes = find_fixes(host1)
+        assert set(fixes) == blocked
+        stderr = host1.sh("weave status connections").stderr
+        assert all(fix in stderr for fix in fixes.values())
+        for fix in fixes.values():
+            host1.run(fix.partition(" (")[0])
+        assert find_fixes(host1) == {}
+        assert host1.sh("weave status connections").stderr == ""
+        pings(host1, "foo", "bar.weave.local")
+        host2.run("weave launch $HOST1", timeout=120)
+        run_container(host2, "far")
+        until(lambda: "vxlan" in host2.run("weave status connections"), 60, "the hosts are connected")
+        pings(host2, "far", "foo.weave.local")
 
 
-def test_doctor_asks_for_wireguards_own_port_beside_trusted_subnets(host: LabHost) -> None:
+def test_doctor_asks_for_the_wireguard_port_with_trusted_subnets(host: LabHost) -> None:
     with firewalls_on(host):
         start_ufw(host)
         host.run("ufw allow 6783:6784/tcp; ufw allow 6783:6784/udp")
         host.run("weave launch --password guess --trusted-subnets 10.0.0.0/8", timeout=120)
-        mend = find_mends(host)["firewall.policy"]
-        assert "6785" in mend and "6784" not in mend
-        host.run(mend.partition(" (")[0])
-        assert find_mends(host) == {}
+        fix = find_fixes(host)["firewall.policy"]
+        assert "6785" in fix and "6784" not in fix
+        host.run(fix.partition(" (")[0])
+        assert find_fixes(host) == {}
 
 
 def test_doctor_reads_nftables_without_being_root(host: LabHost) -> None:
-    """It looks from a container then, with what the image has."""
+    """Doctor then inspects from a container, with the programs of the image."""
     with firewalls_on(host):
         start_nftables(host)
         host.run("weave launch", timeout=120)
-        mends = find_mends(host)
-        assert "firewall.policy" in mends
-        assert find_mends(host, AS_DOCKER_USER) == mends
+        fixes = find_fixes(host)
+        assert "firewall.policy" in fixes
+        assert find_fixes(host, AS_DOCKER_USER) == fixes

@@ -1,4 +1,4 @@
-"""Containers that were made through the proxy: when it is gone, and which names they have."""
+"""Containers created through the proxy: warnings when it stops, and their DNS names."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.lab.hosts import LabHost
 _PROXY = "docker -H unix:///var/run/weave/weave.sock"
 
 
-def test_who_needs_the_proxy_is_named_when_it_goes(host: LabHost) -> None:
+def test_stopping_the_proxy_lists_dependent_containers(host: LabHost) -> None:
     host.run("weave launch", timeout=120)
     host.run(f"{_PROXY} run -d --init --name web busybox sleep 1d")
     assert "containers.proxy" not in host.sh("weave -o json doctor").stdout
@@ -40,5 +40,5 @@ def test_names_are_the_same_through_the_proxy_and_the_plugin(host: LabHost) -> N
     until(lambda: host.run("weave dns-lookup old"), 30, "the router has the name again")
 
     host.run("docker network create other")
-    made = host.sh(f"{_PROXY} run -d --init --name apart --net=other busybox sleep 1d")
-    assert made.status == 0 and "does not put it on the weave network" in made.stderr, made
+    result = host.sh(f"{_PROXY} run -d --init --name apart --net=other busybox sleep 1d")
+    assert result.status == 0 and "does not put it on the weave network" in result.stderr, result

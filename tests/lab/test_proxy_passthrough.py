@@ -1,4 +1,4 @@
-"""Docker through the proxy is Docker: same words, same bytes, terminals and large bodies included."""
+"""The proxy is transparent: output, bytes, terminals and large bodies match direct access to Docker."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import os
 import re
 from typing import Final
 
+from tests.lab.certificates import MAKE_CERTIFICATES
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.proxy_calls import CALLS, SDK
-from tests.lab.test_elsewhere import _CERTIFICATES as MAKE_CERTIFICATES
 
 _DATA: Final = "/tmp/passage"
-_BARE: Final = "unix:///var/run/docker.sock"
+_DIRECT: Final = "unix:///var/run/docker.sock"
 _PROXY: Final = "unix:///var/run/weave/weave.sock"
-#: What may be different: ids, and what tells of time.
+#: Output that may differ: IDs, timestamps and ports.
 _VARIES: Final = re.compile(
     r"[0-9a-f]{64}|\b[0-9a-f]{12}\b|\b\d{4}-\d\d-\d\dT[\d:.]+Z|0\.0\.0\.0:\d+|\[?::\]?:\d+"
 )
@@ -22,8 +22,8 @@ _VARIES: Final = re.compile(
 _SIZE: Final = int(os.environ.get("WEAVE_LAB_PROXY_MB", "60"))
 _MAX_KB: Final = 100_000
 
-#: What is no request, a head that does not end, and silence; all at once. Bytes that begin with a letter may
-#: be a head that has not ended yet, and are waited for.
+#: Concurrent non-HTTP data, unfinished headers and idle connections. Data that starts with a letter may be an
+#: unfinished request, so the proxy waits for the rest.
 _GARBAGE: Final = """
 import os, socket
 held = []
@@ -40,8 +40,8 @@ _COMPOSE: Final = '{"version": "2", "services": {"one": {"image": "busybox", "co
 _FILES: Final = (("cacert", "ca"), ("cert", "server-cert"), ("key", "server-key"))
 
 
-def told_by(host: LabHost, where: str) -> list[str]:
-    """What each call printed, on either stream, and its status."""
+def run_calls(host: LabHost, where: str) -> list[str]:
+    """Run all calls against this socket, and return the output and exit status of each."""
     lines = [
         "set -o pipefail",
         f"export DOCKER_HOST={where} SOCKET={where.removeprefix('unix://')} DOCKER_BUILDKIT=0",
@@ -57,7 +57,7 @@ def told_by(host: LabHost, where: str) -> list[str]:
 
 
 def highest_memory_kb(host: LabHost) -> int:
-    """Of the proxy, so far."""
+    """The proxy's peak resident memory."""
     pid = host.run("docker inspect -f '{{.State.Pid}}' weaveproxy").strip()
     return int(host.run(f"grep VmHWM /proc/{pid}/status").split()[1])
 
@@ -65,14 +65,14 @@ def highest_memory_kb(host: LabHost) -> int:
 def test_calls_are_the_same_with_the_proxy_and_without(host: LabHost) -> None:
     host.run("weave launch-proxy", timeout=120)
 
-    bare, proxied = told_by(host, _BARE), told_by(host, _PROXY)
+    direct, proxied = run_calls(host, _DIRECT), run_calls(host, _PROXY)
     differing = [
-        (call, *sides) for call, *sides in zip(CALLS, bare, proxied, strict=True) if sides[0] != sides[1]
+        (call, *sides) for call, *sides in zip(CALLS, direct, proxied, strict=True) if sides[0] != sides[1]
     ]
     assert not differing, differing
     assert len(CALLS) > 60
 
-    sdk = [host.run(f"python3 - {where}", stdin=SDK, timeout=120) for where in (_BARE, _PROXY)]
+    sdk = [host.run(f"python3 - {where}", stdin=SDK, timeout=120) for where in (_DIRECT, _PROXY)]
     assert sdk[0] == sdk[1]
     raw = (
         "for path in _ping version info images/busybox/json containers/nosuch/json 'events?since=0&until=1' x"
@@ -108,8 +108,8 @@ def check_terminal(host: LabHost) -> None:
         terminal.wait_for(r"here")
         terminal.press("\x10\x11")
         assert terminal.wait_for_end() == 0
-    # Newer clients end with the status of an error, "read escape sequence"; without the proxy, too.
-    assert attached_and_detached(host, _PROXY) == attached_and_detached(host, _BARE)
+    # Newer clients exit with an error, "read escape sequence", with or without the proxy.
+    assert attached_and_detached(host, _PROXY) == attached_and_detached(host, _DIRECT)
     assert host.run("docker inspect -f '{{.State.Running}}' left").strip() == "true"
     host.run("docker rm -f left")
 
@@ -124,7 +124,7 @@ def attached_and_detached(host: LabHost, where: str) -> int:
 
 
 def check_large_bodies(host: LabHost) -> None:
-    """A load and a build, and what the proxy needs for them."""
+    """Load and build large images, and check the proxy's memory use."""
     host.run(
         f"mkdir -p {_DATA}/layer; dd if=/dev/urandom of={_DATA}/layer/f bs=1M count={_SIZE} 2>/dev/null;"
         f" tar c -C {_DATA}/layer f | docker import - large:one; docker save large:one -o {_DATA}/image.tar;"
@@ -143,13 +143,15 @@ def check_large_bodies(host: LabHost) -> None:
     )
     copied = f"docker create --name large large:one x; docker -H {_PROXY} cp large:/f - | tar xO | sha256sum"
     assert host.run(copied, timeout=240).endswith(wanted)
-    sizes = {host.run(f"docker -H {where} save large:one | wc -c", timeout=240) for where in (_BARE, _PROXY)}
+    sizes = {
+        host.run(f"docker -H {where} save large:one | wc -c", timeout=240) for where in (_DIRECT, _PROXY)
+    }
     assert len(sizes) == 1
     assert highest_memory_kb(host) < _MAX_KB
     host.run(f"docker rm large; docker rmi -f large:one large:two; rm -r {_DATA}")
 
 
-def test_proxy_listens_where_it_is_told_and_goes_without_a_trace(host: LabHost) -> None:
+def test_proxy_listens_on_the_given_addresses_and_cleans_up(host: LabHost) -> None:
     assert host.sh("weave env").stdout == ""
     assert host.sh("weave config").status == 1
     host.run(MAKE_CERTIFICATES.format(where="/run/operator/tls", ip="127.0.0.1"))
@@ -184,12 +186,12 @@ def test_proxy_listens_where_it_is_told_and_goes_without_a_trace(host: LabHost) 
         "docker -H tcp://127.0.0.1:12377 --tlsverify --tlscacert /run/operator/tls/ca.pem"
         " --tlscert /run/operator/tls/client-cert.pem --tlskey /run/operator/tls/client-key.pem"
     )
-    # What it prints after the end of its input comes back: TLS ends one direction only.
+    # Output after the end of the input still arrives: TLS closes one direction only.
     assert host.run(
         f"echo typed | {tls} run --rm -i -e WEAVE_CIDR=none busybox sh -c 'cat; sleep 1; echo on'"
     ) == ("typed\non")
-    stranger = host.sh(f"{tls.partition(' --tlscert')[0]} ps")
-    assert stranger.status == 1 and "certificate" in stranger.stderr
+    anonymous = host.sh(f"{tls.partition(' --tlscert')[0]} ps")
+    assert anonymous.status == 1 and "certificate" in anonymous.stderr
     plain = host.sh("docker -H tcp://127.0.0.1:12377 ps")
     assert plain.status == 1
     host.run(f"python3 - <<'END'\n{_GARBAGE}\nEND")

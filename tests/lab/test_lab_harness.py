@@ -1,4 +1,4 @@
-"""The lab is what it says: real hosts, apart from each other, that can fail in the ways tests ask for."""
+"""Tests of the lab itself: hosts are independent, and failures can be injected."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.matrix import every_engine
 from tests.lab.shell import CommandFailed
 
-Two = tuple[LabHost, LabHost]
+TwoHosts = tuple[LabHost, LabHost]
 
 
 def reaches(source: LabHost, target: LabHost) -> bool:
@@ -31,60 +31,60 @@ def test_a_container_runs_on_every_engine(host: LabHost, engine: str) -> None:
 def test_an_engine_may_be_in_a_directory() -> None:
     known = engines.prepare("28.5")
     assert engines.prepare(str(Path(known.path[0]).parents[1])) == known
-    with pytest.raises(engines.EngineMissing, match="does not run"):
+    with pytest.raises(engines.EngineUnavailableError, match="does not run"):
         engines.prepare("/nowhere")
-    with pytest.raises(engines.EngineMissing, match="move it"):
+    with pytest.raises(engines.EngineUnavailableError, match="move it"):
         engines.prepare("/tmp/engine")
 
 
-def test_hosts_are_no_twins(two_hosts: Two) -> None:
-    for question in (
+def test_hosts_have_distinct_identities(two_hosts: TwoHosts) -> None:
+    for command in (
         "cat /etc/machine-id",
         "cat /proc/sys/kernel/random/boot_id",
         "hostname",
         "docker info --format '{{.ID}}'",
     ):
-        assert two_hosts[0].run(question) != two_hosts[1].run(question)
+        assert two_hosts[0].run(command) != two_hosts[1].run(command)
 
 
 def test_a_host_forwards_nothing_by_default_like_a_fresh_one(host: LabHost) -> None:
     assert host.run("iptables -S FORWARD").splitlines()[0] == "-P FORWARD DROP"
 
 
-def test_the_shell_is_an_operators(two_hosts: Two) -> None:
+def test_shell_returns_output_and_status(two_hosts: TwoHosts) -> None:
     result = two_hosts[0].sh("echo out; echo err >&2; exit 3")
     assert (result.stdout, result.stderr, result.status) == ("out\n", "err\n", 3)
     assert two_hosts[0].run("echo $HOST2") == two_hosts[1].ip
     assert two_hosts[0].run("command -v weave")
 
 
-def test_a_command_that_hangs_is_ended_with_what_it_started(host: LabHost) -> None:
+def test_timeout_kills_the_command_and_its_children(host: LabHost) -> None:
     with pytest.raises(CommandFailed, match="before"):
         host.sh("echo before; sleep 4321 & sleep 4321", timeout=1)
     assert host.sh("pgrep -f 'sleep 4321' -x").stdout == ""
 
 
-def test_a_cut_host_is_alone_until_healed(lab: Lab, two_hosts: Two) -> None:
-    one, other = two_hosts
-    assert reaches(one, other)
+def test_disconnected_host_is_unreachable_until_healed(lab: Lab, two_hosts: TwoHosts) -> None:
+    host1, other = two_hosts
+    assert reaches(host1, other)
     lab.cut(other)
-    assert not reaches(one, other)
+    assert not reaches(host1, other)
     lab.heal(other)
-    until(lambda: reaches(one, other), 10, "the healed host answers")
+    until(lambda: reaches(host1, other), 10, "the healed host answers")
 
 
-def test_a_partition_parts_groups_only(lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
-    one, two, three = three_hosts
-    lab.partition([one, two], [three])
-    assert reaches(one, two)
-    assert not reaches(one, three)
-    assert not reaches(three, two)
+def test_partition_separates_only_the_groups(lab: Lab, three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
+    host1, host2, host3 = three_hosts
+    lab.partition([host1, host2], [host3])
+    assert reaches(host1, host2)
+    assert not reaches(host1, host3)
+    assert not reaches(host3, host2)
     lab.unblock()
-    assert reaches(one, three)
+    assert reaches(host1, host3)
 
 
-def test_one_udp_port_can_be_blocked(lab: Lab, two_hosts: Two) -> None:
-    one, other = two_hosts
+def test_one_udp_port_can_be_blocked(lab: Lab, two_hosts: TwoHosts) -> None:
+    host1, other = two_hosts
     receive = (
         "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', {0}))"
         "; print('bound', flush=True); print(s.recv(99).decode(), flush=True)"
@@ -94,7 +94,7 @@ def test_one_udp_port_can_be_blocked(lab: Lab, two_hosts: Two) -> None:
     until(lambda: other.run("cat /tmp/5000 /tmp/5001") == "bound\nbound", 10, "both ports are bound")
     lab.block_udp(5000, other)
     for port in (5000, 5001):
-        one.run(f"echo sent >/dev/udp/{other.ip}/{port}")
+        host1.run(f"echo sent >/dev/udp/{other.ip}/{port}")
     until(lambda: other.run("cat /tmp/5001") == "bound\nsent", 10, "the open port gets its packet")
     assert other.run("cat /tmp/5000") == "bound"
 
@@ -112,15 +112,15 @@ def test_a_power_cut_ends_everything_and_keeps_the_disk(host: LabHost) -> None:
     assert host.run("ls /run/lost /tmp/lost 2>/dev/null || true") == ""
 
 
-def test_a_rebooted_host_has_the_network_card_that_the_others_know(two_hosts: Two) -> None:
-    one, other = two_hosts
-    assert reaches(one, other)
-    known = one.run(f"ip neighbour show to {other.ip} | grep -o 'lladdr .*' | cut -d' ' -f2")
+def test_rebooted_host_keeps_its_mac_address(two_hosts: TwoHosts) -> None:
+    host1, other = two_hosts
+    assert reaches(host1, other)
+    known = host1.run(f"ip neighbour show to {other.ip} | grep -o 'lladdr .*' | cut -d' ' -f2")
     other.power_off()
-    assert not reaches(one, other)
+    assert not reaches(host1, other)
     other.boot()
     assert known == other.run("cat /sys/class/net/eth0/address")
-    assert reaches(one, other)
+    assert reaches(host1, other)
 
 
 def test_a_killed_engine_leaves_its_containers(host: LabHost) -> None:
@@ -155,7 +155,7 @@ time.sleep(60)
 """
 
 
-def test_a_lab_that_is_killed_leaves_nothing_for_long() -> None:
+def test_killed_lab_is_cleaned_up_by_the_next() -> None:
     doomed = subprocess.Popen([sys.executable, "-c", _DOOMED], stdout=subprocess.PIPE, text=True)
     with doomed:
         assert doomed.stdout is not None

@@ -1,31 +1,26 @@
-"""Several weave commands at once on one host: one after the other or refused, and never half of one."""
+"""Concurrent weave commands on one host are serialized or refused, and never partially applied."""
 
 from __future__ import annotations
 
 import os
 from typing import Final
 
-from tests.lab.asking import at_once, report
+from tests.lab.asking import at_once, ps_addresses, report
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.shell import Result
 
 _CONTAINERS: Final = 5
-#: A real crowd takes as long as Docker and Python take to start things.
+#: A larger number is limited by the startup time of Docker and Python.
 _COMMANDS: Final = int(os.environ.get("WEAVE_LAB_CROWD", "20"))
 
 
-def shown(host: LabHost, container: str) -> list[str]:
-    """The addresses in the container's line of `weave ps`."""
-    return host.run(f"weave ps {container}").split()[2:]
-
-
-def half_pairs(host: LabHost) -> str:
-    """Ends of pairs that are not in the bridge, or whose other end is nowhere."""
+def orphaned_veths(host: LabHost) -> str:
+    """Veth ends that are not attached to the bridge, or have no peer."""
     return host.run("ip -o link | grep vethwep | grep -v 'master weave' || true")
 
 
-def test_a_crowd_of_attach_at_once_give_each_container_one_address(host: LabHost) -> None:
+def test_concurrent_attach_gives_each_container_one_address(host: LabHost) -> None:
     host.run("weave launch-router", timeout=120)
     names = [f"c{number}" for number in range(_CONTAINERS)]
     host.run(f"for name in {' '.join(names)}; do docker run -d --name $name --init busybox sleep 1d; done")
@@ -36,32 +31,32 @@ def test_a_crowd_of_attach_at_once_give_each_container_one_address(host: LabHost
         timeout=240,
     )
     assert host.sh("cat /tmp/failed $(cat /tmp/failed)").stdout == ""
-    said = [host.run(f"cat /tmp/said.{number}") for number in range(_COMMANDS)]
+    outputs = [host.run(f"cat /tmp/said.{number}") for number in range(_COMMANDS)]
     given = {
-        name: {said[place] for place in range(index, _COMMANDS, _CONTAINERS)}
+        name: {outputs[place] for place in range(index, _COMMANDS, _CONTAINERS)}
         for index, name in enumerate(names)
     }
     assert all(len(addresses) == 1 for addresses in given.values()), given
-    assert len(set.union(*given.values())) == _CONTAINERS, "each its own"
+    assert len(set.union(*given.values())) == _CONTAINERS, "the addresses are unique"
     for name in names:
-        assert shown(host, name) == [f"{address}/12" for address in given[name]]
+        assert ps_addresses(host, name) == [f"{address}/12" for address in given[name]]
     assert report(host)["IPAM"]["ActiveIPs"] == _CONTAINERS
-    assert half_pairs(host) == ""
-    erred = host.run("cat /tmp/erred.*")
-    assert all(line.startswith("waiting for 'weave attach' (pid ") for line in erred.splitlines()), erred
+    assert orphaned_veths(host) == ""
+    errors = host.run("cat /tmp/erred.*")
+    assert all(line.startswith("waiting for 'weave attach' (pid ") for line in errors.splitlines()), errors
 
-    # The same with what takes them away: whichever is last, both have done their work or found it done.
+    # Race attach against detach, and expose against hide: each takes effect or finds nothing to do.
     host.run(
         "for i in 1 2 3 4; do weave expose 10.2.1.9/24 & weave hide 10.2.1.9/24 &"
         " weave attach 10.2.1.1/24 c1 & weave detach 10.2.1.1/24 c1 & done; wait",
         timeout=120,
     )
-    bridge, container = shown(host, "weave:expose"), shown(host, "c1")
+    bridge, container = ps_addresses(host, "weave:expose"), ps_addresses(host, "c1")
     assert bridge in ([], ["10.2.1.9/24"]) and container[1:] in ([], ["10.2.1.1/24"])
     rules = host.run("iptables -w -t nat -S WEAVE")
     assert rules.count("MASQUERADE") == 2 * len(bridge)
     owned = report(host)["IPAM"]["ActiveIPs"]
-    assert owned == _CONTAINERS and half_pairs(host) == ""
+    assert owned == _CONTAINERS and orphaned_veths(host) == ""
     assert host.run("weave expose 10.2.1.9/24") == "10.2.1.9"
 
 
@@ -71,20 +66,20 @@ def test_launch_stop_and_reset_wait_for_each_other(host: LabHost) -> None:
     first, second = sorted(results, key=lambda result: result.status)
     assert (first.status, second.status) == (0, 1), results
     assert "weave is already running" in second.stderr
-    assert _is_whole(host)
+    assert _all_daemons_run(host)
 
     results = at_once(*[lambda: host.sh("weave stop", timeout=120)] * 2)
     assert [result.status for result in results] == [0, 0], results
     assert host.run("docker ps -q") == ""
 
-    _launch_begins_first(host, "stop")
+    _run_during_launch(host, "stop")
     assert host.run("docker ps -q") == "" and host.run("docker network ls -q --filter type=custom") == ""
 
     host.run("docker run -d --name web --init busybox sleep 1d")
-    launched = _launch_begins_first(host, "attach web")
-    assert launched.stdout.strip() == shown(host, "web")[0].split("/")[0], launched
+    launched = _run_during_launch(host, "attach web")
+    assert launched.stdout.strip() == ps_addresses(host, "web")[0].split("/")[0], launched
 
-    # A reset in the middle of many attachments: each was whole before it, or is not there.
+    # A reset during many attachments: each either completed before it or left nothing.
     host.run("for i in 1 2 3 4 5 6; do docker run -d --name b$i --init busybox sleep 1d; done")
     host.run(
         "for i in 1 2 3 4 5 6; do weave attach b$i & done >/tmp/said 2>/tmp/erred; sleep 0.4;"
@@ -101,12 +96,15 @@ def test_launch_stop_and_reset_wait_for_each_other(host: LabHost) -> None:
     assert host.run("weave attach b1")
 
 
-def _launch_begins_first(host: LabHost, command: str) -> Result:
-    """Launch, and type the command while it is at it: it waits, says for whom, and is done then."""
+def _run_during_launch(host: LabHost, command: str) -> Result:
+    """Run the command during a launch. It must wait for the launch and then succeed."""
 
     def late() -> Result:
         until(
-            lambda: host.sh("docker ps -q --filter name=weave").stdout, 60, "the launch is at it", every=0.01
+            lambda: host.sh("docker ps -q --filter name=weave").stdout,
+            60,
+            "the launch has started",
+            every=0.01,
         )
         return host.sh(f"weave {command}", timeout=120)
 
@@ -115,6 +113,6 @@ def _launch_begins_first(host: LabHost, command: str) -> Result:
     return result
 
 
-def _is_whole(host: LabHost) -> bool:
+def _all_daemons_run(host: LabHost) -> bool:
     names = host.run("docker ps --format '{{.Names}}'").split()
     return sorted(names) == ["weave", "weaveplugin", "weaveproxy"]
