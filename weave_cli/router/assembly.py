@@ -36,8 +36,12 @@ from weave_cli.router.mesh.ipv6_notice import CHANNEL as IPV6_CHANNEL
 from weave_cli.router.mesh.name_conflicts import CHANNEL as CONFLICT_CHANNEL
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import CHANNEL as NETWORK_CHANNEL
-from weave_cli.router.networks.subnet_survey import FREE_BLOCKS, report_free_blocks, survey_blocks
-from weave_cli.router.networks.subsystem import NetworksSubsystem
+from weave_cli.router.networks.subsystem import (
+    FREE_BLOCKS,
+    NetworksSubsystem,
+    report_free_blocks,
+    survey_blocks,
+)
 from weave_cli.router.options import Options
 from weave_cli.router.peers.inquiries import InquiryService, report_facts, report_in_use
 from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRY_CHANNEL

@@ -8,6 +8,7 @@ the addresses, `Operations` the pending requests, and `RingPeer` exchanges messa
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
@@ -17,7 +18,34 @@ from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.election import InitialRing as InitialRing
 from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
 from weave_cli.router.ipam.ring_peer import RingPeer
-from weave_cli.router.ipam.views import AllocatorView, make_view
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RingEntryView:
+    """A range and its owner."""
+
+    token: int
+    size: int
+    peer: PeerName
+    nickname: str
+    is_known: bool
+    version: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AllocatorView:
+    """active: addresses of the range in use here. quorum, known_nodes: 0 unless an election is running."""
+
+    whole: Range
+    default_subnet: Cidr
+    active: int
+    entries: tuple[RingEntryView, ...]
+    is_electing: bool
+    is_voter: bool
+    quorum: int
+    known_nodes: int
+    pending_claims: tuple[PendingClaim, ...]
+    pending_allocations: tuple[PendingAllocation, ...]
 
 
 class Allocator(RingPeer):
@@ -174,13 +202,31 @@ class Allocator(RingPeer):
         return not all(map(self._directory.is_known, self.other_owners()))
 
     def view(self) -> AllocatorView:
-        return make_view(
-            self.default_subnet,
-            self._pool,
-            self._operations,
-            self._election,
-            self._nicknames,
-            self._directory,
+        """A snapshot of the state for reports."""
+        pool, election = self._pool, self._election
+        entries = tuple(
+            RingEntryView(
+                token=part.start,
+                size=part.size,
+                peer=entry.peer,
+                nickname=self._nicknames.of(entry.peer),
+                is_known=self._directory.is_known(entry.peer),
+                version=entry.version,
+            )
+            for index, entry in enumerate(pool.ring.entries)
+            for part in sorted(pool.ring.ranges_of(index))
+        )
+        return AllocatorView(
+            whole=pool.whole,
+            default_subnet=self.default_subnet,
+            active=sum(address in pool.whole for address in pool.allocations.addresses()),
+            entries=entries,
+            is_electing=election.is_running,
+            is_voter=election.is_voter,
+            quorum=election.quorum,
+            known_nodes=election.known_nodes,
+            pending_claims=tuple(self._operations.claims),
+            pending_allocations=tuple(self._operations.allocations),
         )
 
     def _admit(self, request: int, is_new: bool) -> bool:

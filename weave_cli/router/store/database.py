@@ -6,6 +6,8 @@ transaction. The tables `ring_entry`, `seed` and `owned` belong to weave_cli/rou
 
 from __future__ import annotations
 
+import os
+import re
 import sqlite3
 from collections.abc import Sequence
 from pathlib import Path
@@ -13,7 +15,6 @@ from typing import Any, Final, Protocol
 
 from weave_cli.base.errors import StoreError
 from weave_cli.daemon.sqlite_wal import reserve_log
-from weave_cli.router.store.disk import find_storage_problem
 from weave_cli.router_api.report.reports import Storage
 
 Statement = tuple[str, tuple[object, ...]]
@@ -47,6 +48,11 @@ _HINTS: Final = {
     "disk is full": "Free some space on the disk that holds Docker's volumes.",
     "database is locked": "Another router is using it: see 'docker ps'.",
 }
+
+#: With less free space, writes may soon fail: the databases and their logs grow by several megabytes.
+_MIN_FREE_BYTES: Final = 10 << 20
+_MOUNTS: Final = Path("/proc/thread-self/mountinfo")
+_OCTAL: Final = re.compile(r"\\([0-7]{3})")
 
 
 class CommitHook(Protocol):
@@ -192,3 +198,33 @@ class Store:
             f"cannot {action} {self.path}: {error}",
             hint=next(hints, "Check that the directory exists and is writable."),
         )
+
+
+def find_storage_problem(file: Path, error: str) -> Storage | None:
+    """None if the database is writable and has space. error: from the last write, or empty."""
+    try:
+        disk = os.statvfs(file.parent)
+    except OSError:
+        free = 0
+    else:
+        free = disk.f_bavail * disk.f_frsize
+    if not error and free >= _MIN_FREE_BYTES:
+        return None
+    return {"File": str(file), "Disk": find_disk(file), "FreeBytes": free, "Error": error}
+
+
+def find_disk(file: Path, *, mounts: Path = _MOUNTS) -> str:
+    """The device of the file system that holds the file, or its type if it has no device (tmpfs)."""
+    disk_name, longest = "", -1
+    try:
+        lines = mounts.read_text().splitlines()
+    except OSError:
+        return "of the database"
+    for line in lines:
+        # proc(5): the mount point is field 5; type and device follow a lone hyphen.
+        mount, _, source = line.partition(" - ")
+        target = _OCTAL.sub(lambda code: chr(int(code[1], 8)), mount.split()[4])
+        if len(target) >= longest and file.is_relative_to(target):
+            fs_type, device, *_ = source.split()
+            disk_name, longest = device if "/" in device else fs_type, len(target)
+    return disk_name
