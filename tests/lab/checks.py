@@ -39,7 +39,7 @@ def is_refused(result: Result, message: str, status: int = 1) -> None:
     """Assert that a command failed cleanly: this status and message, no stdout, no internal error."""
     assert (result.status, result.stdout) == (status, ""), result
     assert message in result.stderr, result
-    assert "defect" not in result.stderr and "Traceback" not in result.stderr, result
+    assert "bug in weave" not in result.stderr and "Traceback" not in result.stderr, result
 
 
 def ping(host: LabHost, container: str, target: str, *, timeout: float = 2) -> bool:

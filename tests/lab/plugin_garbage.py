@@ -172,7 +172,7 @@ class Attack:
             connection.request("POST", f"/{name}", body)
             response = connection.getresponse()
             text = response.read()
-        if response.status not in allowed or b"defect" in text:
+        if response.status not in allowed or b"internal error" in text:
             self.wrong.append(f"{name} {body[:300]!r}: {response.status} {text[:300]!r}")
         if response.status != 200:
             return None

@@ -128,13 +128,13 @@ def test_concurrent_attach_and_rollback_on_interrupt_or_reset(host: LabHost) -> 
     # The router expects two more hosts, so it cannot allocate addresses yet.
     host.run("weave launch-router --init-peer-count=3 --ipalloc-range=10.40.0.0/16 --name=7a:00:00:00:00:99")
     ended = host.sh("timeout --preserve-status -s INT 2 weave attach aa")
-    message = "interrupted: what was begun is undone"
+    message = "interrupted: changes were rolled back"
     assert (ended.status, ended.stdout, ended.stderr.strip()) == (130, "", message), ended
     assert host.run("weave ps aa") == ""
     for arguments in ("detach aa", "hide", "detach 10.9.1.1/24 c1"):
         host.run(f"weave {arguments}", timeout=10)
     ended = host.sh("weave attach aa & sleep 1; weave reset --force; wait $!; echo status $?")
-    assert ended.stdout == "status 1\n" and "defect" not in ended.stderr, ended
+    assert ended.stdout == "status 1\n" and "bug in weave" not in ended.stderr, ended
     assert "ethwe" not in host.run("docker exec aa ip link")
     assert host.run("ip -o link | grep -E ': (weave|vethw)' || true") == "", "no bridge or veth pair is left"
 

@@ -86,7 +86,7 @@ def test_launch_stop_and_reset_wait_for_each_other(host: LabHost) -> None:
         " weave reset --force; wait",
         timeout=120,
     )
-    assert "defect" not in host.run("cat /tmp/erred")
+    assert "bug in weave" not in host.run("cat /tmp/erred")
     assert host.run("ip -o link | grep -E ': (weave|vethw)' || true") == "", host.run(
         "cat /tmp/said /tmp/erred"
     )

@@ -72,7 +72,7 @@ def test_doctors_commands_let_the_network_through(
         start(host1)
         launched = host1.sh("weave launch", timeout=120)
         assert launched.status == 0
-        assert ("containers of this host do not reach each other" in launched.stderr) == (
+        assert ("containers on this host cannot reach each other" in launched.stderr) == (
             "firewall.bridge" in blocked
         )
         run_container(host1, "foo")

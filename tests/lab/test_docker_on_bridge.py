@@ -56,7 +56,7 @@ def test_large_packets_travel_between_hosts(bridged: TwoHosts) -> None:
     )
     address = host2.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' two")
     until(lambda: pings_all_sizes(host1, address), 10, "large packets are answered")
-    assert "sends packets" not in host1.sh("weave doctor").stdout
+    assert "but its network allows" not in host1.sh("weave doctor").stdout
 
     host1.power_off()
     host1.boot()

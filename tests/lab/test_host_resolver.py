@@ -62,7 +62,7 @@ def test_dead_or_refusing_first_server_adds_little_delay(configured: LabHost) ->
         shown = ", ".join(f"{seconds:.2f}" for seconds in taken)
         sys.stdout.write(f"\nseconds for a name, first server dead: {shown}\n")
         assert taken[0] < 4 and max(taken[1:]) < 1
-        message = "name server 127.0.0.61 does not answer"
+        message = "name server 127.0.0.61 is not responding"
         until(lambda: message in host.run("docker logs weave 2>&1"), 10, "the log names the dead server")
 
 

@@ -58,7 +58,7 @@ def check_one_line_message(result: Result) -> None:
     assert result.status == 130, result
     lines = [line for line in result.stderr.splitlines() if line and not line.startswith(("Cut off", "WARN"))]
     # A bare "interrupted" means that the command had not started its work.
-    assert len(lines) == 1 and lines[0].startswith("interrupted") and "half-way" not in lines[0], result
+    assert len(lines) == 1 and lines[0].startswith("interrupted") and "incomplete" not in lines[0], result
 
 
 @pytest.fixture
@@ -119,16 +119,16 @@ def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
         check_one_line_message(result)
         current = state(host)
         context = f"after {moment:.2f} s of 'weave {command}': {result}"
-        if result.status == 0 or "brought to its end" in result.stderr:
+        if result.status == 0 or "was completed first" in result.stderr:
             assert current == changed, context
         else:
             assert current == unchanged, context
-            if "undone" not in result.stderr:
+            if "rolled back" not in result.stderr:
                 continue
             host.run(f"weave {command}", timeout=120)
             assert state(host) == changed, f"run again {context}"
         host.run(undo, timeout=120)
-    if current == unchanged and "undone" not in result.stderr:
+    if current == unchanged and "rolled back" not in result.stderr:
         host.run(f"weave {command}", timeout=120)
         assert state(host) == changed, f"run again {context}"
         host.run(undo, timeout=120)

@@ -176,7 +176,7 @@ def test_existing_network_gets_ipv6_once_its_containers_stop(host: LabHost) -> N
     output = host.run("weave launch --ipv6 2>&1", timeout=120)
     assert "network weave has no IPv6" in output and "docker stop db; weave launch-plugin" in output
     host.run("docker stop -t 0 db")
-    assert "created anew" in host.run("weave launch-plugin 2>&1", timeout=120)
+    assert "was recreated" in host.run("weave launch-plugin 2>&1", timeout=120)
     host.run("docker start db")
     assert address6(host, "db") and " 10.32.0.9/12 " in host.run("weave ps db")
     assert "224.0.0.0/4" in host.run("docker exec db ip route")

@@ -49,10 +49,10 @@ def test_a_host_without_ipv4_runs_the_example_with_one_that_has_both(
     check_packet_sizes(host1, "foo", address)
     for host in two_hosts:
         result = host.sh("weave doctor", timeout=120)
-        assert "IPv6: the firewall lets other hosts reach" in result.stdout, result
+        assert "IPv6: the firewall allows the mesh ports" in result.stdout, result
         assert result.status == 0 or overlay[1] == "sleeve", result
         assert "path_mtu" not in host.run("weave status connections")
-        assert host.run("docker logs weave 2>&1").count("MTU goes down") <= 1
+        assert host.run("docker logs weave 2>&1").count("lowering the bridge's MTU") <= 1
     host2.power_off()
     host2.boot()
     wait_for_overlays(host2, overlay, timeout=60)
@@ -144,7 +144,7 @@ def test_a_name_with_both_records_takes_ipv6_only_if_ipv4_fails(lab: Lab, two_ho
 def test_a_link_local_address_needs_its_interface(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     near = host1.run("ip -6 -o address show eth0 scope link").split()[3].partition("/")[0]
-    is_refused(host2.sh(f"weave launch {near}"), f"Give it like {near}%eth0")
+    is_refused(host2.sh(f"weave launch {near}"), f"Specify it as {near}%eth0")
     is_refused(host2.sh(f"weave launch {near}%eth7"), "no such interface")
     host1.run("weave launch", timeout=120)
     host2.run(f"weave launch --wait {near}%eth0", timeout=120)
@@ -196,7 +196,7 @@ def test_doctor_names_the_rule_that_blocks_ipv6(lab: Lab, host: LabHost) -> None
     host.run("ip6tables -A INPUT -p icmpv6 -j ACCEPT; ip6tables -P INPUT DROP")
     try:
         output = host.sh("weave doctor", timeout=120).stdout
-        assert "IPv6: chain INPUT of ip6tables keeps other hosts from 6783/tcp" in output
+        assert "IPv6: chain INPUT of ip6tables blocks 6783/tcp" in output
         assert "ip6tables-nft -t filter -I INPUT -p tcp --dport 6783 -j ACCEPT" in output
     finally:
         host.run("ip6tables -P INPUT ACCEPT; ip6tables -D INPUT -p icmpv6 -j ACCEPT")

@@ -43,4 +43,4 @@ def test_addresses_in_use_are_not_allocated_again(two_hosts: tuple[LabHost, LabH
         )
 
     assert host1.run("weave attach attached") == attached
-    assert f"{len(in_use) - 1} addresses in use, each recorded" in host1.sh("weave doctor").stdout
+    assert f"{len(in_use) - 1} addresses in use, all recorded" in host1.sh("weave doctor").stdout

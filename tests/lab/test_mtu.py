@@ -19,8 +19,8 @@ def test_running_containers_follow_when_the_mtu_goes_down(host: LabHost) -> None
     assert mtu(host, "plugged") == mtu(host, "attached") == "1450"
     host.run("weave stop && WEAVE_MTU=1300 weave launch --proxy=false", timeout=120)
     seen = host.sh("weave doctor").stdout
-    assert "container plugged sends packets of up to 1450 bytes, its network takes 1300" in seen, seen
+    assert "container plugged has an MTU of 1450, but its network allows 1300" in seen, seen
     assert "docker restart plugged" in seen and "ip link set ethwe mtu 1300" in seen
     host.run("weave launch-proxy", timeout=60)
     until(lambda: mtu(host, "plugged") == mtu(host, "attached") == "1300", 20, "the proxy has lowered both")
-    assert "sends packets" not in host.sh("weave doctor").stdout
+    assert "but its network allows" not in host.sh("weave doctor").stdout

@@ -72,7 +72,7 @@ def test_output_while_weave_is_running(two_hosts: tuple[LabHost, LabHost]) -> No
     for arguments, (status, code, prefix) in _REFUSED.items():
         refused = host1.sh(f"weave {arguments}", timeout=60)
         assert refused.status == status and refused.stdout == "", refused
-        assert refused.stderr.startswith(prefix) and "defect" not in refused.stderr, refused
+        assert refused.stderr.startswith(prefix) and "bug in weave" not in refused.stderr, refused
         json_result = host1.sh(f"weave -o json {arguments}", timeout=60)
         assert json_result.status == status, json_result
         assert read_document(json_result.stdout)["error"]["code"] == code, json_result

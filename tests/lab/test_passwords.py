@@ -78,7 +78,7 @@ def test_password_file_that_others_can_read_starts_nothing(host: LabHost) -> Non
     host.run("chmod 640 /run/weave-password")
     refused = host.sh(f"weave launch {option}")
     assert refused.status == 1
-    assert "password file /run/weave-password is open to others (mode 0640)" in refused.stderr
+    assert "password file /run/weave-password is accessible to other users (mode 0640)" in refused.stderr
     assert "chmod 600 /run/weave-password" in refused.stderr
     assert PASSWORD not in refused.stderr
     assert host.run("docker ps -aq") == ""
@@ -127,7 +127,9 @@ def test_trusted_hosts_send_unencrypted_traffic(two_hosts: TwoHosts) -> None:
         assert f"TrustedSubnets: {host1.ip}/32, {host2.ip}/32" in host.run("weave status")
     # Doctor must not advise removing the rules that guard the port while the router is stopped.
     findings = host1.sh("weave stop-router; weave doctor").stdout
-    assert "our rules are there" in findings and "WEAVE-INPUT" not in findings
+    assert (
+        "weave's rules are in place" in findings or "weave's rules exist" in findings
+    ) and "WEAVE-INPUT" not in findings
 
 
 def relaunch(host: LabHost, *files: str) -> None:
@@ -163,7 +165,7 @@ def test_hosts_change_the_password_one_after_the_other(two_hosts: TwoHosts) -> N
         30,
         "the mismatch is shown after a local restart",
     )
-    is_refused(host1.sh("weave rmpeer host2"), "host2) runs, and its addresses may be in use")
+    is_refused(host1.sh("weave rmpeer host2"), "host2) is running and its addresses may be in use")
 
     relaunch(host2, new)
     wait_for_connections(host1, 1)
@@ -175,5 +177,5 @@ def test_hosts_change_the_password_one_after_the_other(two_hosts: TwoHosts) -> N
 
 def absent(host: LabHost) -> str:
     """The topology's entry for the only absent host, or "" if it is duplicated or shown as gone."""
-    lines = " ".join(host.run("weave status topology").partition("Not there:")[2].split())
+    lines = " ".join(host.run("weave status topology").partition("Missing hosts:")[2].split())
     return lines if lines.count("host2") == 1 and "gone" not in lines else ""

@@ -163,7 +163,7 @@ def test_proxy_listens_on_the_given_addresses_and_cleans_up(host: LabHost) -> No
     )
     assert "0.0.0.0:7777/tcp for the proxy: in use by python3 (pid" in taken.stderr
     gone = host.sh("weave launch-proxy -H unix:///nosuch/x.sock")
-    assert gone.status == 1 and "Is there a directory /nosuch on this host?" in gone.stderr
+    assert gone.status == 1 and "Does the directory /nosuch exist on this host?" in gone.stderr
     lost = host.sh("weave launch-proxy -H tcp://:7777 --tlsverify --tlscacert=/nosuch")
     assert lost.status == 1 and f"there is no file {host.run('echo $HOME')}/.docker/cert.pem" in lost.stderr
     bad = host.sh(f"weave launch-proxy -H tcp://:7777 {files.replace('server-key', 'client-key')} --tls")

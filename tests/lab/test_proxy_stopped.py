@@ -41,4 +41,4 @@ def test_names_are_the_same_through_the_proxy_and_the_plugin(host: LabHost) -> N
 
     host.run("docker network create other")
     result = host.sh(f"{_PROXY} run -d --init --name apart --net=other busybox sleep 1d")
-    assert result.status == 0 and "does not put it on the weave network" in result.stderr, result
+    assert result.status == 0 and "does not attach it to the weave network" in result.stderr, result

@@ -59,7 +59,7 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
     host.run(f"docker run --name by-id --net={network_id} busybox true")
     host.run("docker stop set second")
     assert "weave" in host.run("docker network prune -f")
-    log = "docker logs weaveplugin 2>&1 | grep -E 'connected container|cannot start any more'"
+    log = "docker logs weaveplugin 2>&1 | grep -E 'connected container|can no longer start'"
     until(lambda: len(host.run(log).splitlines()) == 3, 20, "the plugin has handled all three containers")
     host.run("docker start set second")
     assert "02:00:00:00:00:11" in host.run("docker exec set ip -o link")
@@ -75,9 +75,9 @@ def test_stopped_containers_keep_their_settings(host: LabHost, engine: str) -> N
         return
     # Since version 25, Docker looks for the id at each start.
     assert host.sh("docker start by-id").status != 0
-    message = "container by-id cannot start any more: it was created with the id of network weave"
+    message = "container by-id can no longer start: it was created with the ID of network weave"
     assert host.run(log).count(message) == 1
-    assert "container by-id was created with the id of a network weave" in host.sh("weave doctor").stdout
+    assert "container by-id refers to the ID of an earlier network weave" in host.sh("weave doctor").stdout
 
 
 def test_explicitly_removed_network_is_recreated_only_at_plugin_start(host: LabHost) -> None:

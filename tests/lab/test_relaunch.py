@@ -135,7 +135,7 @@ def test_merging_meshes_reports_duplicate_addresses_with_working_fixes(two_hosts
     assert doctor.status == 11 and all(fix in doctor.stdout for _, fix in warnings), doctor
     for _, fix in warnings:
         host2.run(fix)
-    assert "4 addresses in use, each recorded" in host2.sh("weave doctor").stdout
+    assert "4 addresses in use, all recorded" in host2.sh("weave doctor").stdout
     assert address(host2, "fixed") == "10.32.0.72"
     given = [line.split()[2] for host in two_hosts for line in host.run("weave ps").splitlines()]
     assert len(set(given)) == 8, given

@@ -199,7 +199,7 @@ def _check_remote_diagnostics(host1: LabHost, host2: LabHost, remote_env: str) -
     assert "weave-test-" not in host1.run("docker ps -a --format '{{.Names}}'")
     unknown = host2.sh(f"{remote_env} weave connectivity test --hosts nobody")
     assert (unknown.status, unknown.stdout) == (1, "")
-    assert unknown.stderr == "the mesh has no host nobody\nIt has: this host only.\n"
+    assert unknown.stderr == "unknown host: nobody\nHosts in the mesh: this host only.\n"
 
 
 def test_interrupted_or_killed_command_leaves_nothing_on_the_remote_host(

@@ -115,7 +115,7 @@ def test_commands_act_on_services(booting: LabHost) -> None:
     assert host.sh(f"systemd-analyze verify --man=no {_UNITS}").stderr == ""
     assert "journalctl" not in host.run("weave doctor || test $? = 11", timeout=120)
     host.stop_engine()
-    assert "the plugin serves" in host.sh("weave doctor").stdout
+    assert "the plugin is running" in host.sh("weave doctor").stdout
     host.start_engine()
     # A killed service is restarted, and Docker waits on its socket meanwhile.
     host.run("kill -KILL $(pgrep -f 'weave_cli[.]plugin')")

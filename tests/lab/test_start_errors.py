@@ -13,4 +13,4 @@ def test_proxy_refuses_an_invalid_certificate(host: LabHost) -> None:
     reason, advice = result.stderr.splitlines()[-2:]
     assert result.status == 1
     assert reason.startswith("weaveproxy cannot start: cannot use certificate"), result.stderr
-    assert advice == "Give a pair of PEM files with --tlscert and --tlskey."
+    assert advice == "Specify a pair of PEM files with --tlscert and --tlskey."

@@ -65,7 +65,7 @@ def test_page_and_terminal_follow_real_hosts(
 
         host3.run("weave stop-router")
         host1.run("docker stop weave")
-        page.shows("The router does not answer")
+        page.shows("The router is not responding")
         host1.run("docker start weave")
         page.shows("OK: 2 hosts", 90)
 

@@ -78,7 +78,7 @@ def test_upgrade_keeps_state_and_names(
     # The new command is installed. The old daemons can be told apart, and started again as they were.
     versions = _read_versions(host1)
     assert (versions["router"], versions["outdated"]) == (old["Version"], _ALL)
-    assert "'weave launch' starts this one" in host1.sh("weave stop", timeout=120).stderr
+    assert "'weave launch' starts the installed build" in host1.sh("weave stop", timeout=120).stderr
     _resume(host1)
     wait_for_connections(host1, 1, timeout=60)
     assert report(host1)["Version"] == old["Version"] != weave_cli.__version__
@@ -135,7 +135,7 @@ def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:
     _install_copy(host)
     versions = _read_versions(host, _OTHER)
     assert (versions["router"], versions["outdated"]) == (versions["script"], [*_ALL, "swarmPlugin"])
-    assert host.sh(f"{_OTHER} doctor").stdout.count("runs another build") == 4
+    assert host.sh(f"{_OTHER} doctor").stdout.count("runs a different build") == 4
 
     # The image is built while the router runs, even without 'weave setup'.
     since = host.run("date +%s.%N")
