@@ -14,7 +14,7 @@ from typing import IO, Any, Final
 
 from tests.lab.checks import until
 
-#: It takes commands on descriptor 3 and answers on 4. The lab runs as root, where it has no sandbox.
+#: Chromium reads commands from descriptor 3 and responds on 4. Its sandbox does not work as root.
 _CHROMIUM: Final = (
     "exec chromium --headless --no-sandbox --disable-gpu --no-first-run --disable-background-networking"
     ' --disable-component-update --no-proxy-server --remote-debugging-pipe --user-data-dir="$0/profile"'

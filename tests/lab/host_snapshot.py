@@ -1,4 +1,4 @@
-"""What weave could leave behind on a host, to compare before the launch and after the reset."""
+"""Snapshots of the host state that weave may change, compared before the launch and after the reset."""
 
 from __future__ import annotations
 

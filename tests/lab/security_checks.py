@@ -97,7 +97,7 @@ def check_vxlan_port(deployment: Deployment) -> None:
 
 
 def check_encryption(deployment: Deployment) -> None:
-    """What an observer on the link reads."""
+    """Traffic is readable on the link only without a password or between trusted hosts."""
     encryption, switch = deployment.config.encryption, deployment.lab.switch
     for containers in filter(None, (deployment.shared, deployment.isolated)):
         sender, *receivers = containers
@@ -222,7 +222,7 @@ def _greeted(namespace: Namespace, targets: Iterable[str], user: int = 0) -> set
 
 
 def _label(target: str) -> bytes:
-    """A payload that tells which address it was sent to."""
+    """A payload that identifies its destination address."""
     return f"<probe {os.getpid()} to {target}>".encode()
 
 

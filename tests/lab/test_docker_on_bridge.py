@@ -14,13 +14,13 @@ TwoHosts = tuple[LabHost, LabHost]
 
 
 def make_bridge(host: LabHost) -> None:
-    """What the scripts do before Docker starts."""
+    """Create the bridge, as setup scripts do before Docker starts."""
     host.run(f"weave create-bridge && ip addr add dev weave 10.2.0.{host.number}/16")
 
 
 @pytest.fixture
 def bridged(two_hosts: TwoHosts) -> Iterator[TwoHosts]:
-    """Their engines put all containers on the bridge, also after a reboot."""
+    """Two hosts whose engines put all containers on the bridge, also after a reboot."""
     for host in two_hosts:
         host.stop_engine()
         host.at_boot = make_bridge

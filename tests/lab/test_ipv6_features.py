@@ -127,9 +127,8 @@ def advertise(router: LabHost, host: LabHost) -> None:
         "s.sendto(bytes.fromhex('8600000040000708') + bytes(8),"
         " (os.environ['TO'], 0, 0, if_nametoindex('eth0')))"
     )
-    router.run(
-        "sysctl -qw net.ipv6.conf.eth0.forwarding=1"
-    )  # or neighbor discovery says that it is not a router
+    # Without forwarding, neighbor discovery would announce that it is not a router.
+    router.run("sysctl -qw net.ipv6.conf.eth0.forwarding=1")
     target = host.run("ip -6 -o address show eth0 scope link").split()[3].partition("/")[0]
 
     def has_route() -> bool:

@@ -14,7 +14,7 @@ TwoHosts = tuple[LabHost, LabHost]
 
 
 def networks(host: LabHost) -> dict[str, dict[str, Any]]:
-    """Subnet, driver and options of each network of ours, by its name."""
+    """Subnet, driver and options of each weave network, by name."""
     listed = host.run("docker network ls -q --filter driver=weave --filter driver=weavemesh | sort -u")
     details = json.loads(host.run(f"docker network inspect {' '.join(listed.split())}")) if listed else []
     return {
