@@ -25,7 +25,7 @@ from weave_cli.router.datapath.overlay.interface import (
 from weave_cli.router.datapath.overlay.switch import OverlaySwitch
 from weave_cli.router.datapath.settings import DataPlaneSettings
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
-from weave_cli.router.datapath.vxlan.reasons import Obstacle
+from weave_cli.router.datapath.vxlan.reasons import Obstacle, find_obstacle
 from weave_cli.router.datapath.vxlan.wireguard import (
     SUB_TAG_KEY,
     KeyOffer,
@@ -34,7 +34,7 @@ from weave_cli.router.datapath.vxlan.wireguard import (
     encode_offer,
     tunnel_address,
 )
-from weave_cli.router_api.report.reports import FallbackCode
+from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.intro import Features
@@ -94,6 +94,22 @@ class Connection:
         #: When the connection started, or last changed its overlay.
         self.changed_at = time.monotonic()
 
+    def find_obstacle(self, own_port: int) -> Obstacle | None:
+        """Why the neighbour's offer rules out the kernel overlay; None if it does not."""
+        is_sealed = self.session_key is not None
+        return find_obstacle(
+            self.vxlan_end, self.offered, own_port=own_port, is_sealed=is_sealed, overlay=self.kernel_overlay
+        )
+
+    def fallback(self) -> OverlayFallback | None:
+        overlay, code = self.kernel_overlay, self.fallback_code
+        if not (reason := self.switch.fallback_reasons().get(overlay)):
+            return None
+        fallback: OverlayFallback = {"Overlay": overlay, "Reason": reason, "Code": code}
+        if code is FallbackCode.NO_HEARTBEATS:
+            fallback["Port"] = self.neighbour.udp_port
+        return fallback
+
     def set_fallback_code(self, code: FallbackCode) -> None:
         """Like the switch, keep the reason of a permanent failure."""
         if self.switch.is_tried(self.kernel_overlay):
@@ -116,10 +132,13 @@ class TunnelKeys:
         self.tunnel: Tunnel | None = None
         self.obstacle: Obstacle | None = None
 
-    def find_obstacle(self, vxlan_end: Neighbour, connections: Iterable[Connection]) -> Obstacle | None:
+    def find_obstacle(self, connection: Connection, connections: Iterable[Connection]) -> Obstacle | None:
         """Why a neighbour's VXLAN device cannot be reached through the tunnel; None if it can."""
+        if "%" in connection.neighbour.address:
+            return Obstacle("it cannot use link-local addresses")
         if self.obstacle is not None:
             return self.obstacle
+        vxlan_end = connection.vxlan_end
         others = {other.vxlan_end.address: other.neighbour.name for other in connections}
         others[tunnel_address(self._settings.name)] = self._settings.name
         if others.get(vxlan_end.address, vxlan_end.name) != vxlan_end.name:

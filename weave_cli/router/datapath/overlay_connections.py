@@ -12,7 +12,6 @@ import logging
 import random
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.errors import HostError
@@ -41,7 +40,7 @@ from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.sleeve.paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
 from weave_cli.router.datapath.vxlan.paths import VxlanPaths
-from weave_cli.router.datapath.vxlan.reasons import Obstacle, find_obstacle
+from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router.datapath.vxlan.wireguard import SUB_TAG_KEY
 from weave_cli.router_api.report.reports import FallbackCode, OverlayFallback
 
@@ -232,26 +231,15 @@ class OverlayConnections:
         if connection is None:
             return {}
         best = connection.switch.best
-        own = self._paths(best).attributes(conn_id) if best is not None else {}
-        waiting_for = self.sleeve.waits_for(conn_id) if best is None else ""
-        return {
-            **own,
-            **({SLEEVE: waiting_for} if waiting_for else {}),
-            **connection.switch.fallback_reasons(),
-        }
+        attributes = {} if best is None else self._paths(best).attributes(conn_id)
+        if best is None and (waiting_for := self.sleeve.waits_for(conn_id)):
+            attributes[SLEEVE] = waiting_for
+        return {**attributes, **connection.switch.fallback_reasons()}
 
     def fallback(self, conn_id: int) -> OverlayFallback | None:
         """Why the connection does not use its kernel overlay; None if it does, or no reason is known yet."""
         connection = self._connections.get(conn_id)
-        if connection is None:
-            return None
-        overlay, code = connection.kernel_overlay, connection.fallback_code
-        if not (reason := connection.switch.fallback_reasons().get(overlay)):
-            return None
-        fallback: OverlayFallback = {"Overlay": overlay, "Reason": reason, "Code": code}
-        if code is FallbackCode.NO_HEARTBEATS:
-            fallback["Port"] = connection.neighbour.udp_port
-        return fallback
+        return None if connection is None else connection.fallback()
 
     def seconds_unchanged(self, conn_id: int) -> int:
         """Seconds since the connection started or last changed its overlay."""
@@ -273,30 +261,18 @@ class OverlayConnections:
 
     def _choose_relays(self) -> None:
         """A relay needs a working sleeve. Otherwise the kernel floods to it, to reach at least that host."""
-        self.kernel.set_relays(
-            frozenset(
-                connection.neighbour.name
-                for connection in self._connections.values()
-                if connection.neighbour.name in self._next_hops and connection.switch.works(SLEEVE)
-            )
-        )
+        working = (other.neighbour.name for other in self._connections.values() if other.switch.works(SLEEVE))
+        self.kernel.set_relays(self._next_hops.intersection(working))
 
     def _find_obstacle(self, connection: Connection) -> Obstacle | None:
         """Why the kernel overlay cannot be tried on this connection; None if it can."""
         if VXLAN not in self.overlays:
             return _SWITCHED_OFF
-        end = connection.vxlan_end
-        if connection.tunnel and "%" in connection.neighbour.address:
-            return Obstacle("it cannot use link-local addresses")
-        if connection.tunnel and (obstacle := self._keys.find_obstacle(end, self._connections.values())):
+        if connection.tunnel and (
+            obstacle := self._keys.find_obstacle(connection, self._connections.values())
+        ):
             return obstacle
-        return find_obstacle(
-            replace(end, address=connection.neighbour.address),
-            connection.offered,
-            own_port=self._settings.vxlan_port,
-            is_sealed=connection.session_key is not None,
-            overlay=connection.kernel_overlay,
-        )
+        return connection.find_obstacle(self._settings.vxlan_port)
 
     def _connect_vxlan(self, connection: Connection) -> Obstacle | None:
         """Prepare the VXLAN path. Returns the reason on failure."""

@@ -23,7 +23,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.names import PeerName
-from weave_cli.net.overlays import VXLAN_OVERHEAD
 from weave_cli.router.datapath.overlay.heartbeat_pace import MAX_INTERVAL_S, MIN_INTERVAL_S, Latency
 from weave_cli.router.datapath.overlay.interface import (
     VXLAN,
@@ -47,7 +46,7 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     encode_acknowledgement,
     encode_heartbeat,
 )
-from weave_cli.router.datapath.vxlan.path_mtu import PathMtuMonitor
+from weave_cli.router.datapath.vxlan.path_mtu import PathMtuMonitor, PathMtuStatus
 
 log = logging.getLogger(__name__)
 
@@ -101,7 +100,6 @@ class VxlanConnection:
         self.neighbour = neighbour
         self._overlay = overlay
         self._us = us
-        self._mtu = mtu
         self._rng = rng
         self._events: deque[VxlanEvent] = deque()
         self._latency = latency or Latency()
@@ -119,14 +117,10 @@ class VxlanConnection:
         self._heard_at: float | None = None
         self._acknowledged_at: float | None = None
         self._monitor = PathMtuMonitor(heartbeat_interval_s=MIN_INTERVAL_S)
-        self._path_mtu: int | None = None
+        self._mtu_status = PathMtuStatus(neighbour, mtu, self._monitor)
         self._send_error: str | None = None
-        #: What was last reported about the path MTU: to the log, to the neighbour, and as an event.
-        self._reported_lower_mtu = False
-        self._reported_black_hole = False
+        #: The reason of the last BlackHole event; empty after Established.
         self._reported_reason = ""
-        #: Whether the neighbour reports that its large frames do not reach us.
-        self._peer_loses_large = False
         self._established_at: float | None = None
         self._held_at: float | None = None
         self._good_since: float | None = None
@@ -142,7 +136,7 @@ class VxlanConnection:
         self._announce_interval(now)
 
     def set_mtu(self, mtu: int) -> None:
-        self._mtu = mtu
+        self._mtu_status.mtu = mtu
 
     def receive_heartbeat(self, heartbeat: Heartbeat, now: float) -> None:
         """Handle a heartbeat with this connection's UID; ignored if it is between other peers."""
@@ -166,7 +160,7 @@ class VxlanConnection:
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
         """Handle a control message. Unknown ones, which newer versions may send, are ignored."""
         if sub_tag == SUB_TAG_LOSES_LARGE and body:
-            self._peer_loses_large = body[0] == 1
+            self._mtu_status.peer_loses_large = body[0] == 1
             self._report_path_mtu()
             self._announce_interval(now)
             return
@@ -201,9 +195,7 @@ class VxlanConnection:
         self._send_error = text
 
     def on_path_mtu(self, underlay_mtu: int, now: float) -> None:
-        mtu = underlay_mtu - VXLAN_OVERHEAD
-        self._path_mtu = mtu if mtu < self._mtu else None
-        self._monitor.on_path_mtu(has_lower_mtu=self._path_mtu is not None)
+        self._mtu_status.on_path_mtu(underlay_mtu)
         self._report_path_mtu()
 
     def next_event(self) -> VxlanEvent | None:
@@ -238,10 +230,7 @@ class VxlanConnection:
 
     def attributes(self) -> dict[str, str | int | bool]:
         """Overlay, MTU, and the path's MTU if it is lower."""
-        attributes: dict[str, str | int | bool] = {"name": self._overlay, "mtu": self._mtu}
-        if self._reported_lower_mtu:
-            attributes["path_mtu"] = self._path_mtu or "narrower"
-        return attributes
+        return {"name": self._overlay, **self._mtu_status.attributes()}
 
     @property
     def is_working(self) -> bool:
@@ -254,7 +243,7 @@ class VxlanConnection:
     @property
     def has_black_hole(self) -> bool:
         """Whether large frames are lost in either direction."""
-        return self._monitor.loses_large or self._peer_loses_large
+        return self._monitor.loses_large or self._mtu_status.peer_loses_large
 
     @property
     def _deadline(self) -> float:
@@ -318,7 +307,7 @@ class VxlanConnection:
 
     def _send_large(self, now: float) -> None:
         for kind in self._monitor.choose(now):
-            self._send(kind, ETHERNET_HEADER_LEN + self._mtu)
+            self._send(kind, ETHERNET_HEADER_LEN + self._mtu_status.mtu)
 
     def _send(self, kind: HeartbeatKind, size: int) -> None:
         heartbeat = Heartbeat(
@@ -394,26 +383,11 @@ class VxlanConnection:
 
     def _report_path_mtu(self) -> None:
         """Report changes of the path MTU and of black holes."""
-        monitor = self._monitor
-        if monitor.has_lower_mtu != self._reported_lower_mtu:
-            self._reported_lower_mtu = monitor.has_lower_mtu
-            text = reasons.describe_path_mtu(
-                self.neighbour, self._mtu, self._path_mtu, is_lower=monitor.has_lower_mtu
-            )
-            self._events.append(PathMtuChanged(text, monitor.has_lower_mtu))
-        if monitor.loses_large != self._reported_black_hole:
-            self._reported_black_hole = monitor.loses_large
-            self._events.append(ControlReady(SUB_TAG_LOSES_LARGE, bytes([monitor.loses_large])))
-        if self.is_working and self._black_hole_reason() != self._reported_reason:
+        self._events += self._mtu_status.take_changes()
+        if self.is_working and self._mtu_status.black_hole_reason() != self._reported_reason:
             self._report_state()
 
     def _report_state(self) -> None:
         """Report whether a working path loses large frames."""
-        self._reported_reason = reason = self._black_hole_reason()
+        self._reported_reason = reason = self._mtu_status.black_hole_reason()
         self._events.append(BlackHole(reason) if reason else Established())
-
-    def _black_hole_reason(self) -> str:
-        """Empty if there is no black hole."""
-        if not self.has_black_hole:
-            return ""
-        return reasons.describe_black_hole(self.neighbour, self._mtu, is_outbound=self._monitor.loses_large)

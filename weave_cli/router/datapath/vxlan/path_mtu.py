@@ -16,7 +16,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from weave_cli.router.datapath.vxlan.heartbeat import HeartbeatKind
+from weave_cli.net.overlays import VXLAN_OVERHEAD
+from weave_cli.router.datapath.overlay.interface import ControlReady, Neighbour, PathMtuChanged
+from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_LOSES_LARGE, HeartbeatKind
+from weave_cli.router.datapath.vxlan.reasons import describe_black_hole, describe_path_mtu
 
 #: More consecutive losses than this are not attributed to chance.
 MAX_LOST: Final = 5
@@ -110,3 +113,44 @@ class PathMtuMonitor:
         self._probation_s = MIN_PROBATION_S if was_stable else min(2 * self._probation_s, MAX_PROBATION_S)
         self.loses_large = True
         self._good_since = None
+
+
+class PathMtuStatus:
+    """Reports the conclusions of a monitor to the log, the neighbour and status pages."""
+
+    def __init__(self, neighbour: Neighbour, mtu: int, monitor: PathMtuMonitor) -> None:
+        self.mtu = mtu
+        #: Whether the neighbour reports that its large frames do not reach us.
+        self.peer_loses_large = False
+        self._neighbour = neighbour
+        self._monitor = monitor
+        self._path_mtu: int | None = None
+        self._reported_lower_mtu = self._reported_black_hole = False
+
+    def on_path_mtu(self, underlay_mtu: int) -> None:
+        mtu = underlay_mtu - VXLAN_OVERHEAD
+        self._path_mtu = mtu if mtu < self.mtu else None
+        self._monitor.on_path_mtu(has_lower_mtu=self._path_mtu is not None)
+
+    def take_changes(self) -> list[PathMtuChanged | ControlReady]:
+        """The events for conclusions that changed since the last call."""
+        is_lower, loses_large = self._monitor.has_lower_mtu, self._monitor.loses_large
+        events: list[PathMtuChanged | ControlReady] = []
+        if is_lower != self._reported_lower_mtu:
+            text = describe_path_mtu(self._neighbour, self.mtu, self._path_mtu, is_lower=is_lower)
+            events.append(PathMtuChanged(text, is_lower))
+        if loses_large != self._reported_black_hole:
+            events.append(ControlReady(SUB_TAG_LOSES_LARGE, bytes([loses_large])))
+        self._reported_lower_mtu, self._reported_black_hole = is_lower, loses_large
+        return events
+
+    def attributes(self) -> dict[str, str | int]:
+        if self._reported_lower_mtu:
+            return {"mtu": self.mtu, "path_mtu": self._path_mtu or "narrower"}
+        return {"mtu": self.mtu}
+
+    def black_hole_reason(self) -> str:
+        """Empty if there is no black hole in either direction."""
+        if not self._monitor.loses_large and not self.peer_loses_large:
+            return ""
+        return describe_black_hole(self._neighbour, self.mtu, is_outbound=self._monitor.loses_large)
