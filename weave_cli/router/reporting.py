@@ -25,7 +25,6 @@ from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.options import Options
 from weave_cli.router.peers import peer_contacts
 from weave_cli.router.wire.intro import HIGHEST_VERSION
-from weave_cli.router_api.report import legacy_texts
 from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.reports import (
     NO_VERSION_CHECK,
@@ -200,8 +199,8 @@ def _list_connections(sources: ReportSources) -> Iterator[LocalConnection]:
             "Peer": peer,
             "Encrypted": is_encrypted,
         }
-        if fallback := legacy_texts.parse_fallback(attributes):
-            entry["Fallback"] = fallback
+        if fallback := overlays.fallback(conn_id):
+            entry["Fallback"] = {**fallback, "Reason": escape_line(fallback["Reason"])}
         yield entry
 
 

@@ -16,7 +16,7 @@ from weave_cli.router_api.report.connections import find_failure, find_refusal
 from weave_cli.router_api.report.reports import Router
 
 _SKEW = Failure("reworded\n", FailureCode.CLOCK_SKEW, 7200)
-_FALLBACK = {"Overlay": "vxlan", "Reason": "no heartbeats to UDP port 7", "Code": "no-heartbeats", "Port": 7}
+_FALLBACK = {"Overlay": "vxlan", "Reason": "reworded\n", "Code": "no-heartbeats", "Port": 7}
 
 
 def _router() -> Router:
@@ -36,6 +36,7 @@ def _router() -> Router:
     )
     overlays = SimpleNamespace(
         attributes=lambda _: {"name": "sleeve", "vxlan": _FALLBACK["Reason"]},
+        fallback=lambda _: _FALLBACK,
         seconds_unchanged=lambda _: 5,
         diagnostics=dict,
     )
@@ -64,7 +65,7 @@ def test_connection_has_fields_next_to_the_go_routers_info() -> None:
     assert connection["Info"] == "sleeve 00:00:00:00:00:02(host\\n2)"
     assert connection["Peer"] == {"Name": "00:00:00:00:00:02", "NickName": "host\\n2"}
     assert connection["Encrypted"] is False
-    assert dict(connection["Fallback"]) == _FALLBACK
+    assert dict(connection["Fallback"]) == {**_FALLBACK, "Reason": "reworded\\n"}
 
 
 def test_failures_keep_their_code_and_are_escaped() -> None:
