@@ -17,6 +17,7 @@ from tests.bench import (
     bench_allocator,
     bench_command,
     bench_dns,
+    bench_isolated_networks,
     bench_launch,
     bench_names,
     bench_overlay,
@@ -25,7 +26,6 @@ from tests.bench import (
     bench_run,
     bench_sleeve,
 )
-from tests.bench import bench_isolated_networks as bench_isolated_networks
 from tests.bench.docker_hosts import Hosts, docker_hosts, restore, run_on_hosts
 from tests.bench.measure import NOISE, BenchError, Row, prepare_process, render
 

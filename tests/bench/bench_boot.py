@@ -22,10 +22,10 @@ from typing import Final
 from tests.bench.docker_hosts import REPOSITORY
 from tests.bench.measure import BenchError, Row, run_benchmark
 from tests.lab import engines, needs
-from tests.lab.box import BoxBroken
-from tests.lab.hosts import EngineSilent, Lab, LabHost
-from tests.lab.shell import CommandFailed
-from tests.lab.systemd import bring_systemd
+from tests.lab.box import BoxError
+from tests.lab.hosts import EngineStartError, Lab, LabHost
+from tests.lab.shell import CommandError
+from tests.lab.systemd import boot_with_systemd
 from weave_cli.base.names import image_name
 
 _COUNT: Final = 2
@@ -57,13 +57,13 @@ def collect(versions: tuple[str, ...] = engines.VERSIONS, *, include_naive: bool
         try:
             with Lab(engines.prepare(version)) as lab:
                 rows += _take(lab.host(1), version, include_naive=include_naive)
-        except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as error:
+        except (CommandError, EngineStartError, engines.EngineUnavailableError, BoxError, OSError) as error:
             raise BenchError(f"engine {version}: {error}") from error
     return rows
 
 
 def _take(host: LabHost, version: str, *, include_naive: bool) -> list[Row]:
-    bring_systemd(host)
+    boot_with_systemd(host)
     bare = _measure(host, "bridge", _set_up_bridge)
     before = _measure(host, "idle", _set_up_naive_plugin) if include_naive else {}
     containers = _measure(host, "weave", _set_up_containers)
@@ -129,7 +129,7 @@ def _start(host: LabHost, *, is_awaited: bool) -> _Startup:
             host.start_engine()
         else:
             host.boot()
-    except EngineSilent:
+    except EngineStartError:
         # A missing plugin delays the engine for longer than the lab's timeout.
         host.run(
             f"timeout {_ENGINE_S:.0f} sh -c 'until docker version; do sleep 0.2; done'", timeout=_ENGINE_S + 5

@@ -20,9 +20,9 @@ from tests.bench.docker_hosts import time_on
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import BenchError, prepare_process
 from tests.lab import engines, needs
-from tests.lab.box import BoxBroken
-from tests.lab.hosts import EngineSilent, Lab, LabHost
-from tests.lab.shell import CommandFailed
+from tests.lab.box import BoxError
+from tests.lab.hosts import EngineStartError, Lab, LabHost
+from tests.lab.shell import CommandError
 
 _SIZES: Final = (10, 100)
 _STALLED_S: Final = 45.0
@@ -66,7 +66,7 @@ def _time_restart(
     down()
     try:
         up()
-    except EngineSilent:  # hundreds of containers exceed the lab's timeout
+    except EngineStartError:  # hundreds of containers exceed the lab's timeout
         host.run("until docker version; do sleep 1; done", timeout=_DEADLINE_S)
     running, grew_at = 0, time.monotonic()
     while running < count and time.monotonic() - grew_at < _STALLED_S:
@@ -103,7 +103,7 @@ def main() -> None:
             bridge = {f"bridge {count}": measure(host, count, "plain") for count in arguments.containers}
             host.run("weave launch", timeout=300)
             ours = {f"weave {count}": measure(host, count, "weave") for count in arguments.containers}
-    except (BenchError, CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken) as error:
+    except (BenchError, CommandError, EngineStartError, engines.EngineUnavailableError, BoxError) as error:
         raise SystemExit(f"not measured: {error}") from error
     print(render_growth("containers", ours | bridge))
 

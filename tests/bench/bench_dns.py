@@ -24,10 +24,10 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
-from tests.fakes.directory import Everybody, NoNeighbours
+from tests.fakes.directory import AllPeersKnown, NullChannel
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.server.answers import Answerer, Ready
+from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 from weave_cli.router.dns.server.server import DnsServer
 
 _DOMAIN = "weave.local."
@@ -40,8 +40,8 @@ _ECHO = "precomputed responses"
 
 def _names() -> NameRegistry:
     """1000 names with an address each, and one name with 60."""
-    registry = NameRegistry(name=_US, domain=_DOMAIN, directory=Everybody())
-    registry.channel = NoNeighbours()
+    registry = NameRegistry(name=_US, domain=_DOMAIN, directory=AllPeersKnown())
+    registry.channel = NullChannel()
     for number in range(1000):
         registry.add(f"name{number}.{_DOMAIN}", f"c{number}", 0x0A200000 + number, 0.0)
     for number in range(60):
@@ -63,10 +63,10 @@ def _serve_echo(report: Connection) -> None:
     import random
 
     question = bytes.fromhex("123401000001000000000000") + b"\5name0\5weave\5local\0\0\1\0\1"
-    prepared = Answerer(
+    prepared = DnsResponder(
         _names(), domain=_DOMAIN, ttl=1, rng=random.Random(0), is_complete=lambda: True
-    ).prepare(question, is_limited=True, find_subnets=tuple)
-    assert isinstance(prepared, Ready)
+    ).prepare(question, over_udp=True, find_subnets=tuple)
+    assert isinstance(prepared, PreparedResponses)
     body = next(prepared.bodies)
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     udp.bind(("127.0.0.1", 0))

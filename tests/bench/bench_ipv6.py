@@ -17,7 +17,7 @@ from tests.bench.docker_hosts import Hosts, time_on
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_stream_benchmark, spread
 from tests.lab import engines, needs
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.shell import CommandFailed
+from tests.lab.shell import CommandError
 
 _RUNS: Final = 11
 _QUERIES: Final = """
@@ -49,7 +49,7 @@ def collect(runs: int, seconds: int) -> list[Row]:
                 pair[0].run(f"weave launch {options}", timeout=120)
                 pair[1].run(f"weave launch --wait {options} {first}", timeout=120)
             return list(_measure(ipv4_hosts, ipv6_hosts, runs, seconds))
-    except (CommandFailed, engines.EngineMissing) as error:
+    except (CommandError, engines.EngineUnavailableError) as error:
         raise BenchError(str(error)) from error
 
 

@@ -16,7 +16,7 @@ from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import BenchError
 from tests.fakes.network import Station
 from tests.fakes.router_cores import RouterNetwork
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 
 _SIZES: Final = (50, 100, 200)
 _DEADLINE_S: Final = 60.0

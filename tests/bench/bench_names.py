@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from tests.bench.measure import Row, run_benchmark
-from tests.fakes.directory import Everybody, NoNeighbours
+from tests.fakes.directory import AllPeersKnown, NullChannel
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.registry import NameRegistry
 
@@ -66,8 +66,8 @@ def _measure(count: int) -> dict[str, float]:
 
 def _registry(number: int, names: int) -> NameRegistry:
     """Build a registry whose container IDs are as long as Docker's."""
-    registry = NameRegistry(name=PeerName(number), domain="weave.local.", directory=Everybody())
-    registry.channel = NoNeighbours()
+    registry = NameRegistry(name=PeerName(number), domain="weave.local.", directory=AllPeersKnown())
+    registry.channel = NullChannel()
     rng = random.Random(number)
     for index in range(names):
         registry.add(

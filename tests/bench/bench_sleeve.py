@@ -42,7 +42,7 @@ from tests.interop.go_version import WEAVER
 from tests.interop.peers import GoPeer, OurPeer, Peer, wait_for_link
 from tests.kernel.namespaces import Underlay, call_in
 from tests.kernel.sleeve_hosts import SleeveMesh
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 
 _RUNS: Final = 5
 _SECONDS: Final = 3

@@ -12,9 +12,9 @@ from typing import Final
 
 from tests.bench.measure import BenchError, Row
 from tests.lab import engines, needs
-from tests.lab.box import BoxBroken
-from tests.lab.hosts import EngineSilent, Lab, LabHost
-from tests.lab.shell import CommandFailed
+from tests.lab.box import BoxError
+from tests.lab.hosts import EngineStartError, Lab, LabHost
+from tests.lab.shell import CommandError
 
 Hosts = tuple[LabHost, LabHost]
 
@@ -34,7 +34,7 @@ def docker_hosts() -> Iterator[Hosts]:
             for host in (one, other):
                 host.run("weave setup", timeout=120)
             yield one, other
-    except (CommandFailed, EngineSilent, engines.EngineMissing, BoxBroken, OSError) as error:
+    except (CommandError, EngineStartError, engines.EngineUnavailableError, BoxError, OSError) as error:
         raise BenchError(str(error)) from error
 
 
@@ -48,7 +48,7 @@ def run_on_hosts(hosts: Hosts, benchmark: Callable[[Hosts], list[Row]]) -> list[
     """Run one benchmark, converting host failures to BenchError."""
     try:
         return benchmark(hosts)
-    except (CommandFailed, EngineSilent, BoxBroken) as error:
+    except (CommandError, EngineStartError, BoxError) as error:
         raise BenchError(str(error)) from error
 
 
@@ -68,12 +68,12 @@ def restore(hosts: Hosts) -> None:
         for host in hosts:
             if host.clean():
                 host.run("weave setup", timeout=120)  # the host was recreated
-    except (CommandFailed, EngineSilent, BoxBroken, OSError) as error:
+    except (CommandError, EngineStartError, BoxError, OSError) as error:
         raise BenchError(f"the host cannot be restored: {error}") from error
 
 
 def time_on(host: LabHost, command: str) -> float:
-    """Time a command on the host in ms, excluding the time to enter the host. Raises CommandFailed."""
+    """Time a command on the host in ms, excluding the time to enter the host. Raises CommandError."""
     # Uses bash's clock, whose decimal separator is a dot or a comma.
     spent = host.run(
         f"begun=$EPOCHREALTIME; {command} >/dev/null || exit; ended=$EPOCHREALTIME; "
@@ -91,7 +91,7 @@ class Watch:
         self._matches: list[float] = []
 
         def poll() -> None:
-            with contextlib.suppress(CommandFailed, BoxBroken):
+            with contextlib.suppress(CommandError, BoxError):
                 self._matches.append(float(host.run(f"cd {REPOSITORY} && {command}", timeout=_WATCH_S)))
 
         # A daemon thread must not delay exit; its command ends when the host is removed.

@@ -21,7 +21,7 @@ from typing import Any, BinaryIO
 
 from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY
 from weave_cli.host.devices.veth import create_endpoint_veth
-from weave_cli.host.netlink.messages import remove_link
+from weave_cli.host.netlink.links import remove_link
 from weave_cli.net.addresses import format_address, parse_subnet
 
 JsonObject = dict[str, Any]

@@ -22,7 +22,7 @@ from tests.interop.go_version import ENVIRONMENT, WEAVER
 from tests.kernel.namespaces import call_in
 from weave_cli.base.names import HTTP_ADDRESS
 from weave_cli.router_api.endpoints import Call
-from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 T = TypeVar("T")
 
@@ -98,7 +98,7 @@ class Node:
         def poll() -> tuple[float, float]:
             answered: float | None = None
             while True:
-                with contextlib.suppress(RouterUnreachable):
+                with contextlib.suppress(RouterUnreachableError):
                     status = client.get_status().status
                     answered = answered or time.perf_counter()
                     if status == 200:

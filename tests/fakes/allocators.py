@@ -16,16 +16,17 @@ from dataclasses import dataclass, field
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
-from weave_cli.router.ipam.address_pool import OwnedAddresses
-from weave_cli.router.ipam.allocator import Allocator, InitialRing, SavedState
-from weave_cli.router.ipam.operations import Answered, Cancelled, Refused
+from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
+from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.mesh.gossip import GossipData
 
 START = 1_700_000_000.0
 
 
-class Crash(Exception):
+class CrashError(Exception):
     """A simulated crash of the router."""
 
 
@@ -85,7 +86,7 @@ class FakeJournal:
     def _count(self) -> None:
         self.calls += 1
         if self.calls == self.crash_at:
-            raise Crash
+            raise CrashError
 
 
 class FakePeer:
@@ -159,7 +160,7 @@ class FakePeer:
         try:
             action(self.allocator)
             self._settle()
-        except Crash:
+        except CrashError:
             self.start()
             return False
         return True
@@ -220,7 +221,7 @@ class FakePeer:
         self.journal.commit()
         while event := self.allocator.next_event():
             match event:
-                case Answered(request=request, cidr=cidr):
+                case Succeeded(request=request, cidr=cidr):
                     self.answers[request] = cidr
                     if cidr is not None and request in self._owners:
                         self.promised[cidr.address] = self._owners[request]

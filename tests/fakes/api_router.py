@@ -26,11 +26,12 @@ from weave_cli.net.networks import Network
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
-from weave_cli.router.dns.registry.kept_names import KeptNames
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.stored_names import PersistentNames
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router.ipam.allocator import Allocator, InitialRing
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.mesh.events import Dial
@@ -45,7 +46,7 @@ from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.responses import Rejoined
+from weave_cli.router_api.responses import RejoinResult
 
 US: Final = PeerName(0x7A0000000001)
 THEM: Final = PeerName(0x7A0000000002)
@@ -65,6 +66,9 @@ class _Connections:
     def attributes(self, conn_id: int) -> dict[str, Any]:
         return {"name": "vxlan", "mtu": 1450}
 
+    def fallback(self, conn_id: int) -> None:
+        return None
+
     def seconds_unchanged(self, conn_id: int) -> int:
         return 5
 
@@ -72,7 +76,7 @@ class _Connections:
         return {"vxlan": None, "sleeve": None}
 
 
-class _Dataplane:
+class _DataPath:
     """The data path, as far as the report needs it."""
 
     macs = TapFdb()
@@ -152,7 +156,7 @@ class ApiRouter:
             cast(Any, _DnsServer()),
             self.clock,
             self.pump,
-            kept=KeptNames(self.store),
+            kept=PersistentNames(self.store),
             follower=None,
             save_names=lambda entries: None,
             remove_former=lambda *_: None,
@@ -160,7 +164,7 @@ class ApiRouter:
         self.exposed: tuple[Exposure, ...] = ()
         """The addresses that the bridge should have."""
         self.ipv6_subnets = Ipv6Subnets()
-        self.exposures = ExposureManager(self.store, self.want_exposures, self.pump, self.ipv6_subnets)
+        self.exposures = ExposureManager(self.store, self.set_exposures, self.pump, self.ipv6_subnets)
         self.exposures._is_recalled.set()  # there is no earlier run to restore
         self.isolated_networks = IsolatedNetworkManager(
             US, 6784, lambda: 1450, _ignore_networks, tunnel=None, has_vxlan6=lambda: False, source=None
@@ -212,15 +216,15 @@ class ApiRouter:
             if isinstance(event, Dial):
                 self.dialled.append(event.address)
 
-    async def rejoin(self) -> Rejoined:
-        return Rejoined.NOTHING
+    async def rejoin(self) -> RejoinResult:
+        return RejoinResult.NOTHING
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[dict[str, Any]]:
         if want != "facts":
             raise UsageError(f"unknown inquiry {want!r}")
         return [{"name": "7a:42:00:00:00:02", "nickname": "host2", "content": {"mtu": 1450}}]
 
-    async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:
+    async def set_exposures(self, exposures: tuple[Exposure, ...]) -> None:
         if self.refusal:
             raise self.refusal
         self.exposed = exposures
@@ -236,7 +240,7 @@ class ApiRouter:
                 now=self.clock(),
                 node=self.node,
                 targets=self.node.direct_targets(),
-                dataplane=cast(Any, _Dataplane()),
+                datapath=cast(Any, _DataPath()),
                 terminations=0,
                 is_encrypted=lambda conn_id: False,
                 round_trip_us=lambda conn_id: 310,

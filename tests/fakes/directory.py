@@ -21,14 +21,14 @@ class FakeDirectory:
         return self.nicknames.get(name, "")
 
 
-class Everybody(FakeDirectory):
+class AllPeersKnown(FakeDirectory):
     """A directory in which every peer is known."""
 
     def is_known(self, name: PeerName) -> bool:
         return True
 
 
-class NoNeighbours:
+class NullChannel:
     """A Channel that drops everything, as for a peer without neighbours."""
 
     def unicast(self, destination: PeerName, data: bytes) -> bool:

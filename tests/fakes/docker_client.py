@@ -13,10 +13,7 @@ from typing import Any, ClassVar
 import requests
 from docker.errors import APIError, NotFound
 
-from tests.fakes.docker_engine import FakeContainer as FakeContainer
-from tests.fakes.docker_engine import FakeEngine as FakeEngine
-from tests.fakes.docker_engine import FakeImage as FakeImage
-from tests.fakes.docker_engine import FakePlugin as FakePlugin
+from tests.fakes.docker_engine import FakeEngine, FakePlugin
 from weave_cli.engine.client import Docker
 
 

@@ -28,7 +28,7 @@ from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
 from weave_cli.router.peers.peer_contacts import PeerContacts
 from weave_cli.router.peers.peer_link import Introduction, PeerLink
-from weave_cli.router.wire.intro import LOWEST_VERSION, Features
+from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, Features
 from weave_cli.router.wire.session_keys import KEY_SIZE, Secret
 
 _SPEED: Final = 30.0
@@ -85,7 +85,7 @@ class LoopbackPeer:
         discovery: bool = True,
         password: bytes | None = None,
         trusts: bool = False,
-        lowest_version: int = LOWEST_VERSION,
+        lowest_version: int = MIN_PROTOCOL_VERSION,
     ) -> None:
         self.name = PeerName(0x7A0000000000 + number)
         with socket.socket() as probe:
@@ -106,7 +106,7 @@ class LoopbackPeer:
         self.words = FakeWordChannel()
         self.node.open_channel("words", self.words)
         self.channel = self.words.channel
-        self.plane = _FakeDataPath()
+        self.datapath = _FakeDataPath()
         self.forgotten: list[PeerName] = []
         self._trusts = trusts
         self.contacts = PeerContacts(
@@ -119,7 +119,7 @@ class LoopbackPeer:
         )
         self.runner = MeshRunner(
             self.node,
-            cast(Any, self.plane),
+            cast(Any, self.datapath),
             introduction=introduction,
             port=self.port,
             guard=Mock(NameGuard, refusal=lambda: None),
@@ -132,7 +132,7 @@ class LoopbackPeer:
             on_ipv6=lambda: None,
         )
         self.transport = self.runner.transport
-        self.plane.established = self.runner.overlay_established
+        self.datapath.established = self.runner.overlay_established
         self.is_disk_full = False
         self._timer: asyncio.TimerHandle | None = None
         self._is_pumping = self._pump_again = False

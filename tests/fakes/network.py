@@ -12,10 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from tests.fakes.gossip import FakeWordChannel
-from tests.fakes.mesh_nodes import PORT as PORT
-from tests.fakes.mesh_nodes import features_of as features_of
-from tests.fakes.mesh_nodes import make_node as make_node
-from tests.fakes.mesh_nodes import peer_name as peer_name
+from tests.fakes.mesh_nodes import PORT, features_of, peer_name
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
@@ -28,7 +25,7 @@ START = 1_000_000.0
 
 
 @dataclass(eq=False)
-class End:
+class ConnectionEnd:
     """One end of a connection, which belongs to one run of a station's router."""
 
     conn_id: int
@@ -41,7 +38,7 @@ class End:
     is_open: bool = True
     is_added: bool = False
     free_at: float = 0.0
-    other: End = field(init=False)
+    other: ConnectionEnd = field(init=False)
     features: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -60,7 +57,7 @@ class Station:
     #: A second address, from which it also dials the second addresses of other hosts.
     public_ip: str = ""
     wake_at: float = float("inf")
-    ends: dict[int, End] = field(default_factory=dict)
+    ends: dict[int, ConnectionEnd] = field(default_factory=dict)
     forgotten: list[PeerName] = field(default_factory=list)
 
     @property
@@ -135,14 +132,14 @@ class FakeNetwork:
         """End the connection between two stations; the first sees it at once, the second a little later."""
         for end in self._open_ends():
             if (end.station.number, end.other.station.number) == (first, second):
-                self._close(end, "cut", tell_node=True)
+                self._close(end, "cut", notify_node=True)
 
     def stop(self, number: int) -> None:
         """Kill a station's router, which ends its connections."""
         station = self.stations[number]
         station.is_up = False
         for end in list(station.ends.values()):
-            self._close(end, "stopped", tell_node=False)
+            self._close(end, "stopped", notify_node=False)
 
     def restart(self, number: int) -> None:
         """Start a router with the same name, a new UID and no state."""
@@ -192,7 +189,7 @@ class FakeNetwork:
                 self._later(0, self._pull(station, event.conn_id))
             elif isinstance(event, CloseConnection):
                 if event.conn_id in station.ends:
-                    self._close(station.ends[event.conn_id], event.failure.message, tell_node=False)
+                    self._close(station.ends[event.conn_id], event.failure.message, notify_node=False)
             elif isinstance(event, PeersForgotten):
                 station.forgotten += sorted(event.names)
         wake = max(self.next_wake(station), self.now)
@@ -275,7 +272,7 @@ class FakeNetwork:
         ephemeral = f"{source}:{self.rng.randrange(20000, 60000)}"
         delay_s = self.delay_s * self.rng.uniform(1, self.spread)
         ends = [
-            End(
+            ConnectionEnd(
                 next(self._ids),
                 station,
                 station.node,
@@ -294,7 +291,7 @@ class FakeNetwork:
             end.free_at = self.now + self.rng.uniform(1, 2) * delay_s
             self._later(end.free_at - self.now, self._introduce(end))
 
-    def _introduce(self, end: End) -> Callable[[], None]:
+    def _introduce(self, end: ConnectionEnd) -> Callable[[], None]:
         def action() -> None:
             if not end.is_open:
                 return
@@ -309,7 +306,7 @@ class FakeNetwork:
             try:
                 end.node.check_introduction(features, end.address, end.outbound)
             except RemoteProtocolError as error:
-                self._close(end, str(error), tell_node=False)
+                self._close(end, str(error), notify_node=False)
                 if end.outbound:
                     end.node.dial_failed(end.address, Failure.from_error(error), self.now)
                 self.drain(end.station)
@@ -331,7 +328,7 @@ class FakeNetwork:
 
         return action
 
-    def _establish(self, end: End) -> Callable[[], None]:
+    def _establish(self, end: ConnectionEnd) -> Callable[[], None]:
         def action() -> None:
             if end.is_open:
                 end.node.connection_established(end.conn_id, self.now)
@@ -354,7 +351,7 @@ class FakeNetwork:
 
         return action
 
-    def _deliver(self, end: End, tag: int, payload: bytes) -> Callable[[], None]:
+    def _deliver(self, end: ConnectionEnd, tag: int, payload: bytes) -> Callable[[], None]:
         def action() -> None:
             if end.is_open and self._can_reach(end.station, end.other.station):
                 end.node.receive(end.conn_id, tag, payload, self.now)
@@ -362,26 +359,26 @@ class FakeNetwork:
 
         return action
 
-    def _close(self, end: End, reason: str, *, tell_node: bool) -> None:
+    def _close(self, end: ConnectionEnd, reason: str, *, notify_node: bool) -> None:
         if not end.is_open:
             return
         end.is_open = False
         del end.station.ends[end.conn_id]
         self._later(self.delay_s, self._lose(end.other, f"closed by the other end: {reason}"))
-        if tell_node:
+        if notify_node:
             self._report_end(end, reason)
 
-    def _lose(self, end: End, reason: str) -> Callable[[], None]:
-        return lambda: self._close(end, reason, tell_node=True)
+    def _lose(self, end: ConnectionEnd, reason: str) -> Callable[[], None]:
+        return lambda: self._close(end, reason, notify_node=True)
 
-    def _report_end(self, end: End, reason: str) -> None:
+    def _report_end(self, end: ConnectionEnd, reason: str) -> None:
         if end.is_added:
             end.node.connection_ended(end.conn_id, Failure(reason), self.now)
         elif end.outbound:
             end.node.dial_failed(end.address, Failure(reason), self.now)
         self.drain(end.station)
 
-    def _open_ends(self) -> list[End]:
+    def _open_ends(self) -> list[ConnectionEnd]:
         return [end for station in self.stations.values() for end in station.ends.values()]
 
     def _can_reach(self, first: Station, second: Station) -> bool:

@@ -13,15 +13,17 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.fakes.go_guard import GoGuard
-from tests.fakes.network import End, FakeNetwork, Station, peer_name
+from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.network import ConnectionEnd, FakeNetwork, Station
 from tests.fakes.router_disk import DiskCopy, RouterDisk
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router.dns.registry.registry import CHANNEL as NAMES
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.ipam.allocator import Allocator, InitialRing
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
-from weave_cli.router.ipam.operations import Answered, Cancelled, Refused
+from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded
 from weave_cli.router.mesh.node import MeshNode
 
 #: Reasons for which a healthy node closes a connection.
@@ -198,14 +200,14 @@ class RouterNetwork(FakeNetwork):
         while event := core.allocator.next_event():
             ident = host.waiting.pop(event.request, None)
             match event:
-                case Answered(cidr=Cidr() as cidr) if ident is not None:
+                case Succeeded(cidr=Cidr() as cidr) if ident is not None:
                     host.containers[ident] = cidr
                     self._register(number, ident, cidr)
                 case Refused(reason=reason) if ident is not None:
                     host.refused.append(reason)
                 case Refused(reason=reason):
                     raise AssertionError(f"host{number} may not keep an address: {reason}")
-                case Answered() | Cancelled():
+                case Succeeded() | Cancelled():
                     pass
 
     def _claim(self, number: int, request: int, ident: str, cidr: Cidr, *, blocking: bool) -> None:
@@ -213,10 +215,10 @@ class RouterNetwork(FakeNetwork):
             request, ident, cidr, no_error_on_unknown=not blocking, is_container=True, now=self.now
         )
 
-    def _close(self, end: End, reason: str, *, tell_node: bool) -> None:
+    def _close(self, end: ConnectionEnd, reason: str, *, notify_node: bool) -> None:
         if not reason.startswith((*_HARMLESS, *_SIMULATED)):
             self.errors.append(f"host{end.station.number} from host{end.other.station.number}: {reason}")
-        super()._close(end, reason, tell_node=tell_node)
+        super()._close(end, reason, notify_node=notify_node)
 
     def _register(self, number: int, ident: str, cidr: Cidr) -> None:
         self.cores[number].registry.add(f"{ident}.weave.local.", ident, cidr.address, self.now)

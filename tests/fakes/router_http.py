@@ -16,7 +16,7 @@ CannedResponse = tuple[int, str] | tuple[int, str, Reason, str]
 
 
 @dataclass
-class FakeRouterApi:
+class CannedRouterApi:
     """`answers` maps `METHOD TARGET` to a response; anything else is a 404."""
 
     answers: dict[str, CannedResponse]
@@ -29,9 +29,9 @@ class FakeRouterApi:
 @contextmanager
 def serving(
     answers: Mapping[str, CannedResponse], *, tls: ssl.SSLContext | None = None
-) -> Iterator[FakeRouterApi]:
+) -> Iterator[CannedRouterApi]:
     """Serve the responses inside the context; the fake's `address` is `ip:port`."""
-    fake = FakeRouterApi(answers=dict(answers))
+    fake = CannedRouterApi(answers=dict(answers))
 
     class Handler(BaseHTTPRequestHandler):
         def _respond(self) -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.router.dns.registry.reachability import Subnets
-from weave_cli.router.dns.server.answers import Answerer, Ready, server_failure
+from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.server.queries import HEADER_LENGTH, parse_query
+from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, server_failure
 
 
 class _Names:
@@ -23,18 +23,18 @@ def seeds() -> list[bytes]:
 
 
 def check(data: bytes) -> None:
-    is_limited, packet = bool(data and data[0] & 1), data[1:]
-    answerer = Answerer(
+    over_udp, packet = bool(data and data[0] & 1), data[1:]
+    answerer = DnsResponder(
         _Names(), domain="weave.local.", ttl=1, rng=random.Random(0), is_complete=lambda: True
     )
-    response = answerer.prepare(packet, is_limited=is_limited, find_subnets=tuple)
-    if isinstance(response, Ready):
+    response = answerer.prepare(packet, over_udp=over_udp, find_subnets=tuple)
+    if isinstance(response, PreparedResponses):
         body = next(response.bodies)
         reply = parse_query(packet[:2] + body)
         if len(body) + 2 > HEADER_LENGTH:
             query = parse_query(packet)
             assert reply.question == query.question
-            limit = query.udp_limit if is_limited else 65535
+            limit = query.udp_limit if over_udp else 65535
             has_one_record = body[4:6] in (b"\0\0", b"\0\1")
             assert has_one_record or len(body) + 2 <= max(limit, HEADER_LENGTH + len(query.question))
     elif len(packet) >= HEADER_LENGTH and not packet[2] & 0x80:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from tests.fakes.gossip import FakeWordChannel
-from tests.fakes.network import features_of
+from tests.fakes.mesh_nodes import features_of
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName

@@ -12,7 +12,13 @@ from typing import Any
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.peers.inquiries import InquiryService
-from weave_cli.router.peers.inquiry_messages import FACTS, Answer, Question, decode_message, encode_message
+from weave_cli.router.peers.inquiry_messages import (
+    FACTS,
+    InquiryRequest,
+    InquiryResponse,
+    decode_message,
+    encode_message,
+)
 
 _THEM = PeerName(2)
 _NUMBER = 42
@@ -55,9 +61,9 @@ def seeds() -> list[bytes]:
     raw = [b'{"answer": 42, "content": {"time": %s}}' % value for value in (b"1e999", b"NaN", b"9" * 400)]
     raw.append(b'{"answer": 42, "content": {"kernel": [Infinity]}}')
     return [
-        *(encode_message(Question(number=7, want=want)) for want in (FACTS, "unheard-of", "")),
-        *(encode_message(Answer(number=_NUMBER, content=value)) for value in contents),
-        encode_message(Answer(number=9)),
+        *(encode_message(InquiryRequest(number=7, want=want)) for want in (FACTS, "unheard-of", "")),
+        *(encode_message(InquiryResponse(number=_NUMBER, content=value)) for value in contents),
+        encode_message(InquiryResponse(number=9)),
         *raw,
         b"[" * 900,
     ]
@@ -86,11 +92,14 @@ async def _check(data: bytes) -> None:
 
 
 async def _check_reaction(
-    service: InquiryService, channel: _Channel, pending: asyncio.Future[Any], message: Question | Answer
+    service: InquiryService,
+    channel: _Channel,
+    pending: asyncio.Future[Any],
+    message: InquiryRequest | InquiryResponse,
 ) -> None:
     assert decode_message(encode_message(message)).number == message.number
     await service._tasks.ended()
-    if isinstance(message, Question):
+    if isinstance(message, InquiryRequest):
         (response,) = channel.sent[1:]
         assert decode_message(response).number == message.number
     elif message.number == _NUMBER:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from tests.fakes.directory import Everybody, NoNeighbours
+from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import Entry, wire_order
-from weave_cli.router.dns.registry.gossip import decode_message, encode_message
-from weave_cli.router.dns.registry.known_states import KnownStates
+from weave_cli.router.dns.registry.gossip import KnownStates, decode_message, encode_message
 from weave_cli.router.dns.registry.registry import NameRegistry
 
 _US = PeerName(0x7A0000000001)
@@ -47,8 +46,8 @@ def check(data: bytes) -> None:
 
 
 def _registry() -> NameRegistry:
-    registry = NameRegistry(name=_US, domain="weave.local.", directory=Everybody())
-    registry.channel = NoNeighbours()
+    registry = NameRegistry(name=_US, domain="weave.local.", directory=AllPeersKnown())
+    registry.channel = NullChannel()
     registry.add("web.weave.local.", "c1", 1, _NOW)
     return registry
 

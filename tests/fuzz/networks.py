@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from tests.fakes.directory import Everybody
+from tests.fakes.directory import AllPeersKnown
 from tests.fuzz.seeds import with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import LARGEST_VERSION, Definition
-from weave_cli.router.networks.news import NetworkNews, Presence, decode_news
+from weave_cli.router.networks.definitions import MAX_VERSION, Definition
+from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 _US, _THEM = PeerName(0x7A0000000001), PeerName(0x7A0000000002)
 _NOW = 1_450_000_000.0
@@ -34,19 +34,21 @@ class _Listener:
 def seeds() -> list[bytes]:
     networks = {
         "shop": Definition(version=17, subnet="10.32.8.0/24", options=(("mtu", "1400"),)),
-        "bank": Definition(version=LARGEST_VERSION, subnet="10.32.9.0/24", is_internal=True, is_removed=True),
+        "bank": Definition(version=MAX_VERSION, subnet="10.32.9.0/24", is_internal=True, is_removed=True),
     }
     news = [
-        NetworkNews({_THEM: Presence(5, frozenset({0xB198F4, 7}))}),
-        NetworkNews({_US: Presence(LARGEST_VERSION, frozenset({9}))}, networks),
-        NetworkNews({}, {"own": Definition(version=LARGEST_VERSION, subnet="10.32.7.0/24")}),
+        NetworkUpdate({_THEM: Presence(5, frozenset({0xB198F4, 7}))}),
+        NetworkUpdate({_US: Presence(MAX_VERSION, frozenset({9}))}, networks),
+        NetworkUpdate({}, {"own": Definition(version=MAX_VERSION, subnet="10.32.7.0/24")}),
     ]
     raw = [b"{}", b"[]", b'{"peers": [1]}', b'{"later": 1}', b'{"peers": ' + b"[" * 900]
     return with_choice([*(update.encode(_NOW) for update in news), *raw], 3)
 
 
 def check(data: bytes) -> None:
-    channel = NetworkChannel(_US, Everybody())
+    channel = NetworkChannel(
+        _US, AllPeersKnown(), on_change=lambda: None, on_defined=lambda: None, is_owner_away=lambda: False
+    )
     listener = _Listener()
     channel.channel = listener
     channel.set_ours({9}, _NOW)
@@ -62,7 +64,7 @@ def check(data: bytes) -> None:
                 channel.on_gossip if choice == b"\1" else lambda *args: channel.on_broadcast(_THEM, *args)
             )
             relayed = receive(raw, _NOW)
-        received = decode_news(raw)
+        received = decode_update(raw)
     except RemoteProtocolError:
         return
     assert channel.on_gossip(raw, _NOW) is None, "a known update must not be relayed"
@@ -71,7 +73,7 @@ def check(data: bytes) -> None:
     assert state is not None
     for update in (received, relayed, state):
         if update is not None:
-            assert decode_news(update.encode(_NOW)) == update
+            assert decode_update(update.encode(_NOW)) == update
     # Whatever the peer sent, local changes still take effect and can be decoded by others.
     assert channel.holders(9) >= {_US}
     channel.set_ours({9, 10}, _NOW)
@@ -79,5 +81,5 @@ def check(data: bytes) -> None:
     assert channel.holders(10) >= {_US}
     channel.members()
     for message in listener.broadcasts:
-        decode_news(message)
+        decode_update(message)
     channel.peers_forgotten([_THEM])

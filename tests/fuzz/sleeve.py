@@ -8,7 +8,7 @@ from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer
 from weave_cli.router.datapath.forwarder.fragmentation import (
     fragment_frame,

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final
 
 from tests.interop.go_version import ENVIRONMENT, WEAVER, go_version
 from tests.kernel.namespaces import Host
-from tests.kernel.programs import Answer, Program, eventually
+from tests.kernel.programs import Program, Response, eventually
 
 RANGE: Final = "10.32.0.0/12"
 
@@ -137,7 +137,7 @@ class Peer(Program, ABC):
         assert status == 200, body
         assert "taken over" in body, body
 
-    def leave(self) -> Answer:
+    def leave(self) -> Response:
         """Hand all address space to other peers, as `weave reset` does before stopping the router."""
         return self.ask("DELETE", "/peer")
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.kernel.datapaths import DataPathProcess
 from tests.kernel.namespaces import Host, Underlay
-from tests.kernel.planes import Plane
 from tests.kernel.routers import Router
 
 
@@ -21,18 +21,18 @@ def underlay() -> Iterator[Underlay]:
 
 
 @pytest.fixture
-def launch(underlay: Underlay) -> Iterator[Callable[..., Plane]]:
+def launch(underlay: Underlay) -> Iterator[Callable[..., DataPathProcess]]:
     """Start a data plane on a host and wait until it is ready. Stops it before the namespaces are removed."""
-    planes: list[Plane] = []
+    datapaths: list[DataPathProcess] = []
 
-    def start(host: Host, **settings: float) -> Plane:
-        planes.append(Plane(host, 0x7A0000000000 + host.number, **settings))
-        planes[-1].wait_for("ready")
-        return planes[-1]
+    def start(host: Host, **settings: float) -> DataPathProcess:
+        datapaths.append(DataPathProcess(host, 0x7A0000000000 + host.number, **settings))
+        datapaths[-1].wait_for("ready")
+        return datapaths[-1]
 
     yield start
-    for plane in planes:
-        plane.stop()
+    for datapath in datapaths:
+        datapath.stop()
 
 
 @pytest.fixture

@@ -15,8 +15,8 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.logs import start_logging
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath import host_upkeep
-from weave_cli.router.datapath.datapath import DataPlane
-from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.datapath.datapath import DataPath
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.wire.intro import Features
 
 #: Short, because tests wait for it.
@@ -28,7 +28,7 @@ def emit(event: str, **fields: Any) -> None:
     sys.stdout.flush()
 
 
-def start(datapath: DataPlane, command: dict[str, Any]) -> None:
+def start(datapath: DataPath, command: dict[str, Any]) -> None:
     features = Features(
         name=PeerName(command["peer"]),
         nickname=command["nickname"],
@@ -50,14 +50,14 @@ def start(datapath: DataPlane, command: dict[str, Any]) -> None:
     )
 
 
-def set_routes(datapath: DataPlane, command: dict[str, Any]) -> None:
+def set_routes(datapath: DataPath, command: dict[str, Any]) -> None:
     """Peer names in keys are hexadecimal, because JSON keys are strings."""
     unicast = {PeerName(int(name, 16)): PeerName(hop) for name, hop in command["unicast"].items()}
     broadcast = {PeerName(int(name, 16)): hops for name, hops in command["broadcast"].items()}
     datapath.connections.set_routes(unicast, lambda source: tuple(map(PeerName, broadcast.get(source, ()))))
 
 
-def handle_message(datapath: DataPlane, command: dict[str, Any]) -> None:
+def handle_message(datapath: DataPath, command: dict[str, Any]) -> None:
     match command["do"]:
         case "start":
             start(datapath, command)
@@ -78,8 +78,8 @@ def handle_message(datapath: DataPlane, command: dict[str, Any]) -> None:
 
 
 async def run(name: int, linger_s: float) -> None:
-    settings = DataPlaneSettings(name=PeerName(name), mesh_port=6783, linger_s=linger_s, clear_sources=None)
-    datapath = DataPlane(settings, rng=random.Random(name))
+    settings = DataPathSettings(name=PeerName(name), mesh_port=6783, linger_s=linger_s, clear_sources=None)
+    datapath = DataPath(settings, rng=random.Random(name))
     datapath.upkeep.has_ipv6_networks = lambda: False
     datapath.report_isolated_networks_to(lambda vnis: None)
     datapath.connections.report_to(

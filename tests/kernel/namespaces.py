@@ -159,11 +159,11 @@ class Host:
         self.underlay.disable_gso()
         self.underlay.run_in(self.underlay.router, f"iptables -w -A {self._larger(size)}")
 
-    def let_large_pass(self, size: int) -> None:
+    def allow_large(self, size: int) -> None:
         """Undo `drop_large`."""
         self.underlay.run_in(self.underlay.router, f"iptables -w -D {self._larger(size)}")
 
-    def refuse_complaints(self) -> None:
+    def drop_fragmentation_needed(self) -> None:
         """Drop ICMP "fragmentation needed" messages to this host."""
         self.run("iptables -w -A INPUT -p icmp --icmp-type fragmentation-needed -j DROP")
 

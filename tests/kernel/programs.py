@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.kernel.namespaces import Host, call_in
 
-Answer = tuple[int, str]
+Response = tuple[int, str]
 
 
 class Program:
@@ -80,10 +80,10 @@ class Program:
         timeout_s: float = 10,
         body: str | None = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> Response:
         """Return the status and the body; status 0 if there is no response."""
 
-        def call() -> Answer:
+        def call() -> Response:
             connection = http.client.HTTPConnection("127.0.0.1", 6784, timeout=timeout_s)
             with contextlib.closing(connection):
                 connection.request(method, path, body, dict(headers or {}))

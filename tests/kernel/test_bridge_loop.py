@@ -12,8 +12,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.kernel.datapath_traffic import exchange
+from tests.kernel.datapaths import DataPathProcess, Mesh
 from tests.kernel.namespaces import Host, Underlay, udp_socket
-from tests.kernel.planes import Mesh, Plane
 
 _PORTS = ("weave-tap", "weave-vxlan")
 
@@ -26,11 +26,11 @@ def sent(hosts: list[Host]) -> int:
 
 @pytest.mark.parametrize("old", [(2,), ()], ids=["sleeve", "vxlan"])
 def test_routers_recover_when_a_bridge_loop_is_removed(
-    underlay: Underlay, launch: Callable[[Host], Plane], old: tuple[int, ...]
+    underlay: Underlay, launch: Callable[[Host], DataPathProcess], old: tuple[int, ...]
 ) -> None:
     mesh = Mesh(underlay, launch, [(1, 2)], old=old)
     one, two = mesh.hosts
-    processes = [plane.sleeve_pid() for plane in mesh.planes]
+    processes = [datapath.sleeve_pid() for datapath in mesh.datapaths]
     sender = udp_socket(mesh.containers[0])
     receiver = udp_socket(two.container(), port=5000)
     one.run(f"ip link add cable type veth peer name cable netns {two.namespace}")
@@ -60,7 +60,7 @@ def test_routers_recover_when_a_bridge_loop_is_removed(
     assert receiver.recv(100) == b"once"
     with pytest.raises(TimeoutError):
         receiver.recv(100)
-    assert [plane.sleeve_pid() for plane in mesh.planes] == processes
-    assert [plane.unexpected() for plane in mesh.planes] == [[], []]
+    assert [datapath.sleeve_pid() for datapath in mesh.datapaths] == processes
+    assert [datapath.unexpected() for datapath in mesh.datapaths] == [[], []]
     sender.close()
     receiver.close()

@@ -12,13 +12,13 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.kernel.datapaths import DataPathProcess, join
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from tests.kernel.planes import Plane, join
 from weave_cli.host.devices.bridge_ports import find_port_mtu
 from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
 from weave_cli.host.devices.tap import open_tap
 
-Launch = Callable[..., Plane]
+Launch = Callable[..., DataPathProcess]
 
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DO, _IP_MTU = 10, 2, 14
 
@@ -88,8 +88,8 @@ def test_large_packets_of_foreign_guests_get_an_icmp_error(
             host.block_udp(6784)
     first, second = launch(one), launch(two)
     join(first, second, 1)
-    for plane in (first, second):
-        plane.wait_for("established")
+    for datapath in (first, second):
+        datapath.wait_for("established")
     near, far = plug(one, "10.2.1.1"), plug(two, "10.2.2.1")
     assert delivers(near, far, "10.2.2.1", 1448)
     with udp_socket(far) as sender, udp_socket(near, "10.2.1.1") as receiver:

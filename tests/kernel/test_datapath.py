@@ -8,17 +8,17 @@ import time
 from collections.abc import Callable
 
 from tests.kernel.datapath_process import LINGER_S
+from tests.kernel.datapaths import DataPathProcess, disconnect, join
 from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
-from tests.kernel.planes import Plane, disconnect, join
 from weave_cli.router.datapath.vxlan.heartbeat import ETHERTYPE
 
-Launch = Callable[..., Plane]
+Launch = Callable[..., DataPathProcess]
 
 FLOOD = "00:00:00:00:00:00"
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT, _IP_PMTUDISC_DO, _IP_MTU = 10, 0, 2, 14
 
 
-def establish(one: Plane, other: Plane, conn: int = 1) -> None:
+def establish(one: DataPathProcess, other: DataPathProcess, conn: int = 1) -> None:
     join(one, other, conn)
     assert one.wait_for("established")["conn"] == conn
     assert other.wait_for("established")["conn"] == conn
@@ -224,7 +224,7 @@ def test_stopped_router_leaves_its_entries_in_place(underlay: Underlay, launch: 
 
 
 def test_router_stops_without_waiting_for_lingering_entries(underlay: Underlay) -> None:
-    datapath = Plane(underlay.host(), 0x7A0000000001, linger_s=3600)
+    datapath = DataPathProcess(underlay.host(), 0x7A0000000001, linger_s=3600)
     try:
         datapath.wait_for("ready")
         datapath.stop()

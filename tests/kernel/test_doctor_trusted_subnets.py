@@ -8,7 +8,7 @@ from tests.fakes.mesh_reports import mesh_report
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.firewall import check_firewall
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.host.firewall.iptables import ensure_rules
@@ -25,7 +25,7 @@ def find_port_problems(host: Host, peers: list[str]) -> list[str]:
     report["Router"]["TrustedSubnets"] = TRUSTED
     for connection, peer in zip(report["Router"]["Connections"], peers, strict=True):
         connection["Address"] = f"{peer}:6783"
-    context = Circumstances(settings=read_settings({}), report=report)
+    context = CheckContext(settings=read_settings({}), report=report)
     findings = call_in(host.namespace, lambda: list(check_firewall(read_firewall(context))))
     return [
         finding.message

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.namespaces import Underlay
-from weave_cli.base.names import WAIT_LIMIT_S
+from weave_cli.base.names import WAIT_TIMEOUT_S
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.proxy.wrapper import WRAPPERS
 
@@ -87,7 +87,7 @@ def _build(directory: Path, flags: str = "") -> None:
 
 
 def test_the_binaries_are_built_from_the_source_with_the_proxys_time_limit(tmp_path: Path) -> None:
-    _build(tmp_path, f"-DWAIT_LIMIT_S={WAIT_LIMIT_S}")
+    _build(tmp_path, f"-DWAIT_LIMIT_S={WAIT_TIMEOUT_S}")
     for path in WRAPPERS.values():
         assert (tmp_path / path.name).read_bytes() == path.read_bytes(), "run `make wrapper`"
 

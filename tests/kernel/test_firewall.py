@@ -7,43 +7,25 @@ from dataclasses import replace
 
 import pytest
 
+from tests.kernel.firewall_setup import BACKENDS, CONFIG, add_docker_rules
 from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
 from weave_cli.host.devices.bridge import read_exposed
 from weave_cli.host.firewall.iptables import (
     DEFAULT,
-    LEGACY,
-    NFT,
+    apply_rules,
     ensure_rules,
     find_backend,
     list_rules,
-    make_rules,
     remove_rules,
 )
 from weave_cli.host.firewall.rules import NAT, RAW, Exposure, FirewallFacts
-from weave_cli.host.network import HostNetworkConfig, ensure_network
+from weave_cli.host.network import ensure_network
 from weave_cli.net.addresses import parse_cidr
-
-CONFIG = HostNetworkConfig(
-    bridge_mac="7a:00:00:00:00:01",
-    vxlan_mac="0a:00:00:00:00:01",
-    udp_port=6784,
-    mtu=None,
-    firewall=FirewallFacts(),
-)
-BACKENDS = [NFT, LEGACY]
 
 
 @pytest.fixture
 def host(underlay: Underlay) -> Host:
     return underlay.host()
-
-
-def add_docker_rules(host: Host, backend: str, chains: tuple[str, ...] = ("DOCKER-USER",)) -> None:
-    """Insert jumps at the top of FORWARD as Docker does, with the last chain topmost."""
-    for chain in chains:
-        host.run(f"{backend} -w -N {chain}")
-        host.run(f"{backend} -w -I FORWARD -j {chain}")
-    host.run(f"{backend} -w -P FORWARD DROP")
 
 
 def ensure(host: Host) -> bool:
@@ -286,8 +268,8 @@ def test_exposed_subnet_is_routed_in_both_directions(host: Host, backend: str) -
 def test_notrack_rules_exist_only_with_br_netfilter(host: Host, backend: str) -> None:
     def rules(*, has_br_netfilter: bool) -> str:
         facts = FirewallFacts(has_br_netfilter=has_br_netfilter)
-        assert call_in(host.namespace, lambda: make_rules(backend, facts))
-        assert not call_in(host.namespace, lambda: make_rules(backend, facts))
+        assert call_in(host.namespace, lambda: apply_rules(backend, facts))
+        assert not call_in(host.namespace, lambda: apply_rules(backend, facts))
         return "\n".join(call_in(host.namespace, lambda: list_rules(backend, RAW)))
 
     assert "-A WEAVE-NOTRACK -i weave" in rules(has_br_netfilter=True)

@@ -15,7 +15,7 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user, send_as_user
 from weave_cli.base.names import PeerName, pack_peer_name
-from weave_cli.host.firewall.iptables import LEGACY, NFT, ensure_rules_without_router, for_ipv6, make_rules
+from weave_cli.host.firewall.iptables import LEGACY, NFT, apply_rules, ensure_rules_without_router, for_ipv6
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import tear_down
 from weave_cli.net.addresses import parse_any_cidr
@@ -76,5 +76,5 @@ def test_users_cannot_forge_a_trusted_source(router: Callable[[], Router]) -> No
 def test_ipv6_rules_are_read_back_as_written(underlay: Underlay, backend: str) -> None:
     host = underlay.host()
     facts = FirewallFacts(clear_sources=(parse_any_cidr("fd00:205::/32"),))
-    changes = [call_in(host.namespace, lambda: make_rules(for_ipv6(backend), facts)) for _ in range(2)]
+    changes = [call_in(host.namespace, lambda: apply_rules(for_ipv6(backend), facts)) for _ in range(2)]
     assert changes == [True, False]

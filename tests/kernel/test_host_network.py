@@ -21,7 +21,7 @@ from weave_cli.host.devices.veth import create_endpoint_veth, encode_pair, join_
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.iptables import DEFAULT, list_rules
 from weave_cli.host.firewall.rules import NAT, FirewallFacts
-from weave_cli.host.netlink.messages import remove_link
+from weave_cli.host.netlink.links import remove_link
 from weave_cli.host.network import (
     HostNetwork,
     HostNetworkConfig,

@@ -16,7 +16,7 @@ from tests.kernel.routers import Router
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.recovery.unrecorded_endpoints import UnrecordedEndpoints
+from weave_cli.plugin.recovery.reconciler import UnrecordedEndpoints
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 Make = Callable[..., Router]

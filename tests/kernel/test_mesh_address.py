@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from tests.kernel.firewall_setup import BACKENDS, CONFIG, add_docker_rules
 from tests.kernel.namespaces import Host, Underlay, call_in
-from tests.kernel.test_firewall import BACKENDS, CONFIG, add_docker_rules
 from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, list_our_chains
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netlink.ip_sockets import family_of
@@ -78,7 +78,7 @@ def test_chains_of_an_earlier_launch_are_removed_from_every_table(underlay: Unde
     plain = FirewallFacts()
     apply(host, plain)
     expected = call_in(host.namespace, list_our_chains)
-    apply(host, replace(plain, dns_listens="172.17.0.1", dns_address="172.17.0.1", clear_sources=()))
+    apply(host, replace(plain, dns_listen_address="172.17.0.1", dns_address="172.17.0.1", clear_sources=()))
     assert {"filter/WEAVE-DNS-GUARD", "nat/WEAVE-TUNNEL"} < set(call_in(host.namespace, list_our_chains))
     assert apply(host, plain)
     assert call_in(host.namespace, list_our_chains) == expected

@@ -11,10 +11,10 @@ from collections.abc import Callable
 import pytest
 
 from tests.kernel.datapath_traffic import exchange, stream
+from tests.kernel.datapaths import DataPathProcess, Mesh, join, wait_for_overlay
 from tests.kernel.namespaces import Host, Underlay, call_in, packet_socket, udp_socket
-from tests.kernel.planes import Mesh, Plane, join, wait_for_overlay
 
-Launch = Callable[[Host], Plane]
+Launch = Callable[[Host], DataPathProcess]
 
 _BROADCAST = ("10.32.255.255", 5000)
 _ANNOUNCEMENT = b"\xff" * 6 + bytes.fromhex("0a00000000aa") + b"\x90\x00" + bytes(46)

@@ -13,15 +13,15 @@ from typing import Any
 import pytest
 
 from tests.kernel.datapath_traffic import exchange, stream
+from tests.kernel.datapaths import DataPathProcess, join, wait_for_overlay
 from tests.kernel.namespaces import Host, Underlay, udp_socket
-from tests.kernel.planes import Plane, join, wait_for_overlay
 from weave_cli.net.overlays import FLOOD_MAC
 from weave_cli.router.datapath.vxlan.connection import ESTABLISH_TIMEOUT_S
 
 #: A path is held after this long without heartbeats, between hosts with few neighbours.
 SILENCE_TIMEOUT_S = 8
 
-Launch = Callable[..., Plane]
+Launch = Callable[..., DataPathProcess]
 
 VXLAN_PORT, SLEEVE_PORT = 6784, 6783
 #: The MTU of sleeve on a path with MTU 1500.
@@ -31,7 +31,9 @@ NARROW = 1496
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DO, _IP_MTU = 10, 2, 14
 
 
-def wait_for_mtu(datapath: Plane, mtu: int, *, conn: int = 1, within_s: float = 10) -> dict[str, Any]:
+def wait_for_mtu(
+    datapath: DataPathProcess, mtu: int, *, conn: int = 1, within_s: float = 10
+) -> dict[str, Any]:
     deadline = time.monotonic() + within_s
     while (attributes := datapath.attributes(conn)).get("mtu") != mtu:
         assert time.monotonic() < deadline, attributes
@@ -140,7 +142,7 @@ def test_sleeve_is_used_on_a_path_that_drops_large_packets(underlay: Underlay, l
     exchange(client, server, "10.32.2.1", sizes=(100, 1420, 10_000))
     with stream(client, server, "10.32.2.1") as running:
         running.wait_for_progress()
-        two.let_large_pass(NARROW)
+        two.allow_large(NARROW)
         for datapath in (here, there):
             assert "vxlan" not in wait_for_overlay(datapath, "vxlan")
         assert (flooded(one), flooded(two)) == ({two.address}, {one.address})
@@ -155,7 +157,7 @@ def test_vxlan_stays_in_use_on_a_path_that_fragments_large_packets(
     one, two = underlay.host(), underlay.host()
     # The router in the middle fragments packets without DF, and its ICMP errors for the others are dropped.
     underlay.run_in(underlay.router, f"ip route add {two.address} dev h2 mtu lock 1400")
-    one.refuse_complaints()
+    one.drop_fragmentation_needed()
     here, there = launch(one), launch(two)
     join(here, there, 1)
     deadline = time.monotonic() + 60

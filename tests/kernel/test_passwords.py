@@ -25,7 +25,7 @@ from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.iptables import ensure_rules_without_router
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import ensure_network, tear_down
-from weave_cli.router.datapath.settings import DataPlaneSettings, make_network_config
+from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
 
 _ALL_PROTOCOLS = 3
 
@@ -153,7 +153,7 @@ def test_vxlan_device_is_not_up_without_its_firewall_rules(underlay: Underlay, m
     host = underlay.host()
     mocker.patch("weave_cli.host.network.ensure_rules", side_effect=HostError("no iptables"))
     config = make_network_config(
-        DataPlaneSettings(name=PeerName(0x7A0000000001), mesh_port=6783, clear_sources=())
+        DataPathSettings(name=PeerName(0x7A0000000001), mesh_port=6783, clear_sources=())
     )
     with pytest.raises(HostError, match="no iptables"):
         call_in(host.namespace, lambda: ensure_network(config))

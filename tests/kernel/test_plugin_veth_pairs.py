@@ -18,7 +18,7 @@ from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.network_config import NetworkConfig
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 pytestmark = pytest.mark.kernel
 
@@ -34,7 +34,7 @@ class FakeIsolatedNetworks:
 
     async def ensure_isolated_network(self, key: str) -> None:
         if not self.is_running:
-            raise RouterUnreachable("there is no router")
+            raise RouterUnreachableError("there is no router")
         bridge = derive_isolated_network(key).bridge
         if self._host is not None and bridge not in devices(self._host):
             self._host.run(f"ip link add {bridge} mtu 1450 type bridge")

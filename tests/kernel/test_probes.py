@@ -12,7 +12,7 @@ import pytest
 
 from weave_cli.cli.doctor.connectivity.echo_server import echoing
 from weave_cli.cli.doctor.connectivity.probes import Prober
-from weave_cli.host.bridge_probe import try_kernel
+from weave_cli.host.kernel_probe import probe_kernel
 
 pytestmark = pytest.mark.kernel
 
@@ -92,5 +92,5 @@ def test_unexpected_multicast_response_does_not_end_the_wait(pair: tuple[int, in
 
 def test_kernel_probe_leaves_no_devices() -> None:
     before = sorted(os.listdir("/sys/class/net"))
-    assert try_kernel() == dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
+    assert probe_kernel() == dict.fromkeys(("bridge", "veth", "vxlan", "tap", "rules"))
     assert sorted(os.listdir("/sys/class/net")) == before

@@ -17,14 +17,14 @@ from tests.fakes.router_api import FakeRouterApi, running_router
 from tests.fakes.until import until
 from tests.kernel.namespaces import Underlay
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
-from weave_cli.proxy.http.exchange import Headers, Request, RequestRejected, parse_target
-from weave_cli.proxy.options import RewritingOptions
+from weave_cli.proxy.http.exchange import Headers, Request, RequestRejectedError, parse_target
 from weave_cli.proxy.registrar import ProxyRegistrar
-from weave_cli.proxy.rewriting.attacher import Attacher, AttachFailed
+from weave_cli.proxy.rewriting.attacher import Attacher, AttachError
 from weave_cli.proxy.rewriting.exchanges import Exec
 from weave_cli.proxy.rewriting.proxied import read_proxied
 from weave_cli.proxy.rewriting.queries import Queries
@@ -108,7 +108,7 @@ async def _start(attacher: Attacher, waiting: WaitingContainer) -> str:
     """Simulate a client's start request that fails, and return the error."""
     container = read_proxied(waiting.details)
     assert container is not None
-    with attacher.client_start(container) as before, pytest.raises(AttachFailed) as error:
+    with attacher.client_start(container) as before, pytest.raises(AttachError) as error:
         await attacher.wait_attached(_ID, before)
     return str(error.value)
 
@@ -154,7 +154,7 @@ def test_missing_program_is_reported_after_the_container_is_removed(waiting: Wai
     del waiting.docker.responses[f"/containers/{_ID}/json"]
 
     async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
-        with attacher.client_start(container) as before, pytest.raises(AttachFailed) as error:
+        with attacher.client_start(container) as before, pytest.raises(AttachError) as error:
             attacher.on_start(_ID)
             attacher.on_end(_ID, 127)
             attacher.on_removal(_ID)
@@ -214,7 +214,7 @@ def test_exec_times_out_while_the_container_waits(waiting: WaitingContainer) -> 
     )
 
     async def scenario(attacher: Attacher, _router: FakeRouterApi, _: ProxyRegistrar) -> None:
-        with pytest.raises(RequestRejected) as error:
+        with pytest.raises(RequestRejectedError) as error:
             await Exec(Queries(waiting.docker.settings()), attacher, "web", timeout_s=1).prepare(request)
         assert error.value.status == 409
         assert str(error.value).startswith(

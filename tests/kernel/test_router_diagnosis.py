@@ -14,7 +14,7 @@ from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.daemons import check_daemons
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.router_api.report.host_states import HostState, list_hosts
 from weave_cli.router_api.report.reports import Report
 
@@ -78,7 +78,7 @@ def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) ->
         ),
     ]
     for report in reports:
-        findings = list(check_daemons(Circumstances(settings=read_settings({}), report=report)))
+        findings = list(check_daemons(CheckContext(settings=read_settings({}), report=report)))
         assert "daemons.unreachable-owner" in [finding.code for finding in findings]
         assert not [finding for finding in findings if "rmpeer" in finding.fix]
     for other in (host1, host2):

@@ -17,7 +17,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.host.devices.bridge import ensure_bridge, get_bridge
 from weave_cli.host.devices.fdb import TapEntries
 from weave_cli.host.devices.tap import ensure_tap_port, is_tun_present, open_tap
-from weave_cli.host.netlink.messages import Link
+from weave_cli.host.netlink.links import Link
 from weave_cli.host.network import tear_down
 
 MACS = [bytes.fromhex(f"0a000000000{number}") for number in range(3)]

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from weave_cli.base.names import TUNNEL_DEVICE
 from weave_cli.host.devices import wireguard
-from weave_cli.host.netlink.messages import get_link, open_netlink
+from weave_cli.host.netlink.links import get_link, open_netlink
 from weave_cli.net.overlays import TunnelPeer
 
 #: The state of static neighbour entries.

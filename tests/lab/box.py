@@ -19,7 +19,7 @@ _BOOT: Final = Path(__file__).with_name("boot.sh")
 _REPOSITORY: Final = Path(__file__).resolve().parents[2]
 
 
-class BoxBroken(Exception):
+class BoxError(Exception):
     """The namespaces of a host could not be set up."""
 
 
@@ -53,7 +53,7 @@ class Box:
         return self.init is not None
 
     def switch_on(self) -> None:
-        """Create the namespaces, using the existing disk if any. Raises BoxBroken."""
+        """Create the namespaces, using the existing disk if any. Raises BoxError."""
         disks.insert(self.disk)
         subprocess.run(["ip", "netns", "add", self.unique_name], check=True)
         self._switch.attach(self._number, self.unique_name)
@@ -79,7 +79,7 @@ class Box:
             fields = pipe.readline().split()
         self._slot.remember(self._holder.pid)
         if fields[:1] != [b"ready"]:
-            raise BoxBroken(f"{self.name} did not start: {log.read_text().strip()}")
+            raise BoxError(f"{self.name} did not start: {log.read_text().strip()}")
         self.init = int(fields[1])
         self._slot.remember(self.init)
 
@@ -103,9 +103,9 @@ class Box:
         disks.erase(self.disk)
 
     def entry(self) -> list[str]:
-        """The prefix that runs a command inside the box. Raises BoxBroken if it is powered off."""
+        """The prefix that runs a command inside the box. Raises BoxError if it is powered off."""
         if self.init is None:
-            raise BoxBroken(f"{self.name} is switched off")
+            raise BoxError(f"{self.name} is switched off")
         command = ["nsenter", "-t", str(self.init), "-m", "-n", "-u", "-i", "-p"]
         return (
             command if self.inner is None else [*command, "nsenter", "-t", str(self.inner), "-m", "-p", "-C"]

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from tests.lab.hosts import LabHost
-from tests.lab.shell import CommandFailed, Result
+from tests.lab.shell import CommandError, Result
 
 T = TypeVar("T")
 
@@ -28,14 +28,14 @@ def until(condition: Callable[[], T], timeout: float, what: str, *, every: float
             if value:
                 return value
             last = value
-        except (AssertionError, CommandFailed) as error:
+        except (AssertionError, CommandError) as error:
             last = error
         if time.monotonic() >= deadline:
             raise AssertionError(f"not within {timeout:g} s: {what}; last seen: {last}")
         time.sleep(max(every, min((time.monotonic() - began) / 4, 1)))
 
 
-def is_refused(result: Result, message: str, status: int = 1) -> None:
+def assert_refused(result: Result, message: str, status: int = 1) -> None:
     """Assert that a command failed cleanly: this status and message, no stdout, no internal error."""
     assert (result.status, result.stdout) == (status, ""), result
     assert message in result.stderr, result
@@ -50,7 +50,7 @@ def ping(host: LabHost, container: str, target: str, *, timeout: float = 2) -> b
     )
 
 
-def pings(host: LabHost, container: str, target: str, *, timeout: float = 20) -> None:
+def wait_for_ping(host: LabHost, container: str, target: str, *, timeout: float = 20) -> None:
     """Wait until a ping from the container to the target succeeds."""
     until(
         lambda: ping(host, container, target),

@@ -13,7 +13,7 @@ from typing import Final
 from tests.lab import engines
 from tests.lab.engines import EngineUnavailableError
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.shell import CommandFailed
+from tests.lab.shell import CommandError
 
 #: The address that README.md tells its reader to replace.
 _HOST1: Final = "192.0.2.1"
@@ -30,7 +30,7 @@ def main(arguments: list[str]) -> int:
             show(*lab.hosts(2))
         echo("\nThe container on the other host answered, by name. Both hosts are removed again.")
         return 0
-    except (CommandFailed, EngineUnavailableError, AssertionError) as error:
+    except (CommandError, EngineUnavailableError, AssertionError) as error:
         echo(f"\nThe demo failed: {error}")
     except KeyboardInterrupt:
         echo("\nInterrupted; everything is removed again.")
@@ -38,7 +38,7 @@ def main(arguments: list[str]) -> int:
 
 
 def show(*hosts: LabHost) -> str:
-    """Run each command of the example once and return the output. Raises CommandFailed."""
+    """Run each command of the example once and return the output. Raises CommandError."""
     echo(f"Two hosts with Docker {hosts[0].engine.version}; {hosts[0].name} is {hosts[0].ip}.\n")
     named = {host.name: host for host in hosts}
     return "".join(run_and_echo(named[name], command) for name, command in example(hosts[0].ip))
@@ -57,7 +57,7 @@ def run_and_echo(host: LabHost, command: str) -> str:
     echo(f"{host.name}$ {command}")
     result = host.sh(command, timeout=180)
     if result.status != 0:
-        raise CommandFailed(str(result))
+        raise CommandError(str(result))
     echo(result.stderr + result.stdout, end="")
     return result.stdout
 

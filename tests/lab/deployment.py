@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
-from tests.lab.asking import at_once, networks, wait_for_connections, write_password
 from tests.lab.checks import until
 from tests.lab.combinations import Configuration
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import Namespace
+from tests.lab.operations import at_once, networks, wait_for_connections, write_password
 
 LOW_MTU: Final = 1280
 #: As in some clouds.

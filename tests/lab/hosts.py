@@ -15,7 +15,7 @@ from typing import Final, Protocol
 from tests.lab import busybox, cleanup, disks, image_cache, slots
 from tests.lab.box import Box
 from tests.lab.engines import Engine
-from tests.lab.shell import CommandFailed, Result, run_shell
+from tests.lab.shell import CommandError, Result, run_shell
 from tests.lab.switch import Switch
 from tests.lab.terminal import Terminal
 
@@ -28,7 +28,7 @@ AS_DOCKER_USER: Final = (
 _ENGINE_START_S: Final = 90.0
 
 
-class EngineSilent(Exception):
+class EngineStartError(Exception):
     """The engine does not respond on its socket. The message has the end of its log."""
 
 
@@ -115,16 +115,16 @@ class LabHost:
     def sh(self, command: str, *, timeout: float = 60, stdin: str = "") -> Result:
         """Run a shell command as root and return the result, whatever its exit status.
 
-        Kills the command and raises CommandFailed after `timeout` seconds.
+        Kills the command and raises CommandError after `timeout` seconds.
         """
         self._touched = True
         return run_shell(self._box.entry(), self.name, command, env=self._env, timeout=timeout, stdin=stdin)
 
     def run(self, command: str, *, timeout: float = 60, stdin: str = "") -> str:
-        """Run a command that must succeed and return its stdout, right-stripped. Raises CommandFailed."""
+        """Run a command that must succeed and return its stdout, right-stripped. Raises CommandError."""
         result = self.sh(command, timeout=timeout, stdin=stdin)
         if result.status != 0:
-            raise CommandFailed(str(result))
+            raise CommandError(str(result))
         return result.stdout.rstrip()
 
     def terminal(self, command: str) -> Terminal:
@@ -133,7 +133,7 @@ class LabHost:
         return Terminal([*self.entry(), "bash", "-c", command], self._env)
 
     def start_engine(self, *options: str, **variables: str) -> None:
-        """Start dockerd with these options and variables, and wait for it. Raises EngineSilent."""
+        """Start dockerd with these options and variables, and wait for it. Raises EngineStartError."""
         if self.engine_keeper is not None:
             self.engine_keeper.start(self)
         else:
@@ -142,7 +142,7 @@ class LabHost:
         while not self._answers():
             is_gone = self._daemon is not None and self._daemon.poll() is not None
             if is_gone or time.monotonic() > deadline:
-                raise EngineSilent(f"dockerd on {self.name}:\n{self.engine_log()}")
+                raise EngineStartError(f"dockerd on {self.name}:\n{self.engine_log()}")
             time.sleep(0.02)
 
     def _start_child(self, options: Iterable[str], variables: Mapping[str, str]) -> None:
@@ -264,7 +264,7 @@ class LabHost:
             return None
         try:
             error = self._try_clean()
-        except (CommandFailed, EngineSilent, OSError) as failure:
+        except (CommandError, EngineStartError, OSError) as failure:
             error = str(failure)
         if error:
             self.replace()
@@ -280,7 +280,7 @@ class LabHost:
 
     def _signal_engine(self, command: str) -> None:
         if self._daemon is None:
-            raise EngineSilent(f"no engine runs on {self.name}")
+            raise EngineStartError(f"no engine runs on {self.name}")
         self.run(command)
         self._daemon.wait(60)
         self._daemon = None

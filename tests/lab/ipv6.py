@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import connections, start
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import connections, start
 
 DNS = "$(weave dns-args)"
 

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 from tests.lab.hosts import LabHost
-from weave_cli.host.netlink.messages import dump_addresses, dump_links
-from weave_cli.host.netlink.netns import call_in_opened
+from weave_cli.host.netlink.links import dump_addresses, dump_links
+from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.networks import SHARED_VNI
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ class Namespace(NamedTuple):
 
     def call(self, function: Callable[[], T]) -> T:
         with self.path.open() as opened:
-            return call_in_opened(opened.fileno(), function)
+            return call_in_namespace_fd(opened.fileno(), function)
 
     def socket(self, family: int, kind: int, protocol: int = 0, *, user: int = 0) -> socket.socket:
         def create() -> socket.socket:

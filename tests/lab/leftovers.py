@@ -6,8 +6,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from tests.lab.asking import names, report
 from tests.lab.hosts import LabHost
+from tests.lab.operations import names, report
 
 _API: Final = "curl -sf --unix-socket /run/weave/router.sock http://localhost"
 #: The ID of a container that does not exist.
@@ -43,7 +43,7 @@ def leaks(host: LabHost) -> Mapping[str, Mapping[str, int]]:
     return counts
 
 
-def plant_leaks(host: LabHost) -> dict[str, int]:
+def inject_leaks(host: LabHost) -> dict[str, int]:
     """Inject each kind of leak that a crash of Docker, plugin or router leaves. Returns the counts."""
     network = host.run("docker network inspect -f '{{.Id}}' weave")
     endpoint, pool = "e" * 64, "weave-10.32.0.0/12-10.32.0.0/12"

@@ -25,7 +25,7 @@ from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
 from weave_cli.router.mesh.topology import CHANNEL as TOPOLOGY_CHANNEL
 from weave_cli.router.wire.frames import frame_message
-from weave_cli.router.wire.intro import HIGHEST_VERSION, PROTOCOL_MAGIC, Features
+from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION, PROTOCOL_MAGIC, Features
 from weave_cli.router.wire.messages import Gossip, Tag, Unicast, encode_gossip, encode_unicast
 
 CONNECTIONS: Final = 400
@@ -33,7 +33,7 @@ CHUNKS: Final = 25
 PACKETS: Final = 10_000
 IDLE_CONNECTIONS: Final = 250
 
-_HEADER: Final = PROTOCOL_MAGIC + bytes((HIGHEST_VERSION, HIGHEST_VERSION))
+_HEADER: Final = PROTOCOL_MAGIC + bytes((MAX_PROTOCOL_VERSION, MAX_PROTOCOL_VERSION))
 _CHANNELS: Final = (TOPOLOGY_CHANNEL, ADDRESS_CHANNEL, NAME_CHANNEL, "no such channel")
 #: Longer than the router's handshake timeout.
 _TIMEOUT_S: Final = 20.0

@@ -16,10 +16,10 @@ from typing import Any, Final, TypeVar
 from tests.lab.consistency import PROXIED, Container, Endpoint, Host, Interface, RingPart
 from tests.lab.hosts import LabHost
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.names import BRIDGE, GUEST_LINK
-from weave_cli.base.plugin_sockets import follow
 from weave_cli.host.netlink.interfaces import dump_interfaces, read_mtu
-from weave_cli.host.netlink.netns import call_in_opened
+from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.host.system.unix_sockets import has_listener
 from weave_cli.net.addresses import format_address
 
@@ -93,7 +93,7 @@ class Observer:
     def _observe(self) -> Host:
         for driver in _DRIVERS:  # a plugin that was killed takes a second to listen again
             link = self._host.outside(f"/run/docker/plugins/{driver}.sock")
-            os.stat(follow(link, str(self._host.outside("/proc"))))
+            os.stat(resolve_plugin_socket(link, str(self._host.outside("/proc"))))
         if not has_listener(self._host.outside("/run/weave/weave.sock")):
             raise ObservationError(f"{self._host.name}: the proxy does not listen")
         docker = _UnixConnection(str(self._host.outside("/run/docker.sock")))
@@ -197,7 +197,7 @@ class Observer:
     def _inside(self, namespace: str, function: Callable[[], T]) -> T:
         opened = os.open(self._host.outside(namespace), os.O_RDONLY | os.O_CLOEXEC)
         try:
-            return call_in_opened(opened, function)
+            return call_in_namespace_fd(opened, function)
         finally:
             os.close(opened)
 

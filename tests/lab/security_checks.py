@@ -17,7 +17,6 @@ from typing import Final
 import dns.message
 
 from tests.kernel.namespaces import packet_socket
-from tests.lab.asking import at_once, connections, report
 from tests.lab.checks import until
 from tests.lab.deployment import Address, Container, Deployment, list_addresses
 from tests.lab.hosts import LabHost
@@ -29,6 +28,7 @@ from tests.lab.isolation_probes import (
     probe_router_advertisement,
     probe_vxlan_from_container,
 )
+from tests.lab.operations import at_once, connections, report
 from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
 
 _AS_NOBODY: Final = f"setpriv --reuid={NOBODY} --regid={NOBODY} --clear-groups"

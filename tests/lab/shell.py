@@ -25,7 +25,7 @@ class Result:
         return f"{self.host}$ {self.command}\n[status {self.status}]\n{printed}".rstrip()
 
 
-class CommandFailed(Exception):
+class CommandError(Exception):
     """A command failed or timed out."""
 
 
@@ -35,7 +35,7 @@ def run_shell(
     """Run the command with bash in its own process group. `entry` is the prefix that enters the host.
 
     Output goes to files, so that background processes do not delay the result.
-    Raises CommandFailed after `timeout` seconds, with what was printed until then; the group is killed.
+    Raises CommandError after `timeout` seconds, with what was printed until then; the group is killed.
     """
     with (
         tempfile.TemporaryFile() as input_file,
@@ -68,7 +68,7 @@ def run_shell(
             texts.append(file.read().decode(errors="replace"))
     result = Result(host=host, command=command, stdout=texts[0], stderr=texts[1], status=status)
     if timed_out:
-        raise CommandFailed(f"not done after {timeout:g} s: {result}")
+        raise CommandError(f"not done after {timeout:g} s: {result}")
     return result
 
 

@@ -7,8 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from tests.lab.asking import at_once, networks, report, wait_for_connections
-from tests.lab.box import BoxBroken
+from tests.lab.box import BoxError
 from tests.lab.checks import until
 from tests.lab.consistency import EVENTUAL, Fault, Host, find_faults
 from tests.lab.copies import copy_host
@@ -16,6 +15,7 @@ from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.leftovers import state_of
 from tests.lab.observation import ObservationError, Observer
+from tests.lab.operations import at_once, networks, report, wait_for_connections
 from tests.lab.random_steps import (
     ISOLATED_NETWORK,
     LAUNCH_OPTIONS,
@@ -25,7 +25,7 @@ from tests.lab.random_steps import (
     is_failure_expected,
 )
 from tests.lab.restarts import find_down, find_moved, list_started_together
-from tests.lab.shell import CommandFailed, Result
+from tests.lab.shell import CommandError, Result
 
 #: The plugin reconciles every 3 s instead of every minute.
 _LAUNCH: Final = f"{plugin_hooks(reconcile_interval_s=3)} weave launch {LAUNCH_OPTIONS}"
@@ -107,7 +107,7 @@ class Runner:
             return ""
         try:
             result: Result = host.sh(step.command, timeout=_COMMAND_S)
-        except (BoxBroken, CommandFailed) as error:  # the host may just be switched off
+        except (BoxError, CommandError) as error:  # the host may just be switched off
             return str(error)
         return "" if result.status == 0 else str(result)
 

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from tests.lab.hosts import EngineSilent, LabHost
+from tests.lab.hosts import EngineStartError, LabHost
 
 _BOOT: Final = Path(__file__).with_name("systemd_boot.sh")
 _DOCKER: Final = "docker.service docker.socket containerd.service"
@@ -34,8 +34,8 @@ class _DockerUnit:
         return host.sh("systemctl is-active --quiet docker.service").status == 0
 
 
-def bring_systemd(host: LabHost) -> None:
-    """Run systemd on the host, now and on every boot until it is replaced. Raises EngineSilent."""
+def boot_with_systemd(host: LabHost) -> None:
+    """Run systemd on the host, now and on every boot until it is replaced. Raises EngineStartError."""
     host.stop_engine()
     host.engine_keeper = _DockerUnit()
     host.at_boot = _boot
@@ -59,6 +59,6 @@ def _boot(host: LabHost) -> None:
     with process.stdout as pipe:
         fields = pipe.readline().split()
     if fields[:1] != [b"ready"]:
-        raise EngineSilent(f"systemd on {host.name}: {(host.disk / 'boot.log').read_text().strip()}")
+        raise EngineStartError(f"systemd on {host.name}: {(host.disk / 'boot.log').read_text().strip()}")
     host.enter_also(int(fields[1]), process)
     host.run("timeout 60 sh -c 'until systemctl list-jobs >/dev/null 2>&1; do sleep 0.05; done'", timeout=65)

@@ -7,11 +7,11 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
-from tests.lab.asking import report, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.dns_client import ask
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
+from tests.lab.operations import report, wait_for_connections
 
 _TCP: Final = "http://127.0.0.1:6784"
 _SOCKET: Final = "--unix-socket /run/weave/router.sock http://localhost"

@@ -8,9 +8,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.asking import address, at_once, launch_joined, report, start
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, at_once, launch_joined, report, start
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -49,7 +49,7 @@ def test_host_that_needs_addresses_gets_half_of_anothers_free_block(two_hosts: T
     start(host2, "second")
     halved = {"host1": "75.0%", "host2": "25.0%"}  # of the largest block that is free as a whole
     until(lambda: _shares(host1) == _shares(host2) == halved, 5, "both hosts show the new shares")
-    pings(host2, "second", address(host1, "first"))
+    wait_for_ping(host2, "second", address(host1, "first"))
 
 
 def test_fixed_address_is_unique_across_hosts(two_hosts: TwoHosts) -> None:
@@ -128,7 +128,7 @@ def test_custom_network_allocates_from_its_subnet_on_every_host(two_hosts: TwoHo
     first, second = start(host1, "first", "--net=mine"), start(host2, "second", "--net=mine")
     assert first != second
     assert first.startswith("10.40.") and second.startswith("10.40.")
-    pings(host1, "first", second)
+    wait_for_ping(host1, "first", second)
     assert start(host1, "third", "--net=mine --ip 10.40.7.7") == "10.40.7.7"
     other = start(host1, "other")
     assert other.startswith("10.32.")
@@ -145,7 +145,7 @@ def test_a_network_outside_of_the_range_has_fixed_addresses_only(two_hosts: TwoH
     assert "range 10.99.0.0/16 out of bounds: 10.32.0.0/12" in refused.stderr
     assert start(host1, "first", "--net=fixed --ip 10.99.3.3") == "10.99.3.3"
     assert start(host2, "second", "--net=fixed --ip 10.99.3.4") == "10.99.3.4"
-    pings(host2, "second", "10.99.3.3")
+    wait_for_ping(host2, "second", "10.99.3.3")
 
 
 def _assigned(host: LabHost) -> Sequence[str]:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import launch_joined, names, ps_addresses, report, start
-from tests.lab.checks import is_refused, pings, resolves, until
+from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import launch_joined, names, ps_addresses, report, start
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -30,8 +30,8 @@ def test_containers_on_two_hosts_connect_with_every_address_form(two_hosts: TwoH
     host2.run("weave attach ip:10.9.1.2/24 10.9.2.2/24 bb")
     allocated = host2.run("weave attach net:10.2.8.0/24 net:default bb").split()
     for target in ("10.9.1.1", "10.9.2.1", "10.2.8.1", default):
-        pings(host2, "bb", target)
-    pings(host1, "aa", allocated[0])
+        wait_for_ping(host2, "bb", target)
+    wait_for_ping(host1, "aa", allocated[0])
     assert ps_addresses(host1, "aa") == ["10.9.1.1/24", "10.9.2.1/24", "10.2.8.1/24", f"{default}/24"]
     assert {entry["Address"] for entry in names(host2) if entry["Hostname"] == "aa.weave.local."} == {
         "10.9.1.1",
@@ -60,7 +60,9 @@ def test_containers_on_two_hosts_connect_with_every_address_form(two_hosts: TwoH
     # A container that Docker has put into the default subnet stays there with its only interface.
     address = start(host1, "docked")
     assert host1.run("weave attach docked") == address
-    is_refused(host1.sh("weave attach 10.2.3.200/24 docked"), f"already, with {address}/24, and cannot have")
+    assert_refused(
+        host1.sh("weave attach 10.2.3.200/24 docked"), f"already, with {address}/24, and cannot have"
+    )
     assert host1.run("docker exec docked ip -o link | grep -c ethwe") == "1"
 
 
@@ -69,7 +71,7 @@ def test_fixed_addresses_work_before_launch_and_are_claimed_by_it(host: LabHost)
     run_unattached(host, "bb")
     assert host.run("weave attach 10.32.0.1/12 aa") == "10.32.0.1"
     host.run("weave attach 10.32.0.2/12 bb")
-    pings(host, "aa", "10.32.0.2")
+    wait_for_ping(host, "aa", "10.32.0.2")
     refused = host.sh("weave attach bb")
     assert refused.status == 1 and refused.stdout == "", refused
     assert refused.stderr.startswith("weave container is not present. Have you launched it?"), refused
@@ -79,7 +81,7 @@ def test_fixed_addresses_work_before_launch_and_are_claimed_by_it(host: LabHost)
     assert host.run("weave dns-lookup aa") == "10.32.0.1"
     run_unattached(host, "cc")
     assert host.run("weave attach cc") == "10.32.0.3"
-    pings(host, "cc", "10.32.0.1")
+    wait_for_ping(host, "cc", "10.32.0.1")
 
 
 def test_failed_attach_is_reported_and_rolled_back(host: LabHost) -> None:
@@ -101,7 +103,7 @@ def test_failed_attach_is_reported_and_rolled_back(host: LabHost) -> None:
         ("detach nobody", 1, "Error: No such container: nobody"),
         ("detach idle", 2, "idle container is not running."),
     ):
-        is_refused(host.sh(f"weave {command}"), message, status)
+        assert_refused(host.sh(f"weave {command}"), message, status)
     run_unattached(host, "thief")
     stolen = host.sh("weave attach 10.32.8.8/12 10.32.7.7/12 thief")
     assert stolen.status == 1 and "Unable to claim: address 10.32.7.7/12 is already owned by" in stolen.stderr

@@ -10,11 +10,11 @@ from typing import Final
 
 import pytest
 
-from tests.lab.asking import connections, launch_joined, report, start
-from tests.lab.checks import is_refused, pings, until
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
 from tests.lab.mesh_garbage import IDLE_CONNECTIONS, PACKETS
+from tests.lab.operations import connections, launch_joined, report, start
 
 _LEFTOVERS: Final = """
 ip -o link | grep -E ': v?weave|: vethw'
@@ -87,14 +87,14 @@ _GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab"
 def test_invalid_arguments_are_reported_and_start_nothing(
     host: LabHost, arguments: str, message: str
 ) -> None:
-    is_refused(host.sh(f"weave {arguments}"), message)
+    assert_refused(host.sh(f"weave {arguments}"), message)
     _assert_no_leftovers(host)
 
 
 def test_invalid_variables_are_reported_and_start_nothing(host: LabHost) -> None:
     for variable in ("WEAVE_PORT=none", "WEAVE_MTU=3", "WEAVE_HTTP_ADDR=localhost"):
         name, _, value = variable.partition("=")
-        is_refused(host.sh(f"{variable} weave launch"), f"invalid value in {name}: '{value}'")
+        assert_refused(host.sh(f"{variable} weave launch"), f"invalid value in {name}: '{value}'")
     _assert_no_leftovers(host)
 
 
@@ -102,7 +102,9 @@ def test_stopped_engine_is_reported(host: LabHost) -> None:
     host.stop_engine()
     for command in ("launch", "launch-plugin", "setup", "stop", "reset", "ps"):
         refused = host.sh(f"weave {command}")
-        is_refused(refused, "cannot reach Docker at unix:///var/run/docker.sock: No such file or directory")
+        assert_refused(
+            refused, "cannot reach Docker at unix:///var/run/docker.sock: No such file or directory"
+        )
         assert "Is the Docker daemon running?" in refused.stderr, refused
     status = host.sh("weave status")
     assert status.status == 1 and "127.0.0.1:6784" in status.stderr, status
@@ -116,7 +118,7 @@ def test_stopped_engine_is_reported(host: LabHost) -> None:
 def test_invalid_docker_host_is_reported(host: LabHost, where: str) -> None:
     for command in ("launch", "reset"):
         refused = host.sh(f"DOCKER_HOST={where} weave {command}")
-        is_refused(refused, f"cannot reach Docker at {where}: ")
+        assert_refused(refused, f"cannot reach Docker at {where}: ")
         assert "DOCKER_HOST" in refused.stderr, refused
     _assert_no_leftovers(host)
 
@@ -133,7 +135,7 @@ def test_invalid_docker_host_is_reported(host: LabHost, where: str) -> None:
 def test_unsupported_engine_is_reported(host: LabHost, engine_script: str, message: str) -> None:
     with _running(host, f"python3 -c {engine_script}", "test -S /run/fake.sock"):
         for command in ("launch", "reset"):
-            is_refused(host.sh(f"DOCKER_HOST=unix:///run/fake.sock weave {command}"), message)
+            assert_refused(host.sh(f"DOCKER_HOST=unix:///run/fake.sock weave {command}"), message)
     host.run("rm /run/fake.sock")
     _assert_no_leftovers(host)
 
@@ -141,8 +143,10 @@ def test_unsupported_engine_is_reported(host: LabHost, engine_script: str, messa
 def test_non_root_user_is_refused(host: LabHost) -> None:
     nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     for command in ("launch", "launch-router", "launch-plugin", "setup", "stop", "reset --force"):
-        is_refused(host.sh(f"{nobody} weave {command}"), "weave must be run as root\nTry again with sudo.")
-    is_refused(host.sh(f"{nobody} weave ps foo"), "cannot reach Docker at unix:///var/run/docker.sock: ")
+        assert_refused(
+            host.sh(f"{nobody} weave {command}"), "weave must be run as root\nTry again with sudo."
+        )
+    assert_refused(host.sh(f"{nobody} weave ps foo"), "cannot reach Docker at unix:///var/run/docker.sock: ")
     _assert_no_leftovers(host)
 
 
@@ -162,7 +166,7 @@ def test_port_conflict_names_the_process(
     holder = f"python3 -c {shlex.quote(_PORT_HOLDER)} {kind} {address} {port}"
     with _running(host, holder, f"ss -Hlntu '( sport = :{port} )' | grep -q .") as process:
         refused = host.sh("weave launch")
-        is_refused(refused, f"cannot use {listener}: in use by python3 (pid {process})")
+        assert_refused(refused, f"cannot use {listener}: in use by python3 (pid {process})")
         assert "Stop that program, or " in refused.stderr, refused
     _assert_no_leftovers(host)
 
@@ -170,7 +174,7 @@ def test_port_conflict_names_the_process(
 def test_default_range_that_overlaps_a_route_is_refused(host: LabHost) -> None:
     with _route(host, "10.33.0.0/16"):
         refused = host.sh("weave launch")
-        is_refused(refused, "10.32.0.0/12 overlaps with the route 10.33.0.0/16 of this host (lo)")
+        assert_refused(refused, "10.32.0.0/12 overlaps with the route 10.33.0.0/16 of this host (lo)")
         assert "--ipalloc-range" in refused.stderr, refused
     _assert_no_leftovers(host)
 
@@ -217,7 +221,7 @@ def test_garbage_on_every_port_is_refused_and_breaks_nothing(two_hosts: tuple[La
     )
     start(host1, "later")
     start(host2, "other")
-    pings(host2, "other", target)
+    wait_for_ping(host2, "other", target)
 
 
 def _processes_and_connections(hosts: tuple[LabHost, LabHost]) -> list[str]:

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.asking import address, start, wait_for_connections
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.copies import copy_host
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address, start, wait_for_connections
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def test_cloned_host_is_refused_until_it_rejoins(
     assert warned.status == 0, warned
     if "docker restart kept" in warned.stderr:  # else it was refused an address at the boot
         copy.run("docker restart kept")
-    pings(copy, "kept", address(host1, "first"))
+    wait_for_ping(copy, "kept", address(host1, "first"))
     assert (
         copy.run("weave report -f '{{.Router.Name}}'")
         != name
@@ -82,6 +82,6 @@ def test_removed_host_rejoins_with_its_containers(two_hosts: tuple[LabHost, LabH
     assert rejoined.status == 0 and "docker restart lost" in rejoined.stderr, rejoined
     assert "kept" not in rejoined.stderr
     wait_for_connections(host1, 1, timeout=60)
-    pings(host1, "first", kept)
+    wait_for_ping(host1, "first", kept)
     host2.run("docker restart lost")
-    pings(host2, "lost", first)
+    wait_for_ping(host2, "lost", first)

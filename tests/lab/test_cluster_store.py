@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from tests.lab import engines
-from tests.lab.asking import address, launch_joined, networks
-from tests.lab.checks import ping, pings, resolves, until
+from tests.lab.checks import ping, resolves, until, wait_for_ping
 from tests.lab.etcd import Etcd
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address, launch_joined, networks
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -69,9 +69,9 @@ def test_networks_are_global_and_isolated(cluster: TwoHosts) -> None:
     assert len({*addresses.values(), *others.values()}) == 6
     assert addresses["red"].startswith("10.50.1.") and others["green"].startswith("10.33.1.")
     for network in sorted(wanted):
-        pings(host2, f"{network}2", addresses[network])
-        pings(host2, f"{network}2", f"{network}1")
-        pings(host1, f"{network}1", f"{network}2")
+        wait_for_ping(host2, f"{network}2", addresses[network])
+        wait_for_ping(host2, f"{network}2", f"{network}1")
+        wait_for_ping(host1, f"{network}1", f"{network}2")
         _wait_for_names(host2, f"{network}1", addresses[network])
     assert resolves(host2, "red2", "green1.weave.local") == addresses["green"]
     for network in sorted(wanted):
@@ -99,21 +99,21 @@ def test_options_are_honoured(cluster: TwoHosts) -> None:
     run(host2, "other", "--net=opts")
     assert address(host1, "fixed") == "10.50.2.77"
     assert "02:00:00:00:00:77" in host1.run("docker exec fixed ip link show ethwe0")
-    pings(host2, "other", "10.50.2.77")
+    wait_for_ping(host2, "other", "10.50.2.77")
     assert "224.0.0.0/4 dev ethwe0" in host1.run("docker exec fixed ip route")
     run(host1, "walled", "--net=inner")
     run(host2, "walled2", "--net=inner")
     for host, name in ((host1, "walled"), (host2, "walled2")):
         assert "mtu 1300" in host.run(f"docker exec {name} ip link show ethwe0")
         assert "default" not in host.run(f"docker exec {name} ip route")
-    pings(host2, "walled2", "walled")
+    wait_for_ping(host2, "walled2", "walled")
     # Connect a running container to a second network, and disconnect it again.
     host2.run("docker network connect inner other")
-    pings(host2, "other", "walled")
-    pings(host2, "other", "fixed")
+    wait_for_ping(host2, "other", "walled")
+    wait_for_ping(host2, "other", "fixed")
     host2.run("docker network disconnect inner other")
     assert not ping(host2, "other", address(host1, "walled"), timeout=1)
-    pings(host2, "other", "fixed")
+    wait_for_ping(host2, "other", "fixed")
     remove((host1, host2), "opts", "inner")
 
 
@@ -124,10 +124,10 @@ def test_network_can_opt_out_of_isolation(cluster: TwoHosts) -> None:
     assert "master weave " in host1.run("ip link | grep vethwl")
     run(host2, "window", "--net=open")  # this host's plugin never received the network's options
     assert "master weave " in host2.run("ip link | grep vethwl")
-    pings(host2, "window", "door")
+    wait_for_ping(host2, "window", "door")
     run(host2, "room", "--net=weave")
     host2.run("weave attach 10.50.4.200/24 room")
-    pings(host2, "room", address(host1, "door"))
+    wait_for_ping(host2, "room", address(host1, "door"))
     remove((host1, host2), "open")
 
 
@@ -136,15 +136,15 @@ def test_containers_survive_restarts_of_engine_router_and_plugin(cluster: TwoHos
     host1.run("docker network create -d weave --subnet 10.50.5.0/24 long")
     run(host1, "near", "--net=long --restart=always")
     run(host2, "far", "--net=long")
-    pings(host2, "far", "near")
+    wait_for_ping(host2, "far", "near")
     process = host1.run("docker inspect -f '{{.State.Pid}}' near")
     host1.restart_engine()  # with live-restore
     until(lambda: host1.sh("weave status").status == 0, 30, "the router answers")
     assert host1.run("docker inspect -f '{{.State.Pid}}' near") == process
-    pings(host2, "far", "near")
+    wait_for_ping(host2, "far", "near")
     host1.run("weave stop && weave launch $HOST2", timeout=120)
-    pings(host2, "far", "near")
+    wait_for_ping(host2, "far", "near")
     run(host1, "late", "--net=long")
-    pings(host2, "far", "late")
+    wait_for_ping(host2, "far", "late")
     host1.run("docker rm -f near late")
     remove((host1, host2), "long")

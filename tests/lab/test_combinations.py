@@ -13,13 +13,13 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.lab import security_checks
-from tests.lab.asking import at_once
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.combinations import ALL, QUICK, Configuration
 from tests.lab.deployment import LOW_MTU, LOW_UNDERLAY_MTU, Address, Container, Deployment
 from tests.lab.host_snapshot import take_snapshot
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.shell import CommandFailed
+from tests.lab.operations import at_once
+from tests.lab.shell import CommandError
 from tests.sealed_overlay import sealed_overlay
 
 _SELECTED: Final = ALL if os.environ.get("WEAVE_LAB_COMBINATIONS") == "all" else QUICK
@@ -42,7 +42,7 @@ def test_features_work_together(lab: Lab, config: Configuration) -> None:
     for check in (check_traffic, check_doctor, check_status, *security_checks.ALL):
         try:
             check(deployment)
-        except (AssertionError, CommandFailed) as error:
+        except (AssertionError, CommandError) as error:
             failures.append(error)
     if failures:
         raise ExceptionGroup("failed checks", failures)
@@ -56,14 +56,14 @@ def check_traffic(deployment: Deployment) -> None:
         at_once(*(partial(check_path, deployment, *pair, family) for pair in pairs))
         if deployment.config.expose:
             client = deployment.shared[1]
-            pings(client.host, client.name, f"-{family} gateway")
+            wait_for_ping(client.host, client.name, f"-{family} gateway")
             deployment.members[0].run(full_size_ping(client.weave_address(family)))
 
 
 def check_path(deployment: Deployment, client: Container, server: Container, family: int) -> None:
     config, target = deployment.config, server.weave_address(family)
     has_dns = config.network != "internal" or client in deployment.shared
-    pings(client.host, client.name, f"-{family} {server.name if has_dns else target.ip}")
+    wait_for_ping(client.host, client.name, f"-{family} {server.name if has_dns else target.ip}")
     if config.mtu == "option":
         assert target.mtu == LOW_MTU
     elif config.mtu == "underlay":

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from tests.lab.asking import launch_joined
 from tests.lab.hosts import LabHost
+from tests.lab.operations import launch_joined
 from tests.lab.terminal import Terminal
 
 _SCRIPTS: Final = Path(__file__).parents[2] / "completions"

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.lab.asking import address, launch_joined
-from tests.lab.checks import pings, resolves, until
+from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.leftovers import owned
+from tests.lab.operations import address, launch_joined
 
 PAGE = Path(__file__).parents[2] / "docs/networks.md"
 LIVE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
@@ -52,9 +52,9 @@ def test_the_compose_file_of_the_documentation(two_hosts: tuple[LabHost, LabHost
     finally:
         host1.run(LIVE, stdin="{}")
     assert address(host1, "site_web_1") == web_ip and host1.run("weave dns-lookup web") == web_ip
-    pings(host2, "far", "web.weave.local")
+    wait_for_ping(host2, "far", "web.weave.local")
     host1.run("docker run -d --init --name late --net=weave busybox sleep 1d")
-    pings(host1, "late", web_ip)
+    wait_for_ping(host1, "late", web_ip)
     late_ip = address(host1, "late")
     until(
         lambda: host1.sh("weave dns-lookup late").stdout.strip() == late_ip,
@@ -65,7 +65,7 @@ def test_the_compose_file_of_the_documentation(two_hosts: tuple[LabHost, LabHost
     until(lambda: not host1.sh("weave dns-lookup late").stdout.strip(), 60, "the plugin handles the removal")
     until(lambda: late_ip not in owned(host1), 60, "its address is free")
     host1.run("eval $(weave env) && docker run -d --init --name attached busybox sleep 1d")
-    pings(host1, "attached", web_ip)
+    wait_for_ping(host1, "attached", web_ip)
     check_project_on_both_networks(host1, host2)
     host1.run("cd /tmp/site && docker-compose down")
     assert host1.run("docker network ls -q --filter name=^weave$")
@@ -75,8 +75,8 @@ def check_project_on_both_networks(host1: LabHost, host2: LabHost) -> None:
     """Compose creates a project network; through the proxy, WEAVE_CIDR also attaches a service to weave."""
     host1.run("mkdir -p /tmp/shop && cat >/tmp/shop/docker-compose.yml", stdin=SHOP)
     host1.run('eval "$(weave env)" && cd /tmp/shop && docker-compose up -d')
-    pings(host2, "far", "shop_web_1.weave.local")
-    pings(host1, "shop_web_1", "db")
+    wait_for_ping(host2, "far", "shop_web_1.weave.local")
+    wait_for_ping(host1, "shop_web_1", "db")
     assert "ethwe" not in host1.run("docker exec shop_db_1 ip link")
     host1.run("cd /tmp/shop && docker-compose down")
 
@@ -84,6 +84,6 @@ def check_project_on_both_networks(host1: LabHost, host2: LabHost) -> None:
 def check_service_reachable(host: LabHost, name: str, web_ip: str) -> None:
     """The container reaches the service by name and fetches a page from it."""
     until(lambda: resolves(host, name, "web.weave.local") == web_ip, 30, "weaveDNS knows the service")
-    pings(host, name, "web.weave.local")
+    wait_for_ping(host, name, "web.weave.local")
     page = host.run(f"docker exec {name} wget -q -O - http://web.weave.local:8000/hostname")
     assert page == "web.weave.local"

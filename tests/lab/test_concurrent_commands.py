@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from tests.lab.asking import at_once, ps_addresses, report
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import at_once, ps_addresses, report
 from tests.lab.shell import Result
 
 _CONTAINERS: Final = 5

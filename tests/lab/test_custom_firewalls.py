@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import AS_DOCKER_USER, LabHost
 
@@ -85,11 +85,11 @@ def test_doctors_commands_let_the_network_through(
             host1.run(fix.partition(" (")[0])
         assert find_fixes(host1) == {}
         assert host1.sh("weave status connections").stderr == ""
-        pings(host1, "foo", "bar.weave.local")
+        wait_for_ping(host1, "foo", "bar.weave.local")
         host2.run("weave launch $HOST1", timeout=120)
         run_container(host2, "far")
         until(lambda: "vxlan" in host2.run("weave status connections"), 60, "the hosts are connected")
-        pings(host2, "far", "foo.weave.local")
+        wait_for_ping(host2, "far", "foo.weave.local")
 
 
 def test_doctor_asks_for_the_wireguard_port_with_trusted_subnets(host: LabHost) -> None:

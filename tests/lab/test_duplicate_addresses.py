@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.asking import launch_joined, start, wait_for_connections
-from tests.lab.checks import pings, resolves, until
+from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import launch_joined, start, wait_for_connections
 
 
 def findings(host: LabHost) -> dict[str, tuple[str, str]]:
@@ -40,13 +40,13 @@ def test_an_address_from_docker_is_not_used_on_two_hosts(two_hosts: tuple[LabHos
             in refused.stderr
         )
     assert "already in use on host1" in host2.run("docker logs weaveplugin 2>&1")
-    pings(host1, "mall-db", start(host1, "mall-web", "--net=mall"))
+    wait_for_ping(host1, "mall-db", start(host1, "mall-web", "--net=mall"))
 
     # Addresses that the user keeps apart work, and so do their names.
     for network, options in (("divided", ""), ("mall", "--ip 172.29.0.77")):
         wait_for_name(host1, f"{network}-far", start(host2, f"{network}-far", f"--net={network} {options}"))
         start(host1, f"{network}-near", f"--net={network} $(weave dns-args)")
-        pings(host1, f"{network}-near", f"{network}-far.weave.local")
+        wait_for_ping(host1, f"{network}-near", f"{network}-far.weave.local")
     assert not host2.sh("weave dns-lookup shop-db").stdout.strip()
     by_code = findings(host1)
     assert by_code["containers.ipam"][0] == "warning" and "containers.duplicate" not in by_code

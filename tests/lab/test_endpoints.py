@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
 
@@ -26,7 +26,7 @@ def test_a_disconnected_container_keeps_its_statistics_and_connects_again(host: 
     host.run(f"docker exec app ping -c1 {gateway}")
     for _ in range(2):
         host.run("docker network connect weave app")
-        pings(host, "app", "db")
+        wait_for_ping(host, "app", "db")
         host.run("docker network disconnect weave app")
         assert "ethwe" not in host.run("docker exec app ip -o link")
         until(lambda: len(pairs(host)) == 1, 5, "only db's pair is left on the host")

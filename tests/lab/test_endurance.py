@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import pytest
 
-from tests.lab.asking import address, at_once, launch_joined
 from tests.lab.checks import until
 from tests.lab.fault_points import plugin_hooks
 from tests.lab.hosts import LabHost
 from tests.lab.leftovers import leaks, owned, state_of
-from tests.lab.shell import CommandFailed
+from tests.lab.operations import address, at_once, launch_joined
+from tests.lab.shell import CommandError
 
 _CONTAINERS: Final = int(os.environ.get("WEAVE_LAB_ENDURANCE", "12"))
 _KILLS: Final = max(3, _CONTAINERS // 20)
@@ -34,7 +34,7 @@ def run_and_remove(host: LabHost, name: str) -> bool:
     """Run and remove a container. Returns False if it did not start, which is expected during a crash."""
     try:
         ran = host.sh(f"docker run -d --init --name {name} --net weave busybox sleep 1d", timeout=90)
-    except CommandFailed:
+    except CommandError:
         return False
     finally:
         until(lambda: _is_removed(host, name), 180, f"{name} can be removed from {host.name}", every=0.5)
@@ -45,7 +45,7 @@ def _is_removed(host: LabHost, name: str) -> bool:
     try:
         host.sh(f"docker rm -f {name}", timeout=60)
         return host.run("docker ps -aq --filter name=^" + name + "$", timeout=30) == ""
-    except CommandFailed:
+    except CommandError:
         return False
 
 

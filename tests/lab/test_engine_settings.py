@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab import busybox
-from tests.lab.asking import address
-from tests.lab.checks import pings
+from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> Non
     mapping.run(f"{through} -d --init -h proxied.weave.local --name proxied busybox sleep 1000")
     mapping.run("docker run -d --init --name attached busybox sleep 1000 && weave attach attached")
     for name in ("proxied", "attached"):
-        pings(mapping, name, address(mapping, "plugged"))
+        wait_for_ping(mapping, name, address(mapping, "plugged"))
 
     assert mapping.run("docker exec proxied cat /proc/self/uid_map").split()[1] != "0", "users are mapped"
     assert mapping.run(f"{through} --rm --user 1000 busybox hostname -i").startswith("10.32.")

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import at_once, established, report, start
 from tests.lab.checks import until
 from tests.lab.engines import VERSIONS
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.shell import CommandFailed
+from tests.lab.operations import at_once, established, report, start
+from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -54,7 +54,7 @@ def _wait_for_reply(host: LabHost, command: str) -> None:
     def answered() -> bool:
         try:
             return ", 0% packet loss" in host.run(command)
-        except CommandFailed as error:
+        except CommandError as error:
             raise AssertionError(error) from error
 
     until(answered, 10, command)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import launch_joined, names, report
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
+from tests.lab.operations import launch_joined, names, report
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -62,7 +62,7 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(two_hosts: TwoH
 
     # Outbound traffic is masqueraded by the host; inbound traffic needs a route through it.
     host1.run("nsenter -t $(docker inspect -f '{{.State.Pid}}' red) -n ip route add default via 10.2.1.101")
-    pings(host1, "red", host2.ip)
+    wait_for_ping(host1, "red", host2.ip)
     host2.run(f"ip route add 10.2.1.1/32 via {host1.ip}")
     wait_until_reachable(host2, "10.2.1.1")
     host2.run("ip route del 10.2.1.1/32")
@@ -121,8 +121,8 @@ def test_exposing_a_part_of_the_range_cuts_no_container_off(two_hosts: TwoHosts)
         run_attached(host, "shared", f"10.32.{number}.6/16")
     assert host1.run("weave expose 10.32.1.1/24") == "10.32.1.1"
     for name, last in (("isolated", 5), ("shared", 6)):
-        pings(host1, name, f"10.32.2.{last}")
-        pings(host2, name, f"10.32.1.{last}")
+        wait_for_ping(host1, name, f"10.32.2.{last}")
+        wait_for_ping(host2, name, f"10.32.1.{last}")
     wait_until_reachable(host1, "10.32.1.6")
 
 

@@ -11,11 +11,11 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from tests.lab.asking import report, start
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.fault_points import ALL_POINTS, LIMIT_S, kill_at_each, plugin_hooks
 from tests.lab.hosts import LabHost
-from tests.lab.leftovers import leaks, plant_leaks, state_of
+from tests.lab.leftovers import inject_leaks, leaks, state_of
+from tests.lab.operations import report, start
 
 #: The points at which something could leak, or be done twice.
 _POINTS: Final = (
@@ -40,15 +40,15 @@ def test_a_plugin_that_dies_within_a_call_leaves_nothing(host: LabHost) -> None:
     assert all(outcome.seconds < LIMIT_S for outcome in outcomes)
     assert tests_all or all(outcome.was_reached for outcome in outcomes)
     until(lambda: state_of(host) == baseline, 60, f"the state is restored: {baseline}")
-    pings(host, "one", two)
+    wait_for_ping(host, "one", two)
 
     # Planted leaks are also removed and counted, while running containers keep their resources.
-    planted = plant_leaks(host)
+    planted = inject_leaks(host)
     until(lambda: state_of(host) != baseline, 10, "the leaks exist")
     until(lambda: state_of(host) == baseline, 60, f"the leaks are removed: {baseline}")
     removed = until(lambda: _removed(host, planted), 30, f"the leaks are counted: {planted}")
     assert " removed" in host.run("weave status") and removed
-    pings(host, "two", one)
+    wait_for_ping(host, "two", one)
     assert report(host)["IPAM"]["ActiveIPs"] == 2
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.checks import pings
+from tests.lab.checks import wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld, stop_firewalld
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
@@ -33,7 +33,7 @@ def run_containers(host: LabHost) -> None:
 def check_connectivity(host: LabHost) -> None:
     for network in ("weave", "shop"):
         where = f"{{{{.NetworkSettings.Networks.{network}.IPAddress}}}}"
-        pings(host, "one", host.run(f"docker inspect -f '{where}' two"), timeout=_RECOVERY_S)
+        wait_for_ping(host, "one", host.run(f"docker inspect -f '{where}' two"), timeout=_RECOVERY_S)
 
 
 def find_zones(host: LabHost) -> str:

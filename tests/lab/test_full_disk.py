@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.lab.asking import start
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import start
 
 _SMALL: Final = "docker volume create -o type=tmpfs -o device=tmpfs -o o=size=16m weavedb"
 

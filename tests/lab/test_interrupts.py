@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
-from tests.lab.asking import report
 from tests.lab.hosts import LabHost
+from tests.lab.operations import report
 from tests.lab.shell import Result
 
 _TIMES: Final = int(os.environ.get("WEAVE_LAB_INTERRUPTS", "1"))

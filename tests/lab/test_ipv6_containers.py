@@ -7,11 +7,11 @@ from ipaddress import IPv6Address, IPv6Network
 
 import pytest
 
-from tests.lab.asking import at_once, launch_joined, networks, start, wait_for_connections, write_password
-from tests.lab.checks import is_refused, ping, pings, until
+from tests.lab.checks import assert_refused, ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import address6, start6, wait_for_download
 from tests.lab.matrix import every_engine
+from tests.lab.operations import at_once, launch_joined, networks, start, wait_for_connections, write_password
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -44,7 +44,7 @@ def test_containers_reach_each_other_in_both_families(
     foo, bar = start6(host1, "foo", "--net=weave -h foo.weave.local -p 8080:80"), start6(host2, "bar")
     assert IPv6Address(foo) in IPv6Network(f"{bar}/64", strict=False) and foo.startswith("fd") and foo != bar
     for options in ("-4", "-6", "-6 -s 5000"):
-        pings(host2, "bar", f"{options} foo")
+        wait_for_ping(host2, "bar", f"{options} foo")
     wait_for_download(host2, "bar", host1, "foo", foo)
     assert host2.run("curl -gsf -m 10 http://[$HOST1_IPV6]:8080/big | wc -c") == "1000000"
     assert "foo.weave.local" in host2.run(f"docker exec bar nslookup {foo}")
@@ -69,7 +69,7 @@ def test_without_the_option_only_manual_records_have_ipv6(two_hosts: TwoHosts) -
     host1, host2 = two_hosts
     launch_joined(two_hosts)
     assert start6(host1, "foo") == ""
-    pings(host1, "foo", "foo")
+    wait_for_ping(host1, "foo", "foo")
     wait_for_aaaa(host2, "foo")
     host1.run("weave dns-add 2001:DB8::7 10.9.9.9 -h far.weave.local")
     wait_for_aaaa(host2, "far", "2001:db8::7")
@@ -92,19 +92,19 @@ def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHost
     host1.run("eval $(weave env); docker run -tdi --name proxied busybox")
     for name in ("attached", "proxied"):
         assert address6(host1, name).startswith("fd00:1::")
-        pings(host2, "bar", f"-6 {name}")
+        wait_for_ping(host2, "bar", f"-6 {name}")
     shown = host1.run("eval $(weave env); docker inspect -f '{{json .NetworkSettings}}' proxied")
     assert address6(host1, "proxied") in shown and address6(host1, "proxied") in host1.run(
         "docker exec proxied cat /etc/hosts"
     )
     host1.run("weave expose -h first.weave.local")
-    pings(host2, "bar", "-6 first")
-    pings(host1, "attached", f"-6 {address6(host2, 'bar')}")
+    wait_for_ping(host2, "bar", "-6 first")
+    wait_for_ping(host1, "attached", f"-6 {address6(host2, 'bar')}")
     host1.run("docker restart weave")
     wait_for_connections(host1, 1)
     for name in ("attached", "proxied"):
         wait_for_aaaa(host2, name, address6(host1, name))
-    pings(host2, "bar", "-6 first")
+    wait_for_ping(host2, "bar", "-6 first")
     host1.run("weave attach 10.2.1.1/24 attached; weave detach attached; weave hide")
     left = address6(host1, "attached")
     assert left.endswith(":ea7e:a02:101") and not left.startswith("fd00:1::"), "each subnet has its own"
@@ -119,15 +119,15 @@ def test_networks_with_ipv6_are_isolated(two_hosts: TwoHosts) -> None:
     launch_joined(two_hosts)
     subnet6 = host1.run("weave network create --ipv6 shop").split()[1]
     host1.run("weave network create --internal --subnet fd00:2::/64 vault")
-    is_refused(host1.sh("weave network create --subnet fd00:2::/48 other"), "overlaps with fd00:2::/64")
-    is_refused(host1.sh("weave network create --subnet fd00:3::/112 other"), "too small")
+    assert_refused(host1.sh("weave network create --subnet fd00:2::/48 other"), "overlaps with fd00:2::/64")
+    assert_refused(host1.sh("weave network create --subnet fd00:3::/112 other"), "too small")
     until(lambda: {"shop", "vault"} <= networks(host2), 20, "the other host has the networks")
     till, clerk = start6(host1, "till", "--net=shop"), start6(host2, "clerk", "--net=shop")
     safe = start6(host1, "safe", "--net=vault")
     start6(host2, "thief", "--net=vault --cap-add NET_ADMIN")
     assert IPv6Address(till) in IPv6Network(subnet6) and subnet6 in host2.run("weave network ls")
-    pings(host2, "clerk", "-6 till")
-    pings(host2, "thief", f"-6 {safe}")
+    wait_for_ping(host2, "clerk", "-6 till")
+    wait_for_ping(host2, "thief", f"-6 {safe}")
     host2.run(f"docker exec thief ip address add {clerk}/64 dev ethwe0")
     python_in(
         host2,
@@ -143,7 +143,7 @@ def test_networks_with_ipv6_are_isolated(two_hosts: TwoHosts) -> None:
     for network in ("mine", "dockers"):
         server = start6(host1, f"{network}-a", f"--net={network}")
         start6(host1, f"{network}-b", f"--net={network}")
-        pings(host1, f"{network}-b", f"-6 {server}")
+        wait_for_ping(host1, f"{network}-b", f"-6 {server}")
         wait_for_aaaa(host1, f"{network}-a", server)
         wait_for_aaaa(host2, f"{network}-a")
 
@@ -160,7 +160,7 @@ def test_a_fixed_address_goes_to_one_container(two_hosts: TwoHosts) -> None:
     wait_for_aaaa(host2, name, "fd00:1::5")
     assert f"in use by {name}.weave.local on another host" in host2.sh(run("db3")).stderr
     start6(host2, "client")
-    pings(host2, "client", "-6 fd00:1::5")
+    wait_for_ping(host2, "client", "-6 fd00:1::5")
     host1.run(f"docker restart -t 0 {name}; docker rm -f db1 db2")
     wait_for_aaaa(host2, name)
     start(host1, "spacer")  # so that the next one has another IPv4 address, and MAC address
@@ -209,6 +209,6 @@ def test_multicast_reaches_all_hosts_also_when_a_querier_is_heard(
         "the bridge detects the querier",
     )
     late = start6(host3, "late")
-    pings(host2, "member", f"-6 {late}", timeout=10)
+    wait_for_ping(host2, "member", f"-6 {late}", timeout=10)
     answers = host2.run(f"docker exec member ping -6 -c2 -I {addresses[1]} ff02::1%ethwe0")
     assert addresses[0] in answers and addresses[2] in answers, answers

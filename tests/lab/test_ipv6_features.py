@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.asking import list_problems, start, write_password
-from tests.lab.checks import is_refused, pings, until
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import start6, wait_for_download
+from tests.lab.operations import list_problems, start, write_password
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -51,15 +51,15 @@ def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoH
         lab.set_families(host, 4, 6)
         host.run("ip link set eth0 mtu 1340")
     try:
-        is_refused(host1.sh("WEAVE_MTU=1279 weave launch --ipv6"), limit)
-        is_refused(host1.sh(f"weave launch --ipv6 {write_password(host1, 'corr3ct-h0rse')}"), limit)
+        assert_refused(host1.sh("WEAVE_MTU=1279 weave launch --ipv6"), limit)
+        assert_refused(host1.sh(f"weave launch --ipv6 {write_password(host1, 'corr3ct-h0rse')}"), limit)
         host1.run("WEAVE_MTU=1200 weave launch", timeout=120)
-        is_refused(host1.sh("weave network create --ipv6 shop"), limit)
+        assert_refused(host1.sh("weave network create --ipv6 shop"), limit)
         host1.run("docker network create --ipv6 --driver weave --subnet fd00:4::/64 local6")
         assert limit in host1.sh("docker run --rm --net=local6 busybox true").stderr
         until(lambda: "vethwl" not in host1.run("ip link"), 10, "its veth pair is removed")
         host1.run("weave reset --force; weave launch --ipv6", timeout=120)
-        is_refused(
+        assert_refused(
             host1.sh("weave network create --ipv6 --opt com.docker.network.driver.mtu=1279 shop"), limit
         )
         server = start6(host1, "server")
@@ -68,7 +68,7 @@ def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoH
         start6(host2, "client")
         for host in two_hosts:
             assert host.run("cat /sys/class/net/weave/mtu") == "1280"
-        pings(host2, "client", f"-6 -s 1232 {server}", timeout=60)
+        wait_for_ping(host2, "client", f"-6 -s 1232 {server}", timeout=60)
         wait_for_download(host2, "client", host1, "server", server)
     finally:
         for host in two_hosts:
@@ -81,7 +81,7 @@ def check_external_ipv6(lab: Lab, host: LabHost, client: LabHost) -> None:
     host.run("docker exec -d mail sh -c 'httpd -fv -h /etc 2>/log'")
     until(lambda: client.run("curl -gsf -m 5 http://[$HOST1_IPV6]:8080/hosts"), 20, "the port answers")
     assert f"[{lab.switch.address6(client.number)}]" in host.run("docker exec mail cat /log")
-    pings(host, "mail", f"-6 {lab.switch.address6(client.number)}")
+    wait_for_ping(host, "mail", f"-6 {lab.switch.address6(client.number)}")
     assert list_problems(host, "gateway", "firewall") == []
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.asking import connections, report, start, write_password
-from tests.lab.checks import is_refused, pings, until
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import wait_for_overlays
+from tests.lab.operations import connections, report, start, write_password
 from tests.sealed_overlay import sealed_overlay
 from weave_cli.router_api.report.host_states import list_hosts
 
@@ -25,7 +25,7 @@ def mtu(host: LabHost, container: str) -> int:
 def check_packet_sizes(host: LabHost, container: str, target: str) -> None:
     """Ping with sizes around both families' MTUs, and with fragments. Path MTU discovery may lose one."""
     for size in (1372, 1402, 1403, 1422, 1423, 5000):
-        pings(host, container, f"-s {size} {target}", timeout=10)
+        wait_for_ping(host, container, f"-s {size} {target}", timeout=10)
 
 
 @pytest.mark.parametrize("has_password", [False, True])
@@ -41,7 +41,7 @@ def test_a_host_without_ipv4_runs_the_example_with_one_that_has_both(
     before = mtu(host1, "foo")
     host2.run(f"weave launch --wait {passwords[1]} $HOST1_IPV6", timeout=120)
     address = start(host2, "bar", BAR)
-    pings(host2, "bar", "foo")
+    wait_for_ping(host2, "bar", "foo")
     overlay = (6, sealed_overlay() if has_password else "vxlan")
     wait_for_overlays(host2, overlay)
     until(lambda: mtu(host1, "foo") == mtu(host2, "bar") == before - 20, 10, "both have the MTU for IPv6")
@@ -144,8 +144,8 @@ def test_a_name_with_both_records_takes_ipv6_only_if_ipv4_fails(lab: Lab, two_ho
 def test_a_link_local_address_needs_its_interface(lab: Lab, two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     near = host1.run("ip -6 -o address show eth0 scope link").split()[3].partition("/")[0]
-    is_refused(host2.sh(f"weave launch {near}"), f"Specify it as {near}%eth0")
-    is_refused(host2.sh(f"weave launch {near}%eth7"), "no such interface")
+    assert_refused(host2.sh(f"weave launch {near}"), f"Specify it as {near}%eth0")
+    assert_refused(host2.sh(f"weave launch {near}%eth7"), "no such interface")
     host1.run("weave launch", timeout=120)
     host2.run(f"weave launch --wait {near}%eth0", timeout=120)
     wait_for_overlays(host2, (6, "vxlan"))
@@ -210,19 +210,19 @@ def test_containers_reconnect_after_an_address_change_and_a_power_cut(lab: Lab, 
     host2.run("weave launch --ipv6 --wait $HOST1_IPV6", timeout=120)
     start(host1, "foo", FOO)
     start(host2, "bar", f"{BAR} --restart=always")
-    pings(host2, "bar", "-6 foo")
+    wait_for_ping(host2, "bar", "-6 foo")
     new = lab.switch.address6(77)
     host2.run(f"ip address add {new}/64 dev eth0 nodad; ip address del $HOST2_IPV6/64 dev eth0")
     try:
         until(
             lambda: f"[{new}]" in host1.run("weave status connections"), 30, "it is known by its new address"
         )
-        pings(host1, "foo", "-6 bar", timeout=30)
+        wait_for_ping(host1, "foo", "-6 bar", timeout=30)
     finally:
         host2.power_off()
         host2.boot()
     for family in ("-6", "-4"):
-        pings(host1, "foo", f"{family} bar", timeout=90)
+        wait_for_ping(host1, "foo", f"{family} bar", timeout=90)
 
 
 def test_a_host_that_keeps_its_mtu_loses_no_large_packets(lab: Lab, three_hosts: ThreeHosts) -> None:

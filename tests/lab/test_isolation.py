@@ -6,8 +6,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from tests.lab.asking import start
-from tests.lab.checks import ping, pings, until
+from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import (
     Namespace,
@@ -17,6 +16,7 @@ from tests.lab.isolation_probes import (
     probe_vxlan_from_container,
 )
 from tests.lab.matrix import on_engines
+from tests.lab.operations import start
 
 _SECURITY_DOC: Final = Path(__file__).parents[2] / "docs" / "security.md"
 _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
@@ -57,7 +57,7 @@ def test_containers_stay_in_their_networks(lab: Lab, two_hosts: tuple[LabHost, L
     assert any(":" in address for address in addresses) == (engine != "20.10")
     leaks["shop pings blog"] = [address for address in addresses if ping(host1, "shop", address, timeout=1)]
     assert {what: leak for what, leak in leaks.items() if leak} == {}
-    pings(host1, "shop", host2.ip)
+    wait_for_ping(host1, "shop", host2.ip)
 
     host1.run("weave reset --force")
     assert not re.search("isolated on|group_fwd_mask 0x[^0]", host1.run("ip -d link show type veth"))
@@ -79,7 +79,7 @@ def test_the_documented_commands_close_an_exposed_host(lab: Lab, two_hosts: tupl
             outsider.run(f"ip route add {address} via {gateway}")
         outsider.run("docker run -d --init --name client --net=host busybox sleep 1d")
         for address in addresses:
-            pings(outsider, "client", address)
+            wait_for_ping(outsider, "client", address)
         for command in commands:
             host1.run(command)
         assert [address for address in addresses if ping(outsider, "client", address)] == []

@@ -12,7 +12,7 @@ from tests.lab import engines
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.matrix import every_engine
-from tests.lab.shell import CommandFailed
+from tests.lab.shell import CommandError
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -59,7 +59,7 @@ def test_shell_returns_output_and_status(two_hosts: TwoHosts) -> None:
 
 
 def test_timeout_kills_the_command_and_its_children(host: LabHost) -> None:
-    with pytest.raises(CommandFailed, match="before"):
+    with pytest.raises(CommandError, match="before"):
         host.sh("echo before; sleep 4321 & sleep 4321", timeout=1)
     assert host.sh("pgrep -f 'sleep 4321' -x").stdout == ""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import address, launch_joined, start, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, launch_joined, start, wait_for_connections
 
 _IN_VOLUME = "cd $(docker volume inspect -f '{{.Mountpoint}}' weavedb) && "
 

@@ -15,10 +15,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.asking import address, launch_joined, report
 from tests.lab.checks import until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import address, launch_joined, report
 
 TwoHosts = tuple[LabHost, LabHost]
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import start
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import start
 
 
 def mtu(host: LabHost, container: str) -> str:

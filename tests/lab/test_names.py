@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.asking import report
 from tests.lab.checks import ping, resolves, until
 from tests.lab.dns_client import OUTSIDE, a, ask
 from tests.lab.hosts import LabHost
+from tests.lab.operations import report
 
 _LONG_NAME = "0123456789" * 6 + "01234"
 _NOTHING: list[str] = []

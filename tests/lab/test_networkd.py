@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 
 # With /sys read-only, networkd does not wait for udev, which does not run here.
@@ -39,7 +39,7 @@ def test_networkd_leaves_our_interfaces_alone(host: LabHost) -> None:
         until(lambda: not any(manages(host, device) for device in ours), 10, f"{ours} are unmanaged")
         for network in ("weave", "shop"):
             where = f"{{{{.NetworkSettings.Networks.{network}.IPAddress}}}}"
-            pings(host, "one", host.run(f"docker inspect -f '{where}' two"), timeout=2)
+            wait_for_ping(host, "one", host.run(f"docker inspect -f '{where}' two"), timeout=2)
         assert "file /etc/systemd/network/00-weave.network" in host.run("weave reset --force --dry-run")
         host.run("weave reset --force")
         assert host.run("ls /etc/systemd/network") == "10-all.network"

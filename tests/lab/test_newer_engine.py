@@ -12,9 +12,9 @@ from typing import Final
 import pytest
 
 from tests.lab import busybox, engines
-from tests.lab.asking import address, start
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, start
 
 _PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 _NAMED: Final = "-h {0}.weave.local $(weave dns-args)"
@@ -70,16 +70,16 @@ def test_plugin_and_proxy_outlive_an_upgrade_of_the_engine(disposable: LabHost, 
     host.change_engine(engines.prepare(newest))
     host.start_engine("--live-restore", DOCKER_MIN_API_VERSION=_LOWEST_API)
     assert _refuses_old_versions(host) and host.run(_PIDS) == pids
-    pings(host, "one", "two")
+    wait_for_ping(host, "one", "two")
     host.run("docker rm -f gone")
     # To register names, plugin and proxy query Docker with the API version that they negotiated earlier.
     host.run(f"docker run --net weave {_named('three')} busybox sleep 1d")
     host.run(f"{_PROXY} run {_named('four')} busybox sleep 1d")
     for container, target in (("three", "one"), ("four", "three"), ("one", "four"), ("two", "three")):
-        pings(host, container, target, timeout=60)
+        wait_for_ping(host, container, target, timeout=60)
     host.run("docker restart -t 0 one two")
-    pings(host, "three", "one", timeout=60)
-    pings(host, "one", "two", timeout=60)
+    wait_for_ping(host, "three", "one", timeout=60)
+    wait_for_ping(host, "one", "two", timeout=60)
     assert host.run("weave reset --force && ls /run/docker/plugins") == ""
 
 
@@ -100,16 +100,16 @@ def test_engine_configured_like_docker_29_works(disposable: LabHost) -> None:
     host3 = address(host, "three")
     assert len({host1, host2, host3}) == 3 and all((host1, host2, host3))
     for container, target in (("one", "two"), ("two", "one"), ("three", "one"), ("one", host3)):
-        pings(host, container, target)
+        wait_for_ping(host, container, target)
     assert f" {host2}/12" in host.run("weave ps two")
 
     host.run("docker network disconnect weave one && docker network connect weave one")
     host.run("docker restart -t 0 one three")
-    pings(host, "one", "two")
+    wait_for_ping(host, "one", "two")
     until(lambda: address(host, "three") == host3, 30, "attached again")
     for command in ("weave detach two", "weave doctor"):
         host.run(command)
     host.run("weave stop && weave launch", timeout=120)
     assert host.run("docker images -q weave-cli | wc -l") == "1", "the image of the first launch was known"
-    pings(host, "one", host3)
+    wait_for_ping(host, "one", host3)
     assert host.run("docker rm -f one two three >&2 && weave reset && docker volume ls -q") == ""

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.lab.asking import established, names, report, start
 from tests.lab.checks import resolves, until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import established, names, report, start
 
 TwoHosts = tuple[LabHost, LabHost]
 

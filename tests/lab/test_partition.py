@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 
 
@@ -31,7 +31,7 @@ def test_partitioned_hosts_allocate_apart_and_join_again(lab: Lab) -> None:
     until(lambda: established(host1) == 0, 60, "the first host notices")
     until(lambda: established(host2) == 1 and established(host3) == 1, 60, "the others notice")
     given += [start(host, f"apart{host.number}") for host in (host1, host2, host3)]
-    pings(host2, "apart2", "apart3")
+    wait_for_ping(host2, "apart2", "apart3")
 
     lab.unblock()
     until(lambda: all(established(host) == 2 for host in (host1, host2, host3)), 90, "full mesh again")
@@ -39,7 +39,7 @@ def test_partitioned_hosts_allocate_apart_and_join_again(lab: Lab) -> None:
     assert len(set(given)) == 9
     for host in (host1, host2, host3):
         for target in given:
-            pings(host, f"after{host.number}", target)
+            wait_for_ping(host, f"after{host.number}", target)
         for name in ("before1", "apart1", "apart2", "apart3", "after3"):
             until(
                 lambda host=host, name=name: host.run(f"weave dns-lookup {name}"),  # type: ignore[misc]
@@ -57,8 +57,8 @@ def test_blocked_vxlan_port_falls_back_to_sleeve(lab: Lab) -> None:
         lambda: established(host1, "sleeve") == established(host2, "sleeve") == 1, 10, "both hosts use sleeve"
     )
     given = [start(host, f"c{host.number}") for host in (host1, host2)]
-    pings(host1, "c1", given[1])
-    pings(host2, "c2", "c1")
+    wait_for_ping(host1, "c1", given[1])
+    wait_for_ping(host2, "c2", "c1")
     output = until(
         lambda: "6784" in (text := host2.sh("weave status connections").stdout) and text,
         20,
@@ -72,7 +72,7 @@ def test_blocked_vxlan_port_falls_back_to_sleeve(lab: Lab) -> None:
         40,
         "both hosts use VXLAN once its port is open",
     )
-    pings(host1, "c1", given[1])
+    wait_for_ping(host1, "c1", given[1])
 
     lab.block_udp(6784)
     until(
@@ -80,7 +80,7 @@ def test_blocked_vxlan_port_falls_back_to_sleeve(lab: Lab) -> None:
         20,
         "both hosts use sleeve again",
     )
-    pings(host2, "c2", given[0])
+    wait_for_ping(host2, "c2", given[0])
     for host in (host1, host2):
         assert host.run("weave report -f '{{.Router.TerminationCount}}'") == "0"
 

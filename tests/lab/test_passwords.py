@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.asking import report, start, wait_for_connections, write_password
-from tests.lab.checks import is_refused, pings, until
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import every_engine
+from tests.lab.operations import report, start, wait_for_connections, write_password
 from tests.sealed_overlay import sealed_overlay
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -106,7 +106,7 @@ def test_same_password_gives_encrypted_traffic(two_hosts: TwoHosts) -> None:
     wait_for_connections(host2, 1)
     start(host1, "foo", "--net=weave -h foo.weave.local")
     start(host2, "bar", "--net=weave $(weave dns-args)")
-    pings(host2, "bar", "foo")
+    wait_for_ping(host2, "bar", "foo")
     for host in (host1, host2):
         until(
             lambda: f" established encrypted   {sealed_overlay()} " in host.run("weave status connections"),  # noqa: B023
@@ -165,7 +165,7 @@ def test_hosts_change_the_password_one_after_the_other(two_hosts: TwoHosts) -> N
         30,
         "the mismatch is shown after a local restart",
     )
-    is_refused(host1.sh("weave rmpeer host2"), "host2) is running and its addresses may be in use")
+    assert_refused(host1.sh("weave rmpeer host2"), "host2) is running and its addresses may be in use")
 
     relaunch(host2, new)
     wait_for_connections(host1, 1)

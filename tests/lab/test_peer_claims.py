@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from tests.lab.asking import established, launch_joined, report, wait_for_connections, write_password
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.mesh_claims import NICKNAME
+from tests.lab.operations import established, launch_joined, report, wait_for_connections, write_password
 
 _REPOSITORY: Final = Path(__file__).parents[2]
 _HOSTILE_NICKNAME: Final = "a;id\x1b]0;title\x07"
@@ -53,7 +53,7 @@ def test_forwarder_is_unprivileged_and_restarted(two_hosts: tuple[LabHost, LabHo
     for host, name in ((host1, "c1"), (host2, "c2")):
         host.run(f"docker run -d --init --net weave --name {name} -h {name}.weave.local busybox sleep 1d")
     address = host2.run("docker exec c2 hostname -i")
-    pings(host1, "c1", address)
+    wait_for_ping(host1, "c1", address)
     # A forwarder that dies is restarted with its full state.
     host1.run(f"kill -9 {process}")
     until(

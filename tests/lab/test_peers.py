@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import connections, established, start, wait_for_connections
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import connections, established, start, wait_for_connections
 
 TwoHosts = tuple[LabHost, LabHost]
 ThreeHosts = tuple[LabHost, LabHost, LabHost]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.asking import address, report
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
+from tests.lab.operations import address, report
 from tests.lab.shell import Result
 
 _PROXY = "docker -H unix:///var/run/weave/weave.sock"
@@ -107,7 +107,7 @@ def _check_names(host: LabHost) -> str:
     assert host.run("weave ps guest").split()[1:] == host.run("weave ps web").split()[1:]
     via_proxy(host, "rm -f guest")
     for container, target in (("other", "web"), ("web", "foo"), ("web", "foo.weave.local"), ("web", other)):
-        pings(host, container, target)
+        wait_for_ping(host, container, target)
     assert host.run("weave dns-lookup web") == web
     return web
 
@@ -140,14 +140,14 @@ def _check_reattach(host: LabHost, web: str) -> None:
     until(
         lambda: via_proxy(host, "exec web ip -4 -o addr show ethwe").count(f"inet {web}/16"), 60, "attached"
     )
-    pings(host, "other", "web", timeout=60)
+    wait_for_ping(host, "other", "web", timeout=60)
 
 
 def _check_daemon_restarts(host: LabHost, web: str) -> None:
     """640, 695"""
     host.run("docker restart -t 5 weaveproxy")
     until(lambda: host.sh(f"{_PROXY} version").status == 0, 30, "the proxy is back")
-    pings(host, "other", web)
+    wait_for_ping(host, "other", web)
     host.run("docker stop weave")
     message = "weave container is not running."
     for options in ("", "-e WEAVE_CIDR=10.2.1.9/24"):
@@ -158,7 +158,7 @@ def _check_daemon_restarts(host: LabHost, web: str) -> None:
     host.run("docker start late")  # no client waits for the attach, so the container waits for the router
     host.run("docker start weave")
     until(lambda: address(host, "late").startswith("10.32."), 60, "attached when the router is back")
-    pings(host, "late", "web", timeout=60)
+    wait_for_ping(host, "late", "web", timeout=60)
 
 
 def test_195_630_660_680_current_proxy_options_apply_at_container_start(host: LabHost) -> None:

@@ -9,9 +9,9 @@ import os
 import re
 from typing import Final
 
-from tests.lab.asking import names, report
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import names, report
 
 _RUNS: Final = int(os.environ.get("WEAVE_LAB_PROXY_RUNS", "12"))
 _PROXY: Final = "unix:///var/run/weave/weave.sock"

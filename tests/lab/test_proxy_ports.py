@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from tests.lab.certificates import MAKE_CERTIFICATES
 from tests.lab.hosts import LabHost
-from tests.lab.systemd import bring_systemd
+from tests.lab.systemd import boot_with_systemd
 
 _TLS_DIR: Final = "/etc/docker/tls"
 _FILES: Final = {
@@ -51,7 +51,7 @@ def test_clients_need_a_certificate_where_docker_wants_one(host: LabHost) -> Non
         refused = host.sh("weave launch-proxy -H tcp://127.0.0.1:12376")
         assert refused.status == 1 and "was changed after Docker had started" in refused.stderr
     # With socket activation, systemd rather than Docker has called listen().
-    bring_systemd(host)
+    boot_with_systemd(host)
     with configured(host, tls=True, **_FILES):
         _check_certificate_required(host)
     host.replace()

@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.asking import address
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address
 
 _PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.lab.asking import launch_joined, start
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
+from tests.lab.operations import launch_joined, start
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -40,7 +40,7 @@ def test_pruned_networks_come_back_with_their_containers(two_hosts: TwoHosts) ->
     host1.run("docker start of-weave of-works")
     assert "10.32.77.7/" in host1.run("docker exec fixed ip -4 -o addr")
     host2.run("docker run -d --init --name far --net=weave $(weave dns-args) busybox sleep 1d")
-    pings(host2, "far", "alias-weave.weave.local")
+    wait_for_ping(host2, "far", "alias-weave.weave.local")
     host1.run("docker rm -f fixed of-weave of-works")
     assert "weave" in host1.run("docker system prune -f")
     until(lambda: networks(host1) == before, 20, "both networks are there again")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.asking import address, at_once, launch_joined, wait_for_connections
-from tests.lab.checks import is_refused, pings, until
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -80,7 +80,7 @@ def test_relaunch_restores_addresses_and_frees_those_of_removed_containers(two_h
         for container in names:
             host.run(f"weave run --init --name={container} -ti busybox")
     first, freed = address(host1, "c1"), address(host2, "c3")
-    pings(host2, "c2", first)
+    wait_for_ping(host2, "c2", first)
     host1.run("weave stop", timeout=120)
     host2.run("weave stop && docker rm -f c3", timeout=120)
     # Without peers: had it lost its state, it would claim the whole range and allocate from the start.
@@ -95,7 +95,7 @@ def test_relaunch_restores_addresses_and_frees_those_of_removed_containers(two_h
     restart_router(host1)
     host1.run("weave run --init --name=c5 -ti busybox")
     assert address(host1, "c5") not in (exposed, first)
-    pings(host2, "c4", first)
+    wait_for_ping(host2, "c4", first)
 
 
 def test_a_container_that_stopped_without_the_plugin_starts_with_its_address(host: LabHost) -> None:
@@ -149,7 +149,7 @@ def test_merging_meshes_reports_duplicate_addresses_with_working_fixes(two_hosts
         ),
         ("--name=7a:00:00:00:00:99 $HOST1", "would lose them as 7a:00:00:00:00:99"),
     ):
-        is_refused(host2.sh(f"weave launch {options}", timeout=120), message)
+        assert_refused(host2.sh(f"weave launch {options}", timeout=120), message)
     again = host2.sh("weave launch", timeout=120)
     assert (again.status, again.stderr) == (0, ""), again
     assert {line.split()[2] for line in host2.run("weave ps").splitlines()} <= set(given)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.asking import address, start
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, start
 
 
 @pytest.mark.parametrize("removed", ["/run/weave/* /run/docker/plugins/*", "/run/weave /run/docker/plugins"])

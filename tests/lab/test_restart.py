@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import ping, pings, until
+from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 
 TwoHosts = tuple[LabHost, LabHost]
@@ -21,7 +21,7 @@ def joined(two_hosts: TwoHosts) -> TwoHosts:
         " --name foo busybox sleep 1d"
     )
     host2.run("docker run --net=weave $(weave dns-args) -d --init --name bar busybox sleep 1d")
-    pings(host2, "bar", "foo")
+    wait_for_ping(host2, "bar", "foo")
     return host1, host2
 
 
@@ -55,7 +55,7 @@ def test_relaunched_router_restores_its_state(joined: TwoHosts) -> None:
     assert address(host1, "foo") == before
     host1.run("docker run --net=weave -d --init --name new busybox sleep 1d")
     assert address(host1, "new") not in (before, address(host2, "bar"))
-    pings(host2, "bar", "foo")
+    wait_for_ping(host2, "bar", "foo")
 
 
 def test_router_that_was_killed_comes_back_by_itself(joined: TwoHosts) -> None:
@@ -80,7 +80,7 @@ def test_plugin_that_was_killed_comes_back_by_itself(joined: TwoHosts) -> None:
     assert ping(host2, "bar", before)
     host1.run("docker run --net=weave -d --init --name new busybox sleep 1d")
     assert address(host1, "new") not in (before, address(host2, "bar"))
-    pings(host1, "new", address(host2, "bar"))
+    wait_for_ping(host1, "new", address(host2, "bar"))
 
 
 def test_host_that_lost_power_comes_back_with_its_containers(joined: TwoHosts) -> None:
@@ -101,7 +101,7 @@ def test_host_that_lost_power_comes_back_with_its_containers(joined: TwoHosts) -
     until(
         lambda: host2.run("weave dns-lookup foo") == before["foo"], 30, "the name has the container's address"
     )
-    pings(host2, "bar", "foo")
+    wait_for_ping(host2, "bar", "foo")
     until(
         lambda: host1.sh("docker exec sidecar true").status == 0,
         30,

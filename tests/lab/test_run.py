@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import launch_joined, names, ps_addresses, report
-from tests.lab.checks import is_refused, pings, resolves, until
+from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import launch_joined, names, ps_addresses, report
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -29,7 +29,7 @@ def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_h
     assert first == "10.2.1.1"
     host2.run("weave run 10.2.1.2/24 net:default --name bar -h bar.weave.local -ti busybox")
     for container, host, target in (("web", host1, "bar"), ("bar", host2, "web"), ("bar", host2, "10.2.1.1")):
-        pings(host, container, target)
+        wait_for_ping(host, container, target)
     assert lookup(host2, "web") == sorted((first, default))
     hosts = host1.run("docker exec web cat /etc/hosts").splitlines()
     assert {
@@ -43,7 +43,7 @@ def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_h
     assert host1.run("weave restart web") == "web"
     assert ps_addresses(host1, "web") == [f"{first}/24", f"{default}/12"]
     until(lambda: lookup(host2, "web") == sorted((first, default)), 10, "the names are back")
-    pings(host2, "bar", "web")
+    wait_for_ping(host2, "bar", "web")
     records = [entry for entry in names(host1) if entry["Hostname"] == "web.weave.local."]
     assert len(records) == 2, "no entry was added"
 
@@ -51,7 +51,7 @@ def test_containers_are_run_started_and_restarted_with_addresses_and_names(two_h
     until(lambda: lookup(host1, "bar") == [], 10, "the stopped container has no name")
     assert host2.run("weave start 10.2.1.3/24 bar") == "bar"
     until(lambda: lookup(host1, "bar") == ["10.2.1.3"], 5, "the name is back")
-    pings(host2, "bar", "10.2.1.1")
+    wait_for_ping(host2, "bar", "10.2.1.1")
 
     host1.run("weave run --without-dns --no-multicast-route --no-rewrite-hosts --name other -ti busybox")
     assert "224.0.0.0/4" not in host1.run("docker exec other ip route")
@@ -72,7 +72,7 @@ def test_failed_run_is_reported_and_the_container_killed(host: LabHost) -> None:
         ("restart", 1, "CONTAINER"),
         ("restart nobody", 1, "Error: No such container: nobody"),
     ):
-        is_refused(host.sh(f"weave {arguments}"), message, status)
+        assert_refused(host.sh(f"weave {arguments}"), message, status)
     assert host.run("docker inspect -f '{{.State.Running}}' web") == "false", "killed"
     refused = host.sh("weave start net:10.99.0.0/24 web")
     assert refused.status == 1 and "out of bounds" in refused.stderr, refused

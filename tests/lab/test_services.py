@@ -10,7 +10,7 @@ import pytest
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.systemd import bring_systemd
+from tests.lab.systemd import boot_with_systemd
 
 _LIMIT_S = 60.0
 _UNITS = "/etc/systemd/system/weave-router.service /etc/systemd/system/weave-plugin.s*"
@@ -19,7 +19,7 @@ _UNITS = "/etc/systemd/system/weave-router.service /etc/systemd/system/weave-plu
 @pytest.fixture
 def booting(host: LabHost) -> Iterator[LabHost]:
     """A host with containers `always` and `kept` (unless-stopped) on two networks, and `stopped` by hand."""
-    bring_systemd(host)
+    boot_with_systemd(host)
     host.run("weave launch --nickname boots", timeout=120)
     host.run("docker network create --driver weave --ipam-driver weave shop")
     host.run("docker run -d --init --restart=always --net=weave --name always busybox sleep 1d")

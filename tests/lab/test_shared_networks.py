@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.asking import launch_joined, networks, start, wait_for_connections
-from tests.lab.checks import ping, pings, until
+from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.hosts import Lab
 from tests.lab.matrix import on_engines
+from tests.lab.operations import launch_joined, networks, start, wait_for_connections
 
 pytestmark = on_engines("26.1", night=("28.5",))
 
@@ -26,8 +26,8 @@ def test_a_network_is_the_same_on_all_hosts_and_isolated(lab: Lab) -> None:
     red1, blue1 = start(host1, "red1", "--net=red"), start(host1, "blue1", "--net=blue")
     red2, blue2 = start(host2, "red2", "--net=red"), start(host2, "blue2", "--net=blue")
     assert len({red1, red2, blue1, blue2}) == 4 and red2.startswith("10.33.1.")
-    pings(host2, "red2", red1)
-    pings(host1, "blue1", blue2)
+    wait_for_ping(host2, "red2", red1)
+    wait_for_ping(host1, "blue1", blue2)
     assert not ping(host2, "red2", blue1, timeout=1) and not ping(host2, "blue2", red1, timeout=1)
     assert "224.0.0.0/4" in host2.run("docker exec blue2 ip route")
 
@@ -35,8 +35,8 @@ def test_a_network_is_the_same_on_all_hosts_and_isolated(lab: Lab) -> None:
     for host, name in ((host1, "blue1"), (host2, "blue2")):
         host.run(f"docker network connect weave {name} && docker restart -t0 {name}")
     on_weave = "{{.NetworkSettings.Networks.weave.IPAddress}}"
-    pings(host1, "blue1", blue2)
-    pings(host1, "blue1", host2.run(f"docker inspect -f '{on_weave}' blue2").strip())
+    wait_for_ping(host1, "blue1", blue2)
+    wait_for_ping(host1, "blue1", host2.run(f"docker inspect -f '{on_weave}' blue2").strip())
     taken = host1.sh(f"docker run --rm --net=blue --ip={blue2} busybox true")
     assert taken.status and f"address {blue2}/24 is owned by other peer" in taken.stderr
     # Docker keeps a network that fails to connect, and then does not start the container.
@@ -51,10 +51,10 @@ def test_a_network_is_the_same_on_all_hosts_and_isolated(lab: Lab) -> None:
     wait_for_connections(late, 2)
     until(lambda: networks(late) == {"red", "blue"}, 15, "the host that joined later has them, too")
     red3 = start(late, "red3", "--net=red")
-    pings(host1, "red1", red3)
+    wait_for_ping(host1, "red1", red3)
     host1.run("weave stop && weave launch $HOST2", timeout=120)
     wait_for_connections(host1, 2)
-    pings(host1, "red1", red3)
+    wait_for_ping(host1, "red1", red3)
 
     # Removal applies to the whole mesh, and requires that no container is attached.
     late.run("docker rm -f red3")

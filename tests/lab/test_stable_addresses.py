@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from functools import partial
 
-from tests.lab.asking import address, at_once, launch_joined, report, start
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, at_once, launch_joined, report, start
 
 _PROXIED = "docker -H unix:///var/run/weave/weave.sock"
 
@@ -98,19 +98,19 @@ def test_attached_containers_keep_their_mac_addresses(two_hosts: tuple[LabHost, 
 
     before = {container: read_interface(container) for container in ("proxied", "attached")}
     _, ipv4, ipv6 = before["proxied"]
-    pings(host2, "client", ipv4)
-    pings(host2, "client", ipv6)
+    wait_for_ping(host2, "client", ipv4)
+    wait_for_ping(host2, "client", ipv6)
     host1.power_off()
     host1.boot()
     until(lambda: len(read_interface("proxied")) == 3, 90, "the proxy has attached the container")
     until(lambda: host1.run("weave attach 10.32.9.1/12 attached"), 60, "the other container is attached")
     assert {container: read_interface(container) for container in before} == before
-    pings(host2, "client", ipv4, timeout=60)
-    pings(host2, "client", ipv6)
+    wait_for_ping(host2, "client", ipv4, timeout=60)
+    wait_for_ping(host2, "client", ipv6)
 
     # The interface keeps its MAC address when its first IP address moves to another container.
     host1.run("weave attach 10.32.9.2/12 attached && weave detach 10.32.9.1/12 attached")
     host1.run("docker run -d --init --name next busybox sleep 1d && weave attach 10.32.9.1/12 next")
     assert read_interface("next")[0] != read_interface("attached")[0]
-    pings(host2, "client", "10.32.9.1")
-    pings(host2, "client", "10.32.9.2")
+    wait_for_ping(host2, "client", "10.32.9.1")
+    wait_for_ping(host2, "client", "10.32.9.2")

@@ -12,9 +12,9 @@ from pytest_mock import MockerFixture
 from tests.fakes.api_router import ApiRouter
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.kernel.namespaces import Underlay, call_in
-from tests.lab.asking import at_once, start
 from tests.lab.browser import Page, open_page
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.operations import at_once, start
 from weave_cli.router_api.report.reports import Report
 
 _MARKUP: Final = "<img src=x>"

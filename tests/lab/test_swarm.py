@@ -8,11 +8,11 @@ from __future__ import annotations
 import os
 import re
 
-from tests.lab.asking import address, at_once, launch_joined, wait_for_connections
-from tests.lab.checks import ping, pings, resolves, until
+from tests.lab.checks import ping, resolves, until, wait_for_ping
 from tests.lab.engines import DEFAULT
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.matrix import every_engine
+from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
 
 SERVICE = (
     "docker service create --quiet --detach --name web --network shop --replicas 2 --replicas-max-per-node 1"
@@ -40,10 +40,10 @@ def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engin
     start(host2, "c2", "--net=shop $(weave dns-args)")
     start(host2, "stranger", "--net=apart")
     task_ips = until(lambda: tasks(two_hosts), 60, "a task of the service on each host")
-    pings(host2, "c2", address(host1, "c1"))
-    pings(host2, "c2", "c1")
+    wait_for_ping(host2, "c2", address(host1, "c1"))
+    wait_for_ping(host2, "c2", "c1")
     for task_ip in task_ips:
-        pings(host2, "c2", task_ip)
+        wait_for_ping(host2, "c2", task_ip)
         assert not ping(host2, "stranger", task_ip, timeout=1)
     assert "224.0.0.0/4 dev ethwe0" in host2.run("docker exec c2 ip route")
     until(lambda: resolves(host2, "c2", "web") in task_ips, 30, "Docker knows the service")
@@ -64,7 +64,7 @@ def test_networks_of_a_swarm(lab: Lab, two_hosts: tuple[LabHost, LabHost], engin
     ]
     assert len(answered) > 0.9 * answered[-1] > 0
     start(host2, "late", "--net=shop")
-    pings(host2, "late", "c1")
+    wait_for_ping(host2, "late", "c1")
 
     if engine == DEFAULT:  # it takes as long as all the rest
         lose_manager(two_hosts)
@@ -107,11 +107,11 @@ def lose_manager(hosts: tuple[LabHost, LabHost]) -> None:
     """The only manager loses power and comes back, without affecting the other host's containers."""
     host1, host2 = hosts
     host1.power_off()
-    pings(host2, "late", address(host2, "c2"))
+    wait_for_ping(host2, "late", address(host2, "c2"))
     host1.boot()
     wait_for_connections(host2, 1, timeout=60)
     until(lambda: host1.sh("docker exec c1 true").status == 0, 60, "c1 is back")
-    pings(host2, "c2", address(host1, "c1"), timeout=60)
+    wait_for_ping(host2, "c2", address(host1, "c1"), timeout=60)
     until(lambda: tasks(hosts), 60, "the service has recovered")
     until(
         lambda: host2.sh("docker run --rm --net=shop busybox true").status == 0,
@@ -142,11 +142,11 @@ def lose_leader_of_three(hosts: tuple[LabHost, LabHost, LabHost]) -> None:
         120,
         "host3 can use both networks",
     )
-    pings(host3, "c3", address(host2, "c2"), timeout=60)
+    wait_for_ping(host3, "c3", address(host2, "c2"), timeout=60)
     host1.boot()
     until(lambda: len(managers(host2)) == 3, 120, "the former leader is back")
     until(lambda: is_started(host1, "n1", "new"), 120, "host1 has the network that was created meanwhile")
-    pings(host1, "n1", address(host3, "n3"), timeout=60)
+    wait_for_ping(host1, "n1", address(host3, "n3"), timeout=60)
     for host in (host1, host3):
         host.run("docker rm -f n1 n3 c3")
     until(lambda: host1.sh("docker network rm new").status == 0, 60, "the network can be removed")

@@ -10,9 +10,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.asking import launch_joined
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import launch_joined
 from weave_cli.base.names import image_name
 
 TwoHosts = tuple[LabHost, LabHost]

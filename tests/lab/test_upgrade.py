@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Final
 
 import weave_cli
-from tests.lab.asking import address, report, wait_for_connections
 from tests.lab.checks import ping, until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import address, report, wait_for_connections
 
 _OLDER: Final = "0.0.9"
 _DIRECTORY: Final = "/var/lib/older"

@@ -11,10 +11,10 @@ from typing import Any, Final
 import pytest
 
 import weave_cli
-from tests.lab.asking import address, names, report, wait_for_connections, write_password
 from tests.lab.checks import ping, until
 from tests.lab.hosts import LabHost
-from tests.lab.systemd import bring_systemd
+from tests.lab.operations import address, names, report, wait_for_connections, write_password
+from tests.lab.systemd import boot_with_systemd
 from tests.releases import RELEASES, read_git
 
 _DIRECTORY: Final = "/var/lib/other-build"
@@ -154,7 +154,7 @@ def test_another_build_of_this_version_is_recognized(upgraded: LabHost) -> None:
 
 def test_services_are_outdated_until_they_restart(upgraded: LabHost) -> None:
     host = upgraded
-    bring_systemd(host)
+    boot_with_systemd(host)
     host.run("weave launch && weave install-service", timeout=180)
     assert _read_versions(host)["outdated"] == []
     _install_copy(host)

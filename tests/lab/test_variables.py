@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.asking import start, wait_for_connections
-from tests.lab.checks import pings, until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.operations import start, wait_for_connections
 from weave_cli import __version__
 
 
@@ -50,7 +50,7 @@ def test_without_fast_datapath_all_frames_go_by_sleeve(two_hosts: tuple[LabHost,
     wait_for_connections(host1, 1)
     address = start(host1, "foo")
     start(host2, "bar")
-    pings(host2, "bar", address)
+    wait_for_ping(host2, "bar", address)
     # Larger than any frame, so the packets have to be cut to what the path carries.
     host1.run("docker exec -d foo sh -c 'nc -l -p 5555 </dev/null >/tmp/heard'")
     until(lambda: ":5555" in host1.run("docker exec foo netstat -ltn"), 20, "the server listens")

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.lab.hosts import Lab
-from tests.lab.shell import CommandFailed, Result
+from tests.lab.shell import CommandError, Result
 from tests.machines import disks, kernels
 from tests.machines.matrix import Row
 
@@ -23,7 +23,7 @@ _BOOT_S: Final = 900.0
 _MEMORY: Final = "2G"
 
 
-class MachineBroken(Exception):
+class MachineError(Exception):
     """The machine did not boot or respond. The message includes its console output."""
 
 
@@ -66,7 +66,7 @@ class Machine:
         self.end()
 
     def start(self) -> None:
-        """Power on with a fresh disk and wait for the boot to finish. Raises MachineBroken."""
+        """Power on with a fresh disk and wait for the boot to finish. Raises MachineError."""
         self._power_on(disks.prepare(self.row.userland))
         self._wait_for_boot()
 
@@ -85,14 +85,14 @@ class Machine:
     def sh(self, command: str, *, timeout: float = _TIMEOUT_S, stdin: str = "") -> Result:
         """Run a shell command as root and return its result, whatever the exit status.
 
-        Kills the command and raises CommandFailed after `timeout` seconds.
+        Kills the command and raises CommandError after `timeout` seconds.
         """
         self._send_command(command, timeout, stdin)
         deadline = time.monotonic() + timeout + _TIMEOUT_S
         response = self._receive(deadline)
         while response.get("number") != self._requests:
             if "boot" in response:
-                raise MachineBroken(f"{self.name} rebooted while running: {command}\n{self.console_tail()}")
+                raise MachineError(f"{self.name} rebooted while running: {command}\n{self.console_tail()}")
             response = self._receive(deadline)
         result = Result(
             host=self.name,
@@ -102,18 +102,18 @@ class Machine:
             status=response["status"],
         )
         if response["timed_out"]:
-            raise CommandFailed(f"timed out after {timeout:g} s: {result}")
+            raise CommandError(f"timed out after {timeout:g} s: {result}")
         return result
 
     def run(self, command: str, *, timeout: float = _TIMEOUT_S, stdin: str = "") -> str:
-        """Run a command that must succeed and return its right-stripped stdout. Raises CommandFailed."""
+        """Run a command that must succeed and return its right-stripped stdout. Raises CommandError."""
         result = self.sh(command, timeout=timeout, stdin=stdin)
         if result.status != 0:
-            raise CommandFailed(str(result))
+            raise CommandError(str(result))
         return result.stdout.rstrip()
 
     def reboot(self) -> None:
-        """Reboot cleanly, keeping the disk. Raises MachineBroken."""
+        """Reboot cleanly, keeping the disk. Raises MachineError."""
         self._send_command("systemctl --no-block reboot", _TIMEOUT_S)  # the response may be cut off
         self._wait_for_boot()
 
@@ -134,7 +134,7 @@ class Machine:
         )
         try:
             return "\n".join(str(self.sh(command)) for command in commands) + f"\n{self.console_tail()}"
-        except (CommandFailed, MachineBroken, OSError) as error:
+        except (CommandError, MachineError, OSError) as error:
             return f"{error}\n{self.console_tail()}"
 
     def _power_on(self, disk: Path) -> None:
@@ -215,7 +215,7 @@ class Machine:
                 assert self._process is not None
                 if self._process.poll() is not None or time.monotonic() > deadline:
                     log = self.console.with_suffix(".qemu").read_text()
-                    raise MachineBroken(f"QEMU did not start: {log}") from error
+                    raise MachineError(f"QEMU did not start: {log}") from error
                 time.sleep(0.05)
 
     def _wait_for_boot(self) -> None:
@@ -231,16 +231,16 @@ class Machine:
         self._agent.sendall(json.dumps(message).encode() + b"\n")
 
     def _receive(self, deadline: float) -> dict[str, Any]:
-        """Return the agent's next message. Raises MachineBroken."""
+        """Return the agent's next message. Raises MachineError."""
         assert self._agent is not None, f"{self.name} is switched off"
         while b"\n" not in self._received:
             self._agent.settimeout(max(0.1, deadline - time.monotonic()))
             try:
                 received = self._agent.recv(1 << 20)
             except TimeoutError as error:
-                raise MachineBroken(f"{self.name} does not respond:\n{self.console_tail()}") from error
+                raise MachineError(f"{self.name} does not respond:\n{self.console_tail()}") from error
             if not received:
-                raise MachineBroken(f"{self.name} has exited:\n{self.console_tail()}")
+                raise MachineError(f"{self.name} has exited:\n{self.console_tail()}")
             self._received += received
         line, _, self._received = self._received.partition(b"\n")
         with contextlib.suppress(json.JSONDecodeError):  # a line that a shutdown cut off

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import is_refused, until
+from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import Lab, LabHost
 from tests.machines.checks import find_problems, wait_for_ping
 from tests.machines.machine import Machine
@@ -52,7 +52,7 @@ def test_a_kernel_without_ipv6_joins_an_ipv6_mesh(lab: Lab, peer: LabHost) -> No
     peer.run("weave launch --ipv6", timeout=300)
     third.run("weave launch --ipv6 $HOST2_IPV6", timeout=300)
     with Machine(row, lab, boot_options=("ipv6.disable=1",)) as machine:
-        is_refused(machine.sh("weave launch --ipv6"), "the kernel of this host has no IPv6")
+        assert_refused(machine.sh("weave launch --ipv6"), "the kernel of this host has no IPv6")
         machine.run("weave launch $HOST2")
         until(lambda: machine.run("cat /sys/class/net/weave/mtu") == "1430", 300, "the MTU matches the peers")
         check_connectivity(machine, peer, "-4")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.checks import pings
+from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.packaging.hosts import REPOSITORY, prepare_host
 
@@ -61,7 +61,7 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     assert _play(tmp_path, package) == [6, 6, 6]
     for host, name in ((one, "foo"), (three, "bar")):
         host.run(f"docker run -d --init --name {name} --net=weave $(weave dns-args) busybox sleep 1d")
-    pings(three, "bar", "foo")
+    wait_for_ping(three, "bar", "foo")
 
     containers = [host.run("docker ps -q") for host in hosts]
     assert _play(tmp_path, package) == [0, 0, 0]
@@ -72,4 +72,4 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     assert _play(tmp_path, package) == [0, 2, 3]
     router = json.loads(three.run("weave status -o json"))["data"]["router"]
     assert (router["nickname"], router["encryption"]) == ("third", True)
-    pings(three, "bar", "foo")
+    wait_for_ping(three, "bar", "foo")

@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import pings
+from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.systemd import bring_systemd
+from tests.lab.systemd import boot_with_systemd
 from tests.packaging.hosts import REPOSITORY, SLOW_S, bootstrap, mount_release, prepare_host
 
 pytestmark = pytest.mark.timeout(1800)
@@ -45,7 +45,7 @@ def test_containers_run_and_a_purge_leaves_nothing(lab: Lab, package: Path) -> N
     refused = host.sh(_PURGE, timeout=SLOW_S)
     assert refused.status != 0 and "containers are on the network" in refused.stderr, refused
     host.run(_RUN_FOO.format(dns=f"$({user} weave dns-args)"))
-    pings(host, "foo", host.run("weave attach bar"))
+    wait_for_ping(host, "foo", host.run("weave attach bar"))
 
     host.run("docker rm -f foo bar && weave stop")
     host.run(_PURGE, timeout=SLOW_S)
@@ -54,7 +54,7 @@ def test_containers_run_and_a_purge_leaves_nothing(lab: Lab, package: Path) -> N
 
 def test_a_purge_without_docker_removes_the_services(lab: Lab, package: Path) -> None:
     host = prepare_host(lab, 1)
-    bring_systemd(host)
+    boot_with_systemd(host)
     host.run(f"dpkg -i {package} && weave launch && weave install-service", timeout=SLOW_S)
     host.stop_engine()
     host.run(_PURGE, timeout=SLOW_S)
@@ -64,7 +64,7 @@ def test_a_purge_without_docker_removes_the_services(lab: Lab, package: Path) ->
 
 def test_services_follow_an_upgrade_and_a_purge(lab: Lab, package: Path) -> None:
     host = prepare_host(lab, 1)
-    bring_systemd(host)
+    boot_with_systemd(host)
     before = _list_leftovers(host)
     host.run(f"dpkg -i {package} && weave launch && weave install-service", timeout=SLOW_S)
     old = host.run(_ROUTER_PID)
@@ -89,6 +89,6 @@ def test_other_releases(lab: Lab, package: Path, suite: str) -> None:
     host.run(f"cp {package} /tmp && {inside} apt-get install -y /tmp/{package.name}", timeout=SLOW_S)
     host.run(f"{inside} weave launch", timeout=SLOW_S)
     host.run(_RUN_FOO.format(dns=f"$({inside} weave dns-args)"))
-    pings(host, "foo", host.run(f"{inside} weave expose"))
+    wait_for_ping(host, "foo", host.run(f"{inside} weave expose"))
     host.run(f"docker rm -f foo && {inside} weave reset && {inside} {_PURGE}", timeout=SLOW_S)
     assert host.run(f"{inside} find / -xdev -iname '*weave*'") == ""

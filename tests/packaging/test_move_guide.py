@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.lab.checks import pings
+from tests.lab.checks import wait_for_ping
 from tests.lab.hosts import Lab
 
 
@@ -22,5 +22,5 @@ def test_a_host_migrates_with_running_containers(lab: Lab) -> None:
     for steps in (move + check, back):
         for line in steps.splitlines():
             two.run(line)
-        pings(one, "client", "web")
-        pings(one, "client", "db")
+        wait_for_ping(one, "client", "web")
+        wait_for_ping(one, "client", "db")

@@ -27,7 +27,7 @@ def test_the_readme_works_from_installation_to_ping(lab: Lab) -> None:
 
     users = {"host1": "", "host2": "HOME=/nonexistent setpriv --reuid=1000 --regid=1000 --groups=docker"}
     for name, command in demo.example(hosts["host1"].ip):
-        demo.type_on(hosts[name], f"{users[name]} sh -c {shlex.quote(command)}")
+        demo.run_and_echo(hosts[name], f"{users[name]} sh -c {shlex.quote(command)}")
     hosts["host1"].run("docker rm -f foo")
     for name, host in hosts.items():
         host.run(f"{users[name]} weave reset")

@@ -23,7 +23,7 @@ _PACKAGES: Final = ("fish", "iproute2", "iptables", "procps", "zsh")
 _PIP: Final = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
 
 
-class PythonMissing(Exception):
+class PythonMissingError(Exception):
     """The requested Python version is not available."""
 
 
@@ -38,7 +38,7 @@ def main(arguments: list[str]) -> int:
         parser.error(f"unknown: {', '.join(sorted(unknown))}")
     try:
         results = {name: _run(rows[name], shlex.split(options.pytest)) for name in options.rows or rows}
-    except (PythonMissing, debian.PackagesMissing) as error:
+    except (PythonMissingError, debian.PackageDownloadError) as error:
         parser.exit(1, f"{error}\n")
     for name, (status, seconds) in results.items():
         sys.stdout.write(f"{name}: {'passed' if status == 0 else 'FAILED'} in {seconds:.0f} s\n")
@@ -63,7 +63,7 @@ def _run(row: Row, options: list[str]) -> tuple[int, float]:
 
 
 def _find_python(row: Row) -> tuple[Path, str]:
-    """Return the root directory and the path of the row's Python. Raises PythonMissing."""
+    """Return the root directory and the path of the row's Python. Raises PythonMissingError."""
     name = f"python{row.python}"
     if row.suite is not None:
         return _prepare_release(row.suite, name), f"/usr/bin/{name}"
@@ -74,7 +74,7 @@ def _find_python(row: Row) -> tuple[Path, str]:
         shutil.which(name, path="/usr/bin") or next(map(str, pyenv_programs), None) or shutil.which(name)
     )
     if program is None:
-        raise PythonMissing(f"{name} is not on this machine: install it, with pyenv for example")
+        raise PythonMissingError(f"{name} is not on this machine: install it, with pyenv for example")
     return Path("/"), program
 
 

@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 
 pytestmark = pytest.mark.sim
 

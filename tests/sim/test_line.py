@@ -12,14 +12,17 @@ import pytest
 
 from tests.fakes.allocators import FakeJournal
 from tests.fakes.gossip import words
-from tests.fakes.network import FakeNetwork, Station, peer_name
+from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.network import FakeNetwork, Station
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.ipam.allocator import Allocator, InitialRing, SavedState
+from weave_cli.router.ipam.address_pool import SavedState
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESS_CHANNEL
-from weave_cli.router.ipam.operations import Answered, Refused
+from weave_cli.router.ipam.operations import Refused, Succeeded
 from weave_cli.router.mesh.node import MeshNode
 
 pytestmark = pytest.mark.sim
@@ -55,7 +58,7 @@ class Line(FakeNetwork):
             station.forgotten.clear()
         while outcome := self.allocators[station.number].next_event():
             match outcome:
-                case Answered(request=request, cidr=cidr):
+                case Succeeded(request=request, cidr=cidr):
                     self.results[station.number][request] = str(cidr)
                 case Refused(request=request, reason=reason):
                     self.results[station.number][request] = reason

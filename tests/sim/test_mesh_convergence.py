@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.gossip import words
-from tests.fakes.network import FakeNetwork, peer_name
+from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.network import FakeNetwork
 
 pytestmark = pytest.mark.sim
 

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from tests.fakes.gossip import words
-from tests.fakes.network import FakeNetwork, peer_name
+from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.network import FakeNetwork
 from tests.fakes.old_node import OldNode
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.wire.messages import Tag, decode_gossip

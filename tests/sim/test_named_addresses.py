@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.network import PORT, FakeNetwork, peer_name
+from tests.fakes.mesh_nodes import PORT, peer_name
+from tests.fakes.network import FakeNetwork
 from tests.fakes.old_node import OldNode
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.local_peer import LocalConnection

@@ -6,7 +6,8 @@ import random
 
 import pytest
 
-from tests.fakes.network import FakeNetwork, Station, peer_name
+from tests.fakes.mesh_nodes import peer_name
+from tests.fakes.network import FakeNetwork, Station
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
 from weave_cli.router.mesh.node import MeshNode
 

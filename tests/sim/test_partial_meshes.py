@@ -112,7 +112,9 @@ def test_mesh_converges_after_failures_and_delivers_each_message_once(seed: int,
 
 
 @pytest.mark.parametrize(("seed", "count", "delay_s"), [(4, 12, 0.2), (0, 10, 0.3), (1, 10, 0.3)])
-def test_updates_about_a_dead_peer_do_not_circulate_forever_in_a_ring(seed: int, count: int, delay_s: float) -> None:
+def test_updates_about_a_dead_peer_do_not_circulate_forever_in_a_ring(
+    seed: int, count: int, delay_s: float
+) -> None:
     """To a router that has forgotten a peer its updates look new, and a slow ring may deliver them late."""
     network = FakeNetwork(seed, delay_s=delay_s, discovery=False)
     network.spread = 2

@@ -11,11 +11,11 @@ import random
 
 import pytest
 
-from tests.fakes.network import peer_name
+from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.router_cores import RouterNetwork
 from tests.fakes.router_disk import DiskCopy
 from weave_cli.net.addresses import Cidr, parse_cidr
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 
 pytestmark = pytest.mark.sim
 

@@ -14,7 +14,7 @@ import click
 import pytest
 
 from tests.documents import read_document
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.registry import COMMANDS, HIDDEN
 from weave_cli.cli.root import weave
@@ -290,7 +290,7 @@ _ROUTER_ERRORS: Mapping[str, tuple[str, tuple[int, str], str, str]] = {
 
 
 @pytest.mark.parametrize("line", _ROUTER_ERRORS)
-def test_router_errors_go_to_stderr(api: FakeRouterApi, capsys: Captured, line: str) -> None:
+def test_router_errors_go_to_stderr(api: CannedRouterApi, capsys: Captured, line: str) -> None:
     request, response, prefix, code = _ROUTER_ERRORS[line]
     api.answers[request] = response
     assert root.run(line.split()) == 1

@@ -10,7 +10,7 @@ import pytest
 #: The router's API answers before its data path is there. The sleeve process runs on every host beside it.
 _LATER = {
     # `weave status connections` runs it when a host is not connected
-    "weave_cli.cli.doctor.firewall_warnings": ("docker", "requests"),
+    "weave_cli.cli.doctor.firewall_facts": ("docker", "requests"),
     "weave_cli.router.program": ("docker", "prometheus_client", "pyroute2"),
     "weave_cli.router.datapath.forwarder.program": (
         *("_hashlib", "aiohttp", "argparse", "asyncio", "docker", "email", "json", "nacl", "pyroute2"),

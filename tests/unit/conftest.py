@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.base import interrupts
 
 
@@ -45,7 +45,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeRouterApi]:
+def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[CannedRouterApi]:
     """A fake router API without any routes, at the address that commands use."""
     with serving({}) as served:
         monkeypatch.setenv("WEAVE_HTTP_ADDR", served.address)

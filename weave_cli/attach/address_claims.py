@@ -15,14 +15,14 @@ from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import preflight
-from weave_cli.deploy.router_call import explain_unreachable, explained, is_router_down
+from weave_cli.deploy.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable
 from weave_cli.net.ipv6 import derive_address6
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
-from weave_cli.router_api.responses import NoAllocator
-from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.responses import NoAllocatorError
+from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
 def claim_addresses(
@@ -40,7 +40,7 @@ def claim_addresses(
     def claim(spec: AddressSpec) -> Cidr:
         match spec:
             case Fixed(cidr):
-                preflight.warn_of_overlap(cidr, reporter)
+                preflight.warn_about_overlap(cidr, reporter)
                 if check_alive:
                     claim_from_dead_container(api, owner, cidr, settings)
                 else:
@@ -50,7 +50,7 @@ def claim_addresses(
                 reporter.progress("waiting for an address")
                 try:
                     return api.allocate(subnet, ident=owner, check_alive=check_alive)
-                except NoAllocator as error:
+                except NoAllocatorError as error:
                     raise UsageError(
                         "IP address allocation must be enabled to use 'net:'",
                         hint="Specify a fixed address, or launch with --ipalloc-range.",
@@ -61,7 +61,7 @@ def claim_addresses(
     for spec in specs:
         try:
             cidrs.append(_retry_after_launch(partial(claim, spec), reporter))
-        except RouterUnreachable as error:
+        except RouterUnreachableError as error:
             if isinstance(spec, FromSubnet) or not is_router_down(settings):
                 raise explain_unreachable(error, settings) from error
             assert isinstance(spec, Fixed)
@@ -80,7 +80,7 @@ def find_addresses(
             case Fixed(cidr):
                 cidrs.append(cidr)
             case FromSubnet(subnet):
-                with explained(settings):
+                with explaining_unreachable(settings):
                     owned = api.find_owned(owner, subnet)
                 allocated += owned
                 cidrs += owned
@@ -94,13 +94,13 @@ def check_still_owned(
     """Raise RouterError if `weave reset` released the addresses while this command waited."""
     for spec, cidr in zip(specs, cidrs, strict=True):
         if isinstance(spec, FromSubnet):
-            with explained(settings):
+            with explaining_unreachable(settings):
                 is_owned = cidr in api.find_owned(owner, spec.subnet)
             if not is_owned:
                 raise RouterError(f"the address {cidr} was released in the meantime", hint="Try again.")
 
 
-def warn_of_missing_addresses(
+def warn_about_missing_addresses(
     subject: str, owner: str, cidrs: Sequence[Cidr], had: Collection[Cidr], reporter: Reporter
 ) -> None:
     """Warn about addresses that could not be removed: after a typo, the intended address is still there.
@@ -154,7 +154,7 @@ def _retry_after_launch(request: Callable[[], Cidr], reporter: Reporter) -> Cidr
     """If the router is unreachable, wait for a concurrent `weave launch` and retry."""
     try:
         return request()
-    except RouterUnreachable:
+    except RouterUnreachableError:
         with host_lock(reporter) as has_waited:
             pass
         if not has_waited:
@@ -171,7 +171,7 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
     """
     try:
         api.claim(owner, cidr, check_alive=True)
-    except RequestRefused as error:
+    except RequestRefusedError as error:
         if not _is_held_by_dead_container(error, settings):
             raise
         with suppress(RouterError):  # the plugin may have released it already
@@ -179,7 +179,7 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
         api.claim(owner, cidr, check_alive=True)
 
 
-def _is_held_by_dead_container(error: RequestRefused, settings: Settings) -> bool:
+def _is_held_by_dead_container(error: RequestRefusedError, settings: Settings) -> bool:
     is_outside = error.reason is Reason.ADDRESS_IN_USE_OUTSIDE_RANGE
     if not (is_outside or error.reason is Reason.ADDRESS_IN_USE) or not CONTAINER_ID.fullmatch(error.owner):
         return False

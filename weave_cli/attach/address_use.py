@@ -20,7 +20,7 @@ from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router_api.endpoints import list_network_entries
 from weave_cli.router_api.report.address_use import (
-    GivenBy,
+    AddressSource,
     UnrecordedAddress,
     UsedAddress,
     find_shared,
@@ -37,10 +37,10 @@ _POLL_S: Final = 0.1
 def list_used(client: Docker) -> tuple[UsedAddress, ...]:
     """All weave addresses of this host and its running containers."""
     attached = (address for container in lookup.list_running(client) for address in list_attached(container))
-    return (*list_given_by_docker(client), *list_exposed(), *attached)
+    return (*list_assigned_by_docker(client), *list_exposed(), *attached)
 
 
-def list_given_by_docker(client: Docker) -> Iterator[UsedAddress]:
+def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
     """Addresses of running containers on networks with weave's IPAM driver. Docker calls no plugin for this.
 
     Swarm networks are excluded: the swarm leader's router records their addresses.
@@ -59,7 +59,7 @@ def list_given_by_docker(client: Docker) -> Iterator[UsedAddress]:
                     cidr=Cidr(address, entry["IPPrefixLen"]),
                     owner=format_address(address),  # the plugin uses the address as the owner
                     container=row["Names"][0].removeprefix("/"),
-                    given_by=GivenBy.DOCKER,
+                    assigned_by=AddressSource.DOCKER,
                     network=names[entry["NetworkID"]],
                     is_fixed=bool((entry.get("IPAMConfig") or {}).get("IPv4Address")),
                 )
@@ -70,7 +70,9 @@ def list_exposed() -> Iterator[UsedAddress]:
     for interface in read_interfaces():
         if interface.name == BRIDGE:
             for cidr in interface.addresses:
-                yield UsedAddress(cidr=cidr, owner=EXPOSE_OWNER, container="", given_by=GivenBy.EXPOSE)
+                yield UsedAddress(
+                    cidr=cidr, owner=EXPOSE_OWNER, container="", assigned_by=AddressSource.EXPOSE
+                )
 
 
 def list_attached(container: RunningContainer) -> Iterator[UsedAddress]:
@@ -79,7 +81,7 @@ def list_attached(container: RunningContainer) -> Iterator[UsedAddress]:
         with suppress(ProcessLookupError):
             for cidr in read_guest(container.pid) or ():
                 yield UsedAddress(
-                    cidr=cidr, owner=container.id, container=container.name, given_by=GivenBy.ATTACH
+                    cidr=cidr, owner=container.id, container=container.name, assigned_by=AddressSource.ATTACH
                 )
 
 
@@ -96,7 +98,9 @@ def list_unrecorded(
             api.list_owned(),
             report["IPAM"],
             report["Router"]["Name"],
-            outside=_list_outside(api) if any(address.given_by is GivenBy.DOCKER for address in used) else {},
+            outside=_list_outside(api)
+            if any(address.assigned_by is AddressSource.DOCKER for address in used)
+            else {},
         )
     )
     # The records of a container that has exited in the meantime are expected to be gone.
@@ -104,7 +108,7 @@ def list_unrecorded(
     return tuple(entry for entry in unrecorded if entry.used in still_used)
 
 
-def warn_of_conflicts(
+def warn_about_conflicts(
     client: Docker, api: RouterClient, used: Sequence[UsedAddress], reporter: Reporter
 ) -> None:
     """Wait until other hosts have responded to our claims, then warn about duplicate addresses."""

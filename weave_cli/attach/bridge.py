@@ -15,8 +15,8 @@ from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import firewalld
 from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
-from weave_cli.host.firewall.probe_results import BridgeTrial
-from weave_cli.host.firewall.probes import try_bridge
+from weave_cli.host.firewall.probe_results import BridgeProbe
+from weave_cli.host.firewall.probes import probe_bridge
 from weave_cli.host.firewall.rules import Exposure, FirewallFacts
 from weave_cli.host.system import network_managers, run_directory
 from weave_cli.net.addresses import Cidr
@@ -35,15 +35,15 @@ def accept_bridges(reporter: Reporter) -> None:
     _warn_on_failure(network_managers.configure, reporter, NoticeCode.NOTE)
 
 
-def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
+def warn_about_firewall(subnet: Cidr, reporter: Reporter) -> None:
     """Warn if the host's firewall drops packets between its containers. Takes a second.
 
     subnet: the containers' subnet.
     """
     with suppress(HostError):
-        probe = try_bridge(subnet) if has_foreign_filter() else BridgeTrial(passes=True)
+        probe = probe_bridge(subnet) if has_foreign_filter() else BridgeProbe(passes=True)
         if not probe.passes:
-            culprit = probe.dropper or "a firewall rule"
+            culprit = probe.dropping_chain or "a firewall rule"
             reporter.notice(
                 f"WARNING: containers on this host cannot reach each other: {culprit} drops their"
                 " packets. See 'weave doctor'.",
@@ -51,7 +51,7 @@ def warn_of_firewall(subnet: Cidr, reporter: Reporter) -> None:
             )
 
 
-def warn_of_ipv6_filter(reporter: Reporter) -> None:
+def warn_about_ipv6_filter(reporter: Reporter) -> None:
     """Warn if firewalld drops bridged IPv6 packets. Call this when containers get IPv6 addresses."""
     if firewalld.drops_bridged_ipv6():
         reporter.notice(

@@ -23,7 +23,7 @@ from weave_cli.attach.address_claims import (
     find_obtained,
     release_all,
     release_old_addresses,
-    warn_of_missing_addresses,
+    warn_about_missing_addresses,
     with_ipv6,
 )
 from weave_cli.attach.bridge import ensure_bridge
@@ -43,8 +43,8 @@ from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.devices.guest import (
     attach_guest,
     detach_guest,
+    read_docker_guest_addresses,
     read_guest,
-    read_guest_of_docker,
     release_entrypoint,
     restore_guest,
 )
@@ -87,7 +87,7 @@ def attach(
     container = lookup.get_running(client, name)
     api = RouterClient(settings.http_address)
     with undone_by(partial(_kill, client, container, options.on_failure)), owner_lock(container.id, reporter):
-        with naming_container(container.pid, name):
+        with container_errors(container.pid, name):
             present = find_present(api, container.pid, container.name, specs)
         for cidr in present.values():
             reporter.notice(
@@ -98,7 +98,7 @@ def attach(
             _attach(client, settings, container, name, wanted, options, reporter) if wanted else ()
         )
         if not wanted:
-            with naming_container(container.pid, name):
+            with container_errors(container.pid, name):
                 release_entrypoint(container.pid)
     return tuple(present[spec] if spec in present else next(attached) for spec in specs)
 
@@ -115,7 +115,7 @@ def _attach(
     api = RouterClient(settings.http_address)
     with _undo_on_failure(api, container, name, specs) as before:
         cidrs = claim_addresses(api, container.id, specs, settings, reporter, check_alive=True)
-        if before is None and container.has_ended_before:
+        if before is None and container.has_exited_before:
             release_old_addresses(api, container.id, cidrs)
         dual_stack = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
@@ -131,14 +131,14 @@ def _attach(
             ensure_bridge(settings, reporter)
             if options.rewrites_hosts:
                 _rewrite_hosts(container, dual_stack, options.extra_hosts)
-            with naming_container(container.pid, name):
+            with container_errors(container.pid, name):
                 mac = _derive_mac(container.id, cidrs[0])
                 attach_guest(
                     container.pid, dual_stack, wants_multicast_route=options.wants_multicast_route, mac=mac
                 )
         if options.wants_dns:
             add_container_names(api, container, dual_stack)
-        with naming_container(container.pid, name):
+        with container_errors(container.pid, name):
             release_entrypoint(container.pid)  # the entrypoint wrapper waits for this
     return cidrs
 
@@ -162,7 +162,7 @@ def find_present(
     A second interface in the same subnet would answer ARP requests for the first one, and replies would leave
     by either. Raises UsageError for another address in such a subnet.
     """
-    docker_addresses = {cidr.network: cidr for cidr in read_guest_of_docker(pid)}
+    docker_addresses = {cidr.network: cidr for cidr in read_docker_guest_addresses(pid)}
     if not docker_addresses:
         return {}
     # Releases up to 0.2.0 attached such containers anyway; leave those as they are.
@@ -205,18 +205,18 @@ def detach(
         allocated, cidrs = find_addresses(api, container.id, specs, settings)
         with host_lock(reporter), uninterruptible(FINISHED):
             previous = allocated
-            with naming_container(container.pid, name):
+            with container_errors(container.pid, name):
                 if not is_in_our_namespace(container.pid):
                     previous += read_guest(container.pid) or ()
                     detach_guest(container.pid, cidrs)
             remove_container_names(api, container.id, cidrs)
             release_all(api, container.id, allocated, cidrs)
-    warn_of_missing_addresses(name, name, cidrs, previous, reporter)
+    warn_about_missing_addresses(name, name, cidrs, previous, reporter)
     return cidrs
 
 
 @contextmanager
-def naming_container(pid: int, name: str) -> Iterator[None]:
+def container_errors(pid: int, name: str) -> Iterator[None]:
     """Turn kernel errors into errors that name the container, or say that it died."""
     try:
         yield
@@ -248,7 +248,7 @@ def _undo_on_failure(
 
     Yields these earlier addresses; None if the container has no interface yet.
     """
-    with naming_container(container.pid, name):
+    with container_errors(container.pid, name):
         is_on_host = is_in_our_namespace(container.pid)
         before = None if is_on_host else read_guest(container.pid)
     if is_on_host:

@@ -18,7 +18,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.endpoints import get_dns_listener
-from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 if TYPE_CHECKING:
     from weave_cli.engine.facts import RunningContainer
@@ -93,7 +93,7 @@ def find_domain(settings: Settings) -> str | None:
     """The router's domain, the default if the router is unreachable, or None if weaveDNS is disabled."""
     try:
         return RouterClient(settings.http_address).find_domain()
-    except RouterUnreachable:
+    except RouterUnreachableError:
         return DEFAULT_DOMAIN
 
 

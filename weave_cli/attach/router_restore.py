@@ -10,7 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
-from weave_cli.attach.address_use import list_attached, list_exposed, list_given_by_docker, warn_of_conflicts
+from weave_cli.attach.address_use import (
+    list_assigned_by_docker,
+    list_attached,
+    list_exposed,
+    warn_about_conflicts,
+)
 from weave_cli.attach.dns import add_container_names
 from weave_cli.attach.name_transfer import restore_names
 from weave_cli.base.error_codes import NoticeCode
@@ -20,8 +25,8 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.router_api.allocation_pause import pause_allocation
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
-from weave_cli.router_api.report.address_use import GivenBy, UsedAddress
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
 from weave_cli.router_api.sync import RouterClient
 
 _CONFLICT_REASONS = (Reason.OWNED_BY_PEER, Reason.ADDRESS_IN_USE, Reason.ADDRESS_IN_USE_OUTSIDE_RANGE)
@@ -37,22 +42,22 @@ def registering_addresses(client: Docker, api: RouterClient, reporter: Reporter)
         yield
         used = restore_router_state(client, api, reporter)
     restore_names(client, api, reporter)
-    warn_of_conflicts(client, api, used, reporter)
+    warn_about_conflicts(client, api, used, reporter)
 
 
 def restore_router_state(client: Docker, api: RouterClient, reporter: Reporter) -> Sequence[UsedAddress]:
     """Claim addresses and register names; returns all addresses that are in use here.
 
     Failures only cause a warning, because traffic flows regardless. Conflicts are left to
-    `warn_of_conflicts`.
+    `warn_about_conflicts`.
     """
     reporter.progress("registering containers with the router")
     # List owners before containers, so that a new container's addresses are not released.
     owners = api.list_owned()
     _release_removed_containers(client, api, owners)
-    used = [*list_given_by_docker(client), *list_exposed()]
+    used = [*list_assigned_by_docker(client), *list_exposed()]
     for address in used:
-        if address.given_by is not GivenBy.DOCKER or address.owner not in owners:
+        if address.assigned_by is not AddressSource.DOCKER or address.owner not in owners:
             _claim(api, address, reporter)
     for container in lookup.list_running(client):
         attached = list(list_attached(container))
@@ -78,9 +83,9 @@ def _release_removed_containers(client: Docker, api: RouterClient, owners: Colle
 
 
 def _claim(api: RouterClient, used: UsedAddress, reporter: Reporter) -> None:
-    is_container = used.given_by is GivenBy.ATTACH
+    is_container = used.assigned_by is AddressSource.ATTACH
     try:
         api.claim(used.owner, used.cidr, check_alive=is_container, no_error_on_unknown=True)
     except RouterError as error:
-        if not (isinstance(error, RequestRefused) and error.reason in _CONFLICT_REASONS):
+        if not (isinstance(error, RequestRefusedError) and error.reason in _CONFLICT_REASONS):
             reporter.notice(f"WARNING: {used.user}: {error.message}", NoticeCode.UNCLAIMED)

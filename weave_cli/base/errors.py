@@ -17,7 +17,7 @@ class WeaveError(Exception):
     """Base class of all expected errors. Carries the command's exit status."""
 
     exit_status: int = ExitStatus.FAILURE
-    code: Code = Code.DEFECT
+    code: Code = Code.BUG
 
     def __init__(self, message: str, *, hint: str | None = None, code: Code | None = None) -> None:
         """`code` overrides the default code of the class."""

@@ -49,7 +49,7 @@ def follow_links(path: str, root: str) -> str:
     return "/" + "/".join(resolved)
 
 
-def link_to(path: str, pid: str) -> str:
+def plugin_socket_target(path: str, pid: str) -> str:
     """Return the symlink target for a plugin socket at `path` in the container with this host PID.
 
     The socket is visible only in the container, so the link in Docker's plugin directory goes through
@@ -58,7 +58,7 @@ def link_to(path: str, pid: str) -> str:
     return f"/proc/{pid}/root{path}"
 
 
-def follow(path: str | os.PathLike[str], processes: str) -> str:
+def resolve_plugin_socket(path: str | os.PathLike[str], processes: str) -> str:
     """Resolve a plugin socket's symlink. `processes` is where the host's /proc is mounted, if it is."""
     if os.path.islink(path) and os.path.isdir(processes):
         return processes + os.readlink(path).removeprefix("/proc")

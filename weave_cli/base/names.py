@@ -35,10 +35,10 @@ GUEST_LINK: Final = "ethwe"
 #: Followed by the container's PID: the host end of a veth pair created by `weave attach`.
 HOST_LINK_PREFIX: Final = "vethwepl"
 #: The other end, until it is moved into the container.
-MOVING_LINK_PREFIX: Final = "vethwepg"
+GUEST_LINK_PREFIX: Final = "vethwepg"
 #: Followed by the bridge's name: the two ends of a veth pair created by `weave attach-bridge`.
-JOINT_PREFIX: Final = "vethwebl"
-OTHER_JOINT_PREFIX: Final = "vethwebg"
+BRIDGE_VETH_PREFIX: Final = "vethwebl"
+BRIDGE_VETH_PEER_PREFIX: Final = "vethwebg"
 DOCKER_BRIDGE: Final = "docker0"
 DOCKER_GATEWAY_BRIDGE: Final = "docker_gwbridge"
 
@@ -69,7 +69,7 @@ SYSCTL_NET_MOUNT: Final = "/weave/sys/net"
 #: Where our containers mount the directory of Docker's socket.
 DOCKER_DIRECTORY: Final = "/weave/docker"
 #: Where the plugin's container mounts the host's /proc, to find its own PID on the host.
-HOST_PROCESSES: Final = "/weave/proc"
+HOST_PROC_MOUNT: Final = "/weave/proc"
 
 # The proxy's entrypoint wrapper, in a volume that is mounted into containers created through the proxy.
 WAIT_VOLUME: Final = "weavewait"
@@ -79,7 +79,7 @@ WAIT_PROGRAM: Final = "w"
 WAIT_MOUNTS: Final = ("/w", "/.weavewait")
 #: Seconds after which the entrypoint starts without the network. A boot with hundreds of containers takes a
 #: minute or two, and the proxy may start last.
-WAIT_LIMIT_S: Final = 300
+WAIT_TIMEOUT_S: Final = 300
 
 #: In the router's container and outside any volume, so that the password is removed with the container.
 PASSWORD_FILE: Final = "/weave/password"

@@ -78,7 +78,7 @@ def split_passwords(password: bytes) -> tuple[bytes, bytes | None]:
     return new, old
 
 
-def describe_unseen(password: bytes) -> str | None:
+def describe_invisible_content(password: bytes) -> str | None:
     """Describe invisible content that an editor may have added, such as `ends with whitespace`.
 
     Hosts compare passwords byte for byte, so such content makes a different password. Returns None for a

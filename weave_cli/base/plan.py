@@ -37,7 +37,7 @@ class Step(NamedTuple):
     """What `run` does. Use a generator if that is slow to determine, since only a dry run needs it."""
 
 
-def carry_out(plan: Iterable[Step]) -> None:
+def execute_plan(plan: Iterable[Step]) -> None:
     """Build the whole plan, then run its steps. Signals are deferred until all steps are done."""
     steps = list(plan)
     with uninterruptible(FINISHED):

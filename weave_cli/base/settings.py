@@ -33,9 +33,9 @@ from weave_cli.base.names import (
 )
 
 #: The oldest supported Docker Engine.
-LOWEST_ENGINE: Final = "20.10"
+MIN_ENGINE_VERSION: Final = "20.10"
 #: The first Linux with per-destination VXLAN forwarding entries. Isolated bridge ports are probed instead.
-LOWEST_KERNEL: Final = "4.3"
+MIN_KERNEL_VERSION: Final = "4.3"
 
 DOCKER_SOCKET: Final = "/var/run/docker.sock"
 
@@ -129,7 +129,7 @@ class Settings:
         return f"{self.router_container}db"
 
     @property
-    def docker_place(self) -> str:
+    def docker_url(self) -> str:
         """Docker's URL, for messages."""
         return self.endpoint.host or f"unix://{DOCKER_SOCKET}"
 
@@ -227,7 +227,7 @@ def _is_forwarded(name: str) -> bool:
     return name in _FORWARDED or (name.startswith("WEAVE") and name != HOST_ROOT)
 
 
-def count_handed_sockets() -> int:
+def count_activated_sockets() -> int:
     """LISTEN_FDS: the number of listening sockets passed by systemd, starting at descriptor 3."""
     variables = os.environ
     count = variables.get("LISTEN_FDS", "")
@@ -244,7 +244,7 @@ def read_variable(name: str) -> str | None:
     return os.environ.get(name)
 
 
-def wants_trace() -> bool:
+def wants_traceback() -> bool:
     """WEAVE_DEBUG: show tracebacks of unexpected errors. Works even if other variables are invalid."""
     return bool(os.environ.get("WEAVE_DEBUG"))
 

@@ -17,7 +17,7 @@ from typing import Final
 from weave_cli.base.error_codes import ExitStatus
 from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import adopt_environment
-from weave_cli.cli.output.console import tell, tell_problem
+from weave_cli.cli.output.console import print_error, print_stderr
 from weave_cli.cli.root import run
 from weave_cli.deploy.helper_request import read_request
 
@@ -32,7 +32,7 @@ def main() -> int:
     try:
         request = read_request(lambda size: os.read(_STDIN, size))
     except UsageError as error:
-        tell_problem(error)
+        print_error(error)
         return error.exit_status
     adopt_environment(request.environment, root=_HOST_ROOT)
     attach_terminals(request.terminals, request.input)
@@ -40,7 +40,7 @@ def main() -> int:
         threading.Thread(target=_deliver_signals, name="signals", daemon=True).start()
         return run(["--local", *request.words])
     except KeyboardInterrupt:  # before the command began
-        tell("interrupted")
+        print_stderr("interrupted")
         return ExitStatus.INTERRUPTED
 
 

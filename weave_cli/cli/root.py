@@ -13,10 +13,10 @@ import click
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.interrupts import Interrupted
-from weave_cli.base.settings import wants_trace
+from weave_cli.base.settings import wants_traceback
 from weave_cli.cli.framework.command import ARGUMENTS, LOCAL, WeaveCommand, help_option
 from weave_cli.cli.framework.output_options import asks_for_json, get_output, output_option
-from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug, tell
+from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug, print_stderr
 from weave_cli.cli.output.result import Output
 from weave_cli.cli.registry import COMMANDS, GROUPS, HIDDEN, unknown_command
 
@@ -70,7 +70,7 @@ class CommandTree(click.Group):
 def _fail_missing_command(context: click.Context) -> NoReturn:
     if get_output(context).is_json:
         raise UsageError("missing command", hint="'weave help' lists the commands.", code=Code.USAGE)
-    tell(context.get_help())
+    print_stderr(context.get_help())
     context.exit(ExitStatus.FAILURE)
 
 
@@ -136,7 +136,7 @@ def run(arguments: Sequence[str]) -> int:
     except OSError as error:
         # Redirect stdout, or the interpreter's flush at exit would fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        tell(f"cannot write output: {error.strerror or error}")
+        print_stderr(f"cannot write output: {error.strerror or error}")
         return ExitStatus.FAILURE
 
 
@@ -172,9 +172,9 @@ def _run(arguments: Sequence[str], output: Output) -> int:
         output.fail(UsageError(f"argument is not valid UTF-8: {text}"))
     except Exception as error:  # users see a traceback only with WEAVE_DEBUG
         if output.is_json:
-            output.fail(WeaveError(describe_bug(error), hint=BUG_HINT, code=Code.DEFECT))
-        if not output.is_json or wants_trace():
-            print_bug(error, wants_trace=wants_trace())
+            output.fail(WeaveError(describe_bug(error), hint=BUG_HINT, code=Code.BUG))
+        if not output.is_json or wants_traceback():
+            print_bug(error, wants_trace=wants_traceback())
     return ExitStatus.FAILURE
 
 

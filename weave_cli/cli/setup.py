@@ -65,7 +65,7 @@ def _read_versions(output: Output, versions: dict[str, str | None]) -> list[str]
     The router's line has Weave Net 2's format, because programs parse it. Other daemons are printed only if
     their version differs. Raises WeaveError if Docker is unreachable.
     """
-    from weave_cli.deploy.builds import SWARM_PLUGIN, warn_of_outdated
+    from weave_cli.deploy.builds import SWARM_PLUGIN, warn_about_outdated
     from weave_cli.deploy.status import list_versions
 
     settings, keys = read_settings(), {SWARM_PLUGIN: "swarmPlugin"}
@@ -76,7 +76,7 @@ def _read_versions(output: Output, versions: dict[str, str | None]) -> list[str]
                 output.show(f"weave {number}")
             elif number != versions["router"]:
                 output.show(f"weave {component} {number}")
-        return [keys.get(component, component) for component in warn_of_outdated(settings, progress)]
+        return [keys.get(component, component) for component in warn_about_outdated(settings, progress)]
 
 
 @command("completion", needs=Needs.NOTHING)

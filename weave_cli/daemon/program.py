@@ -12,7 +12,6 @@ from weave_cli.base.errors import WeaveError
 from weave_cli.base.logs import start_logging
 from weave_cli.daemon.exit_record import format_exit_record
 from weave_cli.daemon.options import DaemonOptions
-from weave_cli.daemon.tasks import supervise as supervise
 
 log = logging.getLogger(__name__)
 

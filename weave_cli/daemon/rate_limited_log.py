@@ -18,7 +18,7 @@ _MAX_KINDS: Final = 64
 _VALUE: Final = re.compile(r"[^A-Za-z -]")
 
 
-def kind_of(source: str, text: str) -> str:
+def message_kind(source: str, text: str) -> str:
     """Return a key that is equal for messages from one source that differ only in their values."""
     return f"{source} {_VALUE.split(text, maxsplit=1)[0]}"
 

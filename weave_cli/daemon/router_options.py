@@ -87,7 +87,7 @@ _LISTENER = {"parse": lambda text: _parse_listener(text) if text else None, "nor
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options(DaemonOptions):
+class RouterOptions(DaemonOptions):
     """The router's command line."""
 
     peers: tuple[str, ...]

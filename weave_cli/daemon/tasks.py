@@ -24,7 +24,7 @@ _MIN_ALIGNED_DELAY_S: Final = 8.0
 _PHASE_S: Final = time.monotonic() % 1
 
 
-async def unless(event: asyncio.Event, work: Coroutine[object, object, None]) -> None:
+async def run_until(event: asyncio.Event, work: Coroutine[object, object, None]) -> None:
     """Await `work`, but cancel it and return as soon as `event` is set."""
     task = asyncio.ensure_future(work)
     waiter = asyncio.ensure_future(event.wait())

@@ -66,7 +66,7 @@ def _find_outdated(settings: Settings) -> Iterator[tuple[str, OurContainer | Man
         yield SWARM_PLUGIN, managed
 
 
-def warn_of_outdated(settings: Settings, reporter: Reporter) -> list[str]:
+def warn_about_outdated(settings: Settings, reporter: Reporter) -> list[str]:
     """Warn about daemons that run a different build, and return their components. Ignores errors."""
     outdated: dict[str, OurContainer | ManagedPlugin] = {}
     with suppress(WeaveError):

@@ -57,7 +57,7 @@ _MAX_INTERRUPTS: Final = 3  # after this many, stop waiting for the helper
 _OK, _CREATED, _NO_CONTENT = 200, 201, 204
 
 
-class HelperConnectionLost(DockerError):
+class HelperConnectionError(DockerError):
     """The connection to the helper broke."""
 
 
@@ -108,7 +108,7 @@ def run_in_container(
         forward_streams(stream, request, on_output, signal_fd)
     status, exec_state = call(settings, "GET", f"{exec_path}/json")
     if status != _OK or exec_state.get("ExitCode") is None:
-        raise HelperConnectionLost(
+        raise HelperConnectionError(
             f"container {container} stopped while a command was running in it", hint="Try again."
         )
     return int(exec_state["ExitCode"])
@@ -263,7 +263,7 @@ def _read_status(response: http.client.HTTPResponse) -> int:
     try:
         return int(json.loads(response.read())["StatusCode"])
     except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
-        raise HelperConnectionLost(
+        raise HelperConnectionError(
             "Docker closed the connection while a command was running in its helper container",
             hint="Check what the command has done, then try again.",
         ) from error

@@ -14,7 +14,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import Option, list_launch_options
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
-from weave_cli.daemon.router_options import Options
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.ipam_init import choose_ipam_init
 
 Component = Literal["router", "plugin", "proxy"]
@@ -22,7 +22,7 @@ Component = Literal["router", "plugin", "proxy"]
 
 #: The declared options that `weave launch` accepts for each daemon.
 DECLARED_OPTIONS: Final[Mapping[Component, Sequence[Option]]] = {
-    "router": list_launch_options(Options),
+    "router": list_launch_options(RouterOptions),
     "plugin": list_launch_options(PluginOptions),
     "proxy": list_launch_options(ProxyOptions),
 }

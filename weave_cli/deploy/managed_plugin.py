@@ -19,7 +19,7 @@ from docker.errors import APIError, NotFound
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.lookup import find_managed as find_managed
+from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import ManagedPlugin
 
 if TYPE_CHECKING:

@@ -30,7 +30,8 @@ from weave_cli.deploy.specs import (
     ContainerSpec,
     Mount,
 )
-from weave_cli.engine.client import Docker, docker_errors, list_container_rows, read_engine_facts
+from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.engine.lookup import list_container_rows
 
 _CONFLICT: Final = 409
 #: API version of engine 19.03, the first with non-recursive binds.
@@ -39,20 +40,20 @@ _NONRECURSIVE_SINCE: Final = "1.40"
 _MAX_START_DELAY_S: Final = 60
 
 
-class NameTaken(DockerError):
+class NameInUseError(DockerError):
     """A foreign container has one of weave's names."""
 
     exit_status = ExitStatus.NOT_RUNNING
     code = Code.NAME_TAKEN
 
 
-class AlreadyRunning(DockerError):
+class AlreadyRunningError(DockerError):
     """The daemon to launch is already running."""
 
     code = Code.ALREADY_RUNNING
 
 
-class Restarting(DockerError):
+class RestartingError(DockerError):
     """The daemon to launch is in a restart loop."""
 
     exit_status = ExitStatus.RESTARTING

@@ -14,15 +14,15 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Literal
 
+from weave_cli.base.host_files import resolve_plugin_socket
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
-    HOST_PROCESSES,
+    HOST_PROC_MOUNT,
     LEAKS_CALL,
     MESH_DRIVER,
     PLUGIN_SOCKET_DIRECTORY,
     SWARM_SOCKET,
 )
-from weave_cli.base.plugin_sockets import follow
 from weave_cli.router_api.report.leaks import Leaks
 
 DIRECTORY: Final = Path(PLUGIN_SOCKET_DIRECTORY)
@@ -36,7 +36,7 @@ def is_plugin_listening(*, directory: Path = DIRECTORY) -> bool:
 
 def find_socket_state(path: Path) -> Literal["answers", "silent", "dead"] | None:
     """Probe a socket. silent: accepts but does not respond; dead: no listener; None: not a socket."""
-    if not Path(follow(path, HOST_PROCESSES)).is_socket():
+    if not Path(resolve_plugin_socket(path, HOST_PROC_MOUNT)).is_socket():
         return None
     if _responds(path):
         return "answers"
@@ -66,7 +66,7 @@ def _call(path: Path, call: str) -> bytes | None:
     with socket.socket(socket.AF_UNIX) as client:
         client.settimeout(_CONNECT_TIMEOUT_S)
         try:
-            client.connect(follow(path, HOST_PROCESSES))
+            client.connect(resolve_plugin_socket(path, HOST_PROC_MOUNT))
             connection.sock = client
             connection.request("POST", f"/{call}")
             response = connection.getresponse()
@@ -126,6 +126,6 @@ def is_swarm_plugin_listening() -> bool:
 def _accepts(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as client, suppress(OSError):
         client.settimeout(_CONNECT_TIMEOUT_S)
-        client.connect(follow(path, HOST_PROCESSES))
+        client.connect(resolve_plugin_socket(path, HOST_PROC_MOUNT))
         return True
     return False

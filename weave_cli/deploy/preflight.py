@@ -15,19 +15,23 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of, join_host_port, parse_host_port
 from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.reporter import Reporter
-from weave_cli.base.settings import LOWEST_KERNEL, Settings, is_older
+from weave_cli.base.settings import MIN_KERNEL_VERSION, Settings, is_older
 from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.host.devices.tap import is_tun_present
-from weave_cli.host.devices.underlay import read_underlay_mtu
 from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address, resolve_host
-from weave_cli.host.netlink.routes import list_routes
-from weave_cli.host.system.listeners import UNSEEN_OWNER, find_listener
+from weave_cli.host.netlink.routes import list_routes, read_underlay_mtu
+from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener
 from weave_cli.host.system.own_addresses import is_own_address
-from weave_cli.net.addresses import Cidr, is_ipv6, is_loopback, parse_cidr, parse_trusted_subnets
+from weave_cli.net.addresses import (
+    Cidr,
+    is_ipv6,
+    is_loopback,
+    parse_cidr,
+    parse_trusted_subnets,
+    split_target,
+)
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu
-from weave_cli.net.kernel_ports import choose_ports, list_kernel_ports
-from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
-from weave_cli.net.peer_targets import split_target
+from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD, choose_ports, list_kernel_ports
 
 Protocol = Literal["tcp", "udp"]
 
@@ -45,7 +49,7 @@ class NeededPort(NamedTuple):
     port: int
     address: str | None
     purpose: str
-    instead: str
+    remedy: str
     is_optional: bool = False
 
 
@@ -60,9 +64,9 @@ def check_machine(reporter: Reporter) -> None:
     if os.geteuid() != 0:
         raise HostError("weave must be run as root", hint="Try again with sudo.", code=Code.NOT_ROOT)
     release = platform.release()
-    if is_older(release, LOWEST_KERNEL):
+    if is_older(release, MIN_KERNEL_VERSION):
         reporter.notice(
-            f"WARNING: kernel {release} is older than {LOWEST_KERNEL}; weave may not work.",
+            f"WARNING: kernel {release} is older than {MIN_KERNEL_VERSION}; weave may not work.",
             NoticeCode.KERNEL_OLD,
         )
 
@@ -157,8 +161,8 @@ def list_needed_ports(
     for kernel_port in list_kernel_ports(port, clear_sources):
         purpose = "WireGuard" if kernel_port == wireguard else "VXLAN"
         yield NeededPort("udp", kernel_port, None, purpose, _OTHER_PORT, is_optional=kernel_port == wireguard)
-    instead = "choose another address with WEAVE_HTTP_ADDR"
-    yield NeededPort("tcp", http_port, http_host, "the HTTP API", instead)
+    remedy = "choose another address with WEAVE_HTTP_ADDR"
+    yield NeededPort("tcp", http_port, http_host, "the HTTP API", remedy)
     if dns_address is not None:
         dns_host, dns_port = parse_host_port(dns_address, default_port=53)
         for protocol in _PROTOCOLS:
@@ -170,13 +174,13 @@ def check_port(needed: NeededPort) -> None:
     protocol, port, address = needed.protocol, needed.port, needed.address
     owner = find_listener(protocol, port, address)
     # A UDP socket without a process belongs to the VXLAN device that a stopped router leaves behind.
-    if owner is not None and not (protocol == "udp" and owner == UNSEEN_OWNER):
+    if owner is not None and not (protocol == "udp" and owner == INVISIBLE_OWNER):
         endpoint = (
             f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
         )
         raise HostError(
             f"cannot use {endpoint} for {needed.purpose}: in use by {owner}",
-            hint=f"Stop that program, or {needed.instead}.",
+            hint=f"Stop that program, or {needed.remedy}.",
             code=Code.PORT_IN_USE,
         )
 
@@ -208,7 +212,7 @@ def check_range(address_range: str | None, reporter: Reporter) -> None:
     )
 
 
-def warn_of_overlap(cidr: Cidr, reporter: Reporter) -> None:
+def warn_about_overlap(cidr: Cidr, reporter: Reporter) -> None:
     """Warn if this host routes the address or network elsewhere."""
     cidr = cidr if cidr.is_network else Cidr(cidr.address, 32)
     overlap = find_overlap(cidr)

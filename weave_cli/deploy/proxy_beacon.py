@@ -15,7 +15,7 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.host.system.unix_sockets import is_served_by_root
-from weave_cli.net.proxy_listeners import advertise, parse_place
+from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 _TIMEOUT_S: Final = 2.0
 _MAX_BYTES: Final = 65536
@@ -72,7 +72,7 @@ def _parse_addresses(texts: Iterable[str]) -> tuple[str, ...] | None:
     addresses = []
     for text in texts:
         try:
-            address = str(parse_place(text))
+            address = str(parse_listen_address(text))
         except UsageError:
             continue
         if is_plain_word(address.replace("[", "").replace("]", "")):

@@ -27,8 +27,9 @@ from weave_cli.deploy.helper_container import make_container_config
 from weave_cli.deploy.own_containers import kill_container, remove_container, write_file
 from weave_cli.deploy.specs import LOG_LIMITS
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors, list_container_rows
+from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.facts import RESUMER
+from weave_cli.engine.lookup import list_container_rows
 
 _RECORD: Final = Path("/weave/resume")
 #: Runs only in an image of this build, so the module's path may change between releases.

@@ -15,7 +15,7 @@ from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
 
 if TYPE_CHECKING:
-    from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+    from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 T = TypeVar("T")
 
@@ -24,7 +24,7 @@ _START_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1
 
 
-class RouterStopped(RouterError):
+class RouterStoppedError(RouterError):
     """The router's container exists, but is not running."""
 
     code = Code.ROUTER_STOPPED
@@ -35,19 +35,19 @@ def call_router(call: Callable[[RouterClient], T], settings: Settings) -> T:
 
     Waits for a router that is just starting.
     """
-    from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+    from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
     deadline = time.monotonic() + _START_TIMEOUT_S
     while True:
         try:
             return call(RouterClient(settings.http_address))
-        except RouterUnreachable as error:
+        except RouterUnreachableError as error:
             if time.monotonic() > deadline or not _is_starting(error, settings):
                 raise explain_unreachable(error, settings) from error
         time.sleep(_POLL_S)
 
 
-def _is_starting(error: RouterUnreachable, settings: Settings) -> bool:
+def _is_starting(error: RouterUnreachableError, settings: Settings) -> bool:
     """Return whether the router is running but not yet listening."""
     if not isinstance(error.__cause__, ConnectionRefusedError):
         return False
@@ -75,24 +75,24 @@ def is_router_down(settings: Settings) -> bool:
 
 
 @contextmanager
-def explained(settings: Settings) -> Iterator[None]:
-    """Replace RouterUnreachable with an error that gives the cause."""
-    from weave_cli.router_api.sync import RouterUnreachable
+def explaining_unreachable(settings: Settings) -> Iterator[None]:
+    """Replace RouterUnreachableError with an error that gives the cause."""
+    from weave_cli.router_api.sync import RouterUnreachableError
 
     try:
         yield
-    except RouterUnreachable as error:
+    except RouterUnreachableError as error:
         raise explain_unreachable(error, settings) from error
 
 
-def explain_unreachable(error: RouterUnreachable, settings: Settings) -> WeaveError:
+def explain_unreachable(error: RouterUnreachableError, settings: Settings) -> WeaveError:
     """Return an error that says whether the router is absent, stopped or restarting."""
     from weave_cli.deploy.service_units import ROUTER_UNIT
     from weave_cli.deploy.services import are_installed
     from weave_cli.engine import lookup
 
     if are_installed():
-        return RouterStopped(
+        return RouterStoppedError(
             f"{ROUTER_UNIT} is not running, or not ready yet.",
             hint=f"See 'systemctl status {ROUTER_UNIT}'; if it was stopped, start it with 'weave launch'.",
         )
@@ -114,5 +114,5 @@ def explain_unreachable(error: RouterUnreachable, settings: Settings) -> WeaveEr
             code=Code.ROUTER_RESTARTING,
         )
     if not router.is_running:
-        return RouterStopped(f"{name} is not running.", hint="Start it with 'weave launch'.")
+        return RouterStoppedError(f"{name} is not running.", hint="Start it with 'weave launch'.")
     return error

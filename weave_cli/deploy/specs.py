@@ -15,7 +15,7 @@ from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.names import (
     COMPONENT_LABEL,
     DOCKER_DIRECTORY,
-    HOST_PROCESSES,
+    HOST_PROC_MOUNT,
     LABEL,
     MESH_NETWORK,
     PASSWORD_FILE,
@@ -194,7 +194,7 @@ def make_plugin_spec(plugin: Daemon, settings: Settings, docker_socket: str) -> 
             Mount(source=settings.state_volume, target=STATE_DIRECTORY),
             Mount(source="/proc/sys/net", target=SYSCTL_NET_MOUNT),
             Mount(source=PLUGIN_SOCKET_DIRECTORY, target=PLUGIN_SOCKET_DIRECTORY),
-            Mount(source="/proc", target=HOST_PROCESSES, is_read_only=True),
+            Mount(source="/proc", target=HOST_PROC_MOUNT, is_read_only=True),
             # /etc/resolv.conf may be a link to these. The plugin copies it for the router, which must not see
             # Docker's socket.
             Mount(source="/etc", target=f"{HOST_FILES}/etc", is_read_only=True),

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from weave_cli.router_api.report.reports import Report
 
 
-class Services(NamedTuple):
+class DaemonStatus(NamedTuple):
     """The status of the daemons other than the router."""
 
     has_plugin: bool
@@ -29,12 +29,12 @@ class Services(NamedTuple):
     """The proxy's addresses; empty if it is not running."""
 
 
-def read_services(settings: Settings) -> Services:
+def read_daemon_status(settings: Settings) -> DaemonStatus:
     from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening, read_leaks
     from weave_cli.deploy.proxy_beacon import find_proxy
 
     has_plugin = settings.wants_plugin and is_plugin_listening()
-    return Services(
+    return DaemonStatus(
         has_plugin=has_plugin,
         has_swarm_plugin=is_swarm_plugin_listening(),
         leaks=read_leaks() if has_plugin else None,

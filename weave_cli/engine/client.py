@@ -27,9 +27,8 @@ from requests.adapters import HTTPAdapter
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
-from weave_cli.base.settings import LOWEST_ENGINE, Settings, is_older
+from weave_cli.base.settings import MIN_ENGINE_VERSION, Settings, is_older
 from weave_cli.engine.engine_http import connection_hint, first_line, root_cause, unreachable
-from weave_cli.engine.lookup import list_container_rows as list_container_rows
 from weave_cli.engine.transport import connect, request_headers, request_path
 
 #: Docker waits 15 s for each request to a missing plugin, and may make several per call.
@@ -38,7 +37,7 @@ _RESPONSE_TIMEOUT_S: Final = 180
 _SCHEME: Final = "http+docker://"
 #: Idle connections kept for reuse; threads may need several.
 _POOL_SIZE: Final = 10
-_TOO_OLD_HINT: Final = f"weave needs Docker Engine {LOWEST_ENGINE} or newer."
+_TOO_OLD_HINT: Final = f"weave needs Docker Engine {MIN_ENGINE_VERSION} or newer."
 
 
 class Docker(DockerClient):
@@ -73,7 +72,7 @@ def open_docker(settings: Settings) -> Docker:
         version = str(client.version().get("Version", ""))
     except InvalidVersion as error:
         raise DockerError(
-            f"Docker Engine at {settings.docker_place} is too old: {first_line(error)}",
+            f"Docker Engine at {settings.docker_url} is too old: {first_line(error)}",
             hint=_TOO_OLD_HINT,
             code=Code.DOCKER_TOO_OLD,
         ) from error
@@ -93,7 +92,7 @@ def is_reachable(client: Docker) -> bool:
 
 def check_engine_version(version: str) -> None:
     """Raises DockerError for an unsupported engine; accepts versions that are not numbers."""
-    if is_older(version, LOWEST_ENGINE):
+    if is_older(version, MIN_ENGINE_VERSION):
         raise DockerError(f"Docker Engine {version} is too old", hint=_TOO_OLD_HINT, code=Code.DOCKER_TOO_OLD)
 
 

@@ -47,7 +47,7 @@ def call(
         connection.close()
         raise
     if settings.endpoint.is_ssh and not response.will_close:
-        _idle_connections[settings.docker_place] = connection
+        _idle_connections[settings.docker_url] = connection
     else:
         connection.close()
     return response.status, document
@@ -75,7 +75,7 @@ def _read_body(response: http.client.HTTPResponse, method: str) -> Any:
 
 def _take_idle_connection(settings: Settings) -> http.client.HTTPConnection | None:
     """The previous call's connection, if it is still open. Connecting over ssh is slow."""
-    connection = _idle_connections.pop(settings.docker_place, None)
+    connection = _idle_connections.pop(settings.docker_url, None)
     if connection is not None and select.select([connection.sock], [], [], 0)[0]:
         connection.close()  # no request is pending, so readable means closed
         return None
@@ -144,7 +144,7 @@ def open_connection(settings: Settings) -> http.client.HTTPConnection:
 
 def unreachable(settings: Settings, error: BaseException) -> DockerError:
     """The error for a failed connection, shared by this module and the SDK client."""
-    address = settings.docker_place
+    address = settings.docker_url
     tls_error = next((cause for cause in _causes(error) if type(cause).__module__ == "ssl"), None)
     if settings.endpoint.tls is not None and tls_error is not None:
         reason = (

@@ -95,7 +95,7 @@ class RunningContainer:
     """The host's path of its /etc/hosts; empty if it has none."""
     is_proxied: bool = False
     """Created through the Docker API proxy."""
-    has_ended_before: bool = False
+    has_exited_before: bool = False
     """It was stopped or crashed, and started again."""
     links: tuple[str, ...] = ()
     """Its names for other containers, from `docker run --link CONTAINER:NAME`."""
@@ -139,7 +139,7 @@ def is_wrapped(entrypoint: Sequence[str] | None) -> bool:
     return bool(entrypoint and is_wrapper(entrypoint[0]))
 
 
-class NotRunning(DockerError):
+class NotRunningError(DockerError):
     """The container exists but is stopped."""
 
     exit_status = ExitStatus.NOT_RUNNING
@@ -181,7 +181,7 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         domainname=config.get("Domainname") or "",
         hosts_path=details.get("HostsPath") or "",
         is_proxied=is_wrapped(config.get("Entrypoint")),
-        has_ended_before=not details["State"].get("FinishedAt", "").startswith(_ZERO_TIME),
+        has_exited_before=not details["State"].get("FinishedAt", "").startswith(_ZERO_TIME),
         links=tuple(link.rpartition("/")[2] for link in details["HostConfig"].get("Links") or ()),
         endpoints=read_endpoints(details),
         service=(config.get("Labels") or {}).get("com.docker.swarm.service.name") or "",
@@ -209,14 +209,16 @@ def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
 
 
 def require_running(details: Facts | None, name: str) -> RunningContainer:
-    """Raises DockerError if the container does not exist, and NotRunning if it is stopped."""
+    """Raises DockerError if the container does not exist, and NotRunningError if it is stopped."""
     if details is None:
         raise no_such_container(name)
     container = read_running(details)
     if details["State"].get("Restarting"):
-        raise NotRunning(f"{name} container is restarting.", hint=f"See 'docker logs {name}'.")
+        raise NotRunningError(f"{name} container is restarting.", hint=f"See 'docker logs {name}'.")
     if container is None:
-        raise NotRunning(f"{name} container is not running.", hint=f"Start it with 'docker start {name}'.")
+        raise NotRunningError(
+            f"{name} container is not running.", hint=f"Start it with 'docker start {name}'."
+        )
     return container
 
 

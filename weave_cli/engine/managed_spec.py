@@ -106,7 +106,7 @@ class ManagedPlugin:
         """Digest of the installation that it was built from."""
         return self.environment.get(CONTENT_VARIABLE, "")
 
-    def is_made_from(self, config: Mapping[str, Any]) -> bool:
+    def matches_config(self, config: Mapping[str, Any]) -> bool:
         """Whether this config.json would create the same plugin."""
         wanted = {entry["name"]: entry["value"] for entry in config["env"]}
         return (

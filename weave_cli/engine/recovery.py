@@ -96,7 +96,7 @@ def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[Failed
             yield _to_failed(details)
 
 
-def list_sharing(client: Docker) -> dict[str, list[FailedContainer]]:
+def list_failed_by_namespace_owner(client: Docker) -> dict[str, list[FailedContainer]]:
     """Containers with `--net=container:X` that failed because X was down, by X (an ID or a name)."""
     by_owner: dict[str, list[FailedContainer]] = {}
     for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
@@ -148,7 +148,7 @@ class DisconnectedContainer(NamedTuple):
     is_lost: bool = False
     """It was created with the ID of that network, and Docker will not start it on another one."""
 
-    def describe_connecting(self, network: str) -> str:
+    def connect_command(self, network: str) -> str:
         """The docker command that comes closest to `reconnect`."""
         fixed = self.endpoint.get("IPAMConfig") or {}
         keys = (("--ip", "IPv4Address"), ("--ip6", "IPv6Address"))

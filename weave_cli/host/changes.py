@@ -18,7 +18,7 @@ from typing import Final
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
-from weave_cli.host.netlink.netlink_socket import LARGEST_DATAGRAM, list_objects, open_events
+from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE, list_objects, open_events
 from weave_cli.net.networks import AUTOMATIC
 
 _DEVICES: Final = Path("/sys/class/net")
@@ -52,19 +52,19 @@ def open_routing_events() -> AbstractContextManager[socket.socket]:
 async def receive_event(events: socket.socket) -> bytes:
     """Return the next datagram, or an empty one if the socket overflowed and events were lost."""
     try:
-        return await asyncio.get_running_loop().sock_recv(events, LARGEST_DATAGRAM)
+        return await asyncio.get_running_loop().sock_recv(events, MAX_DATAGRAM_SIZE)
     except OSError as error:
         if error.errno != errno.ENOBUFS:
             raise
         return b""
 
 
-def receive_waiting(events: socket.socket) -> list[bytes]:
+def receive_pending(events: socket.socket) -> list[bytes]:
     """Return the datagrams already queued. The last one is empty if events were lost."""
     received = []
     try:
         while True:
-            received.append(events.recv(LARGEST_DATAGRAM))
+            received.append(events.recv(MAX_DATAGRAM_SIZE))
     except BlockingIOError:
         return received
     except OSError as error:

@@ -39,7 +39,7 @@ from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.firewall.vxlan_guard import ensure_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
-from weave_cli.host.netlink.messages import Link, find_link, get_link, list_links, remove_link
+from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, remove_link
 from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
@@ -130,7 +130,7 @@ class HostNetwork:
     """The actual state of the host's network. An index changes when its device is recreated.
 
     `tap_index` is None while no process has the TAP device open. `tunnel` is None if it is not wanted, or if
-    it could not be created, in which case `tunnel_problem` says why.
+    it could not be created, in which case `tunnel_error` says why.
     """
 
     mtu: int
@@ -138,16 +138,16 @@ class HostNetwork:
     bridge_index: int
     vxlan_index: int
     tap_index: int | None
-    refused_sysctls: tuple[str, ...]
+    failed_sysctls: tuple[str, ...]
     rules_changed: bool
     tunnel: Tunnel | None = None
-    tunnel_problem: str = ""
+    tunnel_error: str = ""
     lacks_wireguard: bool = False
     """Whether there is no tunnel because the kernel lacks WireGuard."""
-    guard_problem: str = ""
+    guard_error: str = ""
     """Why the IPsec policy is missing, so that only the firewall blocks unencrypted VXLAN."""
     vxlan6_index: int | None = None
-    ipv6_problem: str = ""
+    ipv6_error: str = ""
     """Why this host must not use IPv6; empty if it may."""
 
 
@@ -165,11 +165,11 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         remove_tunnel()
     # Set up both guards before the VXLAN device, which accepts frames from any sender once it is up.
     rules_changed = ensure_rules(config.firewall)
-    ipv6_rules_changed, ipv6_problem = _try_ipv6_rules(config.firewall)
+    ipv6_rules_changed, ipv6_error = _try_ipv6_rules(config.firewall)
     tunnel_mtu = underlay_mtu - WIREGUARD_OVERHEAD - IPV6_OVERHEAD * config.uses_ipv6
     tunnel, tunnel_failure = _try_tunnel(config.tunnel if config.makes_tunnel else None, tunnel_mtu)
-    guard_problem = _try_guard(config)
-    has_vxlan6 = config.wants_vxlan6 and not ipv6_problem
+    guard_error = _try_guard(config)
+    has_vxlan6 = config.wants_vxlan6 and not ipv6_error
     vxlan, tap, refused = ensure_ports(
         AUTOMATIC,
         config.vxlan_mac,
@@ -180,7 +180,7 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         source=config.source,
     )
     exposed = _list_exposed(
-        config.firewall, with_ipv6=not ipv6_problem and read_sysctl(_BRIDGE_DISABLE_IPV6) == "0"
+        config.firewall, with_ipv6=not ipv6_error and read_sysctl(_BRIDGE_DISABLE_IPV6) == "0"
     )
     remove_other_ipv6(exposed)
     ensure_exposed(exposed)
@@ -190,13 +190,13 @@ def ensure_network(config: HostNetworkConfig) -> HostNetwork:
         bridge_index=bridge.index,
         vxlan_index=vxlan.index,
         tap_index=None if tap is None else tap.index,
-        refused_sysctls=tuple(refused),
+        failed_sysctls=tuple(refused),
         rules_changed=rules_changed or ipv6_rules_changed,
         vxlan6_index=get_link(VXLAN6_DEVICE).index if has_vxlan6 else None,
-        ipv6_problem=ipv6_problem,
-        guard_problem=guard_problem,
+        ipv6_error=ipv6_error,
+        guard_error=guard_error,
         tunnel=tunnel,
-        tunnel_problem="" if tunnel_failure is None else tunnel_failure.message,
+        tunnel_error="" if tunnel_failure is None else tunnel_failure.message,
         lacks_wireguard=isinstance(tunnel_failure, WireGuardUnsupportedError),
     )
 

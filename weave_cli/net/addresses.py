@@ -14,8 +14,6 @@ from typing import ClassVar, Final, NewType
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.host_port import join_host_port as join_host_port
-from weave_cli.base.host_port import split_host_port as split_host_port
 
 Address = NewType("Address", int)
 

@@ -62,7 +62,7 @@ def find_ipv4(address: int) -> int | None:
     return address & 0xFFFFFFFF if address >> 32 & 0xFFFF == _DERIVED_MARKER else None
 
 
-def list_derived(cidrs6: Iterable[Cidr], cidrs: Iterable[Cidr]) -> list[Cidr]:
+def list_derived_addresses(cidrs6: Iterable[Cidr], cidrs: Iterable[Cidr]) -> list[Cidr]:
     """Return those of `cidrs6` that were derived from one of `cidrs`."""
     addresses = {cidr.address for cidr in cidrs}
     return [cidr6 for cidr6 in cidrs6 if find_ipv4(cidr6.address) in addresses]

@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import join_host_port
 
-ANYWHERE: Final = "0.0.0.0"
+ANY_ADDRESS: Final = "0.0.0.0"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class ListenAddress:
     """A unix socket if `path` is set, otherwise a TCP address and port."""
 
     path: str | None = None
@@ -24,10 +24,10 @@ class Place:
     def __str__(self) -> str:
         if self.path is not None:
             return f"unix://{self.path}"
-        return f"tcp://{join_host_port(self.address or ANYWHERE, str(self.port))}"
+        return f"tcp://{join_host_port(self.address or ANY_ADDRESS, str(self.port))}"
 
 
-def parse_place(text: str) -> Place:
+def parse_listen_address(text: str) -> ListenAddress:
     """Parse `unix:///path` or `tcp://address:port`. The scheme is optional. Raises UsageError."""
     if text.startswith("unix://") or text.startswith("/"):
         path = text.removeprefix("unix://")
@@ -36,7 +36,7 @@ def parse_place(text: str) -> Place:
                 f"cannot listen on {text}: the socket path must be absolute",
                 hint="For example: unix:///var/run/weave/weave.sock",
             )
-        return Place(path=path)
+        return ListenAddress(path=path)
     try:
         parts = urlsplit(text if "://" in text else f"tcp://{text}")
         port = parts.port
@@ -47,10 +47,14 @@ def parse_place(text: str) -> Place:
             f"cannot listen on {text}: expected unix:///PATH or tcp://ADDRESS:PORT",
             hint="For example: tcp://0.0.0.0:12375",
         )
-    return Place(address=parts.hostname or "", port=port)
+    return ListenAddress(address=parts.hostname or "", port=port)
 
 
 def advertise(address: str, host: str) -> str:
     """Return the address for clients to use, with `host` in place of 0.0.0.0."""
     scheme, _, rest = address.partition("://")
-    return f"{scheme}://{host}{rest.removeprefix(ANYWHERE)}" if rest.startswith(f"{ANYWHERE}:") else address
+    return (
+        f"{scheme}://{host}{rest.removeprefix(ANY_ADDRESS)}"
+        if rest.startswith(f"{ANY_ADDRESS}:")
+        else address
+    )

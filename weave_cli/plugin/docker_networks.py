@@ -64,7 +64,7 @@ class _Networks:
             except DockerError as error:
                 self._warn_once(
                     f"{error.message}. It starts without the network until you connect it:"
-                    f" {container.describe_connecting(network)}",
+                    f" {container.connect_command(network)}",
                 )
 
     def _warn_once(self, text: str) -> None:

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import HOST_PROCESSES, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
-from weave_cli.base.plugin_sockets import follow, link_to
+from weave_cli.base.host_files import plugin_socket_target, resolve_plugin_socket
+from weave_cli.base.names import HOST_PROC_MOUNT, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 BACKLOG: Final = 128
@@ -44,7 +44,7 @@ class DriverSocket(NamedTuple):
 
 
 def listen(
-    path: str, *, own_directory: str = _OWN_DIRECTORY, processes: str = HOST_PROCESSES
+    path: str, *, own_directory: str = _OWN_DIRECTORY, processes: str = HOST_PROC_MOUNT
 ) -> DriverSocket:
     """Listen on `path`, atomically replacing a dead socket. Raises HostError.
 
@@ -67,7 +67,7 @@ def listen(
             listener.setblocking(False)
             listener.listen(BACKLOG)
             if pid is not None:
-                os.symlink(link_to(bind_path, pid), temporary)
+                os.symlink(plugin_socket_target(bind_path, pid), temporary)
             inode = os.lstat(temporary).st_ino
             os.rename(temporary, path)
             undo.pop_all()
@@ -110,7 +110,7 @@ def _is_alive(path: str, processes: str) -> bool:
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(1.0)
         try:
-            probe.connect(follow(path, processes))
+            probe.connect(resolve_plugin_socket(path, processes))
         except OSError as error:
             return isinstance(error, TimeoutError)
         return True

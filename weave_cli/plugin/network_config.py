@@ -23,8 +23,7 @@ from weave_cli.base.names import (
     SHARED_KEY_OPTION,
     SWARM_DRIVER,
 )
-from weave_cli.net.network_scope import FALSE_VALUES
-from weave_cli.net.networks import derive_isolated_network
+from weave_cli.net.networks import FALSE_VALUES, derive_isolated_network
 
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 

@@ -9,7 +9,7 @@ from weave_cli import __version__
 from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import parse_arguments
-from weave_cli.daemon.plugin_options import PluginOptions as PluginOptions
+from weave_cli.daemon.plugin_options import PluginOptions
 
 
 def read_options(arguments: Sequence[str], settings: Settings) -> PluginOptions:

@@ -13,7 +13,7 @@ from weave_cli import __version__
 from weave_cli.base.settings import read_settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.program import run_daemon
-from weave_cli.daemon.socket_keeper import take_systemd_sockets
+from weave_cli.daemon.unix_sockets import take_systemd_sockets
 from weave_cli.plugin.listener import DriverSocket, listen
 from weave_cli.plugin.options import read_options
 

@@ -50,7 +50,7 @@ _INTERFACE_NAME = re.compile(r"(?!\.{1,2}\Z)[!-$&-.0-9;-~]{1,15}")
 _POOL_ID = re.compile(r"weave-([0-9a-f:./]+)-([0-9a-f:./]+)", re.ASCII)
 
 
-class BadRequest(WeaveError):
+class BadRequestError(WeaveError):
     """Docker would not send this request; the response has status 400."""
 
 
@@ -221,12 +221,12 @@ def parse_join(body: Body) -> JoinRequest:
 
 
 def read_network_id(body: Body) -> str:
-    """Raises BadRequest for an invalid id."""
+    """Raises BadRequestError for an invalid id."""
     return _id(body, "NetworkID")
 
 
 def read_endpoint_id(body: Body) -> str:
-    """Raises BadRequest for an id that cannot be part of an interface name."""
+    """Raises BadRequestError for an id that cannot be part of an interface name."""
     return _id(body, "EndpointID")
 
 
@@ -288,7 +288,7 @@ def _text(body: Body, key: str) -> str:
         return ""
     # This also rejects lone surrogates, which the journal could not store.
     if not isinstance(value, str) or not value.isprintable():
-        raise BadRequest(f"{key} is not a string: {value!r:.80}")
+        raise BadRequestError(f"{key} is not a string: {value!r:.80}")
     return value
 
 
@@ -313,15 +313,15 @@ def _interface_name(body: Body) -> str:
 def _mac(interface: Body) -> str | None:
     mac = _text(interface, "MacAddress")
     if mac and not _MAC.fullmatch(mac):
-        raise BadRequest(f"invalid MacAddress: {mac!r:.80}")
+        raise BadRequestError(f"invalid MacAddress: {mac!r:.80}")
     return mac or None
 
 
 def _id(body: Body, key: str) -> str:
     if not (value := _text(body, key)):
-        raise BadRequest(f"{key} is missing")
+        raise BadRequestError(f"{key} is missing")
     if not _ID.fullmatch(value):
-        raise BadRequest(f"invalid {key}: {value!r:.80}")
+        raise BadRequestError(f"invalid {key}: {value!r:.80}")
     return value
 
 
@@ -330,5 +330,5 @@ def _object(body: Body, key: str) -> Body:
     if value is None:
         return {}
     if not isinstance(value, Mapping):
-        raise BadRequest(f"{key} is not an object: {value!r:.80}")
+        raise BadRequestError(f"{key} is not an object: {value!r:.80}")
     return value

@@ -23,11 +23,11 @@ from weave_cli.engine.client import Docker
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
 from weave_cli.engine.lookup import list_network_rows
-from weave_cli.host.devices.container_links import read_addresses_behind
+from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
-from weave_cli.net.ipv6 import list_derived
-from weave_cli.net.network_scope import is_host_only, list_uncoordinated_subnets
+from weave_cli.net.ipv6 import list_derived_addresses
+from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import host_link
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -120,7 +120,7 @@ class PluginRegistrar(Registrar):
                 names |= make_endpoint_names(container, endpoint, self._networks, domain)
         if is_link_present(attached := f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
             owned = (await self._read_owned()).get(container.id, ())
-            for cidr in (*owned, *list_derived(read_addresses_behind(attached), owned)):
+            for cidr in (*owned, *list_derived_addresses(read_peer_addresses(attached), owned)):
                 names |= make_names(container, cidr.address, domain)
         return names
 

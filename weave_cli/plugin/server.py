@@ -17,9 +17,9 @@ from typing import Any, Final
 from aiohttp import web
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.daemon.socket_keeper import keep_socket
+from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
-from weave_cli.plugin.protocol import BadRequest
+from weave_cli.plugin.protocol import BadRequestError
 
 log = logging.getLogger(__name__)
 
@@ -109,7 +109,7 @@ class DriverServer:
         try:
             async with asyncio.timeout(self._deadline_s):
                 return _respond(200, await call(await _read_body(request)))
-        except BadRequest as error:
+        except BadRequestError as error:
             log.warning("%s: bad request: %s", name, error)
             return web.Response(status=400, text=f"{error}\n")
         except TimeoutError:
@@ -129,13 +129,13 @@ async def _read_body(request: web.BaseRequest) -> Mapping[str, Any]:
         data += chunk
         is_too_long = len(data) > _BODY_LIMIT_BYTES
     if is_too_long:
-        raise BadRequest(f"the body is longer than {_BODY_LIMIT_BYTES} bytes")
+        raise BadRequestError(f"the body is longer than {_BODY_LIMIT_BYTES} bytes")
     try:
         body = json.loads(_PORTS.sub(rb"\1[]", data)) if data else {}
     except (ValueError, RecursionError) as error:
-        raise BadRequest(f"the body is not valid JSON: {error}") from error
+        raise BadRequestError(f"the body is not valid JSON: {error}") from error
     if not isinstance(body, dict):
-        raise BadRequest("the body is not a JSON object")
+        raise BadRequestError("the body is not a JSON object")
     return body
 
 

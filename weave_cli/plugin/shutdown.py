@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import DockerError, StoreError
-from weave_cli.base.names import HOST_PROCESSES
+from weave_cli.base.names import HOST_PROC_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -64,7 +64,7 @@ async def is_docker_reachable(settings: Settings, timeout_s: float = _API_TIMEOU
     return True
 
 
-async def has_docker_started(within_s: float, *, processes: str = HOST_PROCESSES) -> bool:
+async def has_docker_started(within_s: float, *, processes: str = HOST_PROC_MOUNT) -> bool:
     """Whether a dockerd started within that time; False if the host's processes are not visible."""
     return await in_thread(lambda: any(age_s <= within_s for age_s in _read_ages(processes)), "docker")
 

@@ -15,9 +15,9 @@ from typing import Final
 
 from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import HostError, StoreError
-from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, MTU_OPTION
+from weave_cli.base.names import BRIDGE, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, MTU_OPTION
 from weave_cli.host.devices.arp import announce_endpoint
-from weave_cli.host.devices.bridge import BridgeAbsent
+from weave_cli.host.devices.bridge import BridgeNotFoundError
 from weave_cli.host.devices.veth import (
     VethInfo,
     create_endpoint_veth,
@@ -25,14 +25,14 @@ from weave_cli.host.devices.veth import (
     list_link_names,
     mark_guest,
 )
-from weave_cli.host.netlink.messages import remove_link
+from weave_cli.host.netlink.links import remove_link
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.net.ipv6 import check_ipv6_mtu
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import guest_link, host_link
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -60,7 +60,9 @@ class VethPairs:
         Announces the IP addresses to the other hosts. Raises HostError without a bridge, or if the kernel
         refuses.
         """
-        return await self._startup.retry(partial(self._create, endpoint_id, mac, addresses), BridgeAbsent)
+        return await self._startup.retry(
+            partial(self._create, endpoint_id, mac, addresses), BridgeNotFoundError
+        )
 
     async def _create(self, endpoint_id: str, mac: str | None, addresses: Sequence[int]) -> str:
         endpoint = self._journal.read_endpoint(endpoint_id)
@@ -88,9 +90,9 @@ class VethPairs:
         """Without a router an existing bridge still works."""
         try:
             await self._router.ensure_isolated_network(key)
-        except RouterUnreachable as error:
+        except RouterUnreachableError as error:
             if not is_link_present(bridge):
-                raise BridgeAbsent(
+                raise BridgeNotFoundError(
                     f"{error.message}. The router creates the bridge of this network."
                 ) from error
 
@@ -121,7 +123,7 @@ class VethPairs:
             name
             for name in present
             if name.startswith(HOST_LINK_PREFIX)
-            and name.replace(HOST_LINK_PREFIX, MOVING_LINK_PREFIX) in present
+            and name.replace(HOST_LINK_PREFIX, GUEST_LINK_PREFIX) in present
         )
         return self.without(ours, endpoint_ids) | unfinished
 
@@ -171,7 +173,7 @@ class VethPairs:
 
 def _create(endpoint_id: str, mac: str | None, bridge: str, mtu: int, *, is_named: bool) -> VethInfo:
     veth = create_endpoint_veth(
-        host_link(endpoint_id), guest_link(endpoint_id), bridge=bridge, mac=mac, most_mtu=mtu or None
+        host_link(endpoint_id), guest_link(endpoint_id), bridge=bridge, mac=mac, max_mtu=mtu or None
     )
     if is_named:
         mark_guest(guest_link(endpoint_id))

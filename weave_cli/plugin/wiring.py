@@ -13,16 +13,16 @@ from typing import Any, Final
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
 from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
-from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROCESSES, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROC_MOUNT, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
 from weave_cli.base.settings import Settings
-from weave_cli.daemon.program import supervise
-from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.plugin_options import PluginOptions
+from weave_cli.daemon.tasks import cancel, supervise
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import has_endpoint
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
 from weave_cli.host.system.firewall_lock import keep_lock_shared
-from weave_cli.host.system.host_names import keep_copies
+from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork, MeshWideNetworks
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper
@@ -33,7 +33,6 @@ from weave_cli.plugin.ipam.start_detection import StartDetector
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import NetworkDriver
-from weave_cli.plugin.options import PluginOptions
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
 from weave_cli.plugin.recovery.orphans import LeakCounter
@@ -42,7 +41,7 @@ from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending
 from weave_cli.plugin.veth_pairs import VethPairs
-from weave_cli.router_api.aio import AsyncRouterClient, tell_router
+from weave_cli.router_api.aio import AsyncRouterClient, keep_daemon_registered
 
 log = logging.getLogger(__name__)
 
@@ -189,10 +188,12 @@ class Plugin:
         }
         if not options.managed:
             root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
-            tasks["registration"] = partial(tell_router, options.http_address, "plugin", _describe(options))
+            tasks["registration"] = partial(
+                keep_daemon_registered, options.http_address, "plugin", _describe(options)
+            )
             tasks["router socket"] = partial(keep_router_linked, options.http_address, root)
         if HOST_FILES.is_dir():  # done here on behalf of the router's container
-            tasks |= {"resolv.conf": keep_copies, "iptables lock": keep_lock_shared}
+            tasks |= {"resolv.conf": keep_copies_current, "iptables lock": keep_lock_shared}
         if options.mesh_socket and options.mesh_network_name:
             tasks["default network"] = self._default.run
         return tasks
@@ -299,5 +300,5 @@ def _describe(options: PluginOptions) -> list[tuple[str, str]]:
         ("driver", Path(options.global_socket).stem),
         ("mesh-socket", options.mesh_socket),
         ("mesh-driver", Path(options.mesh_socket).stem),
-        ("proc", HOST_PROCESSES if HOST_FILES.is_dir() else "/proc"),
+        ("proc", HOST_PROC_MOUNT if HOST_FILES.is_dir() else "/proc"),
     ]

@@ -13,7 +13,7 @@ from typing import Final
 
 from weave_cli.base.errors import WeaveError
 from weave_cli.daemon.tasks import in_thread
-from weave_cli.host.changes import receive_event, receive_waiting
+from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu
 
@@ -32,7 +32,7 @@ async def keep_mtus() -> None:
             await asyncio.sleep(_MIN_INTERVAL_S)
             is_due = False
             while not is_due:
-                received = [await receive_event(events), *receive_waiting(events)]
+                received = [await receive_event(events), *receive_pending(events)]
                 is_due = b"" in received or any(map(_is_relevant, received))
 
 

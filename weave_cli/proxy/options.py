@@ -10,7 +10,6 @@ from weave_cli import __version__
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import parse_arguments
 from weave_cli.daemon.proxy_options import ProxyOptions
-from weave_cli.daemon.proxy_options import RewritingOptions as RewritingOptions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,7 +17,7 @@ from weave_cli.daemon.program import run_daemon
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.tasks import cancel, in_thread, supervise
 from weave_cli.host.system.run_directory import keep_router_linked
-from weave_cli.net.proxy_listeners import parse_place
+from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.proxy.http.exchange import Rewriter
 from weave_cli.proxy.http.listening import announce, open_beacon, open_listener
 from weave_cli.proxy.http.server import ProxyServer, make_context
@@ -25,7 +25,7 @@ from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.proxy.options import find_tls_options, read_options
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.wrapper import install_wrapper
-from weave_cli.router_api.aio import tell_router
+from weave_cli.router_api.aio import keep_daemon_registered
 
 log = logging.getLogger(__name__)
 
@@ -39,7 +39,7 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
     settings, tls = read_settings(), find_tls_options(options)
     log.info("weave proxy %s, process %d", __version__, os.getpid())
     _raise_file_limit()
-    places = [parse_place(text) for text in options.listen]
+    places = [parse_listen_address(text) for text in options.listen]
     context = None if tls is None else make_context(tls)
     HostnameRule(options.hostname_match, options.hostname_replacement)  # fail early
     install_wrapper()
@@ -57,7 +57,7 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
             asyncio.create_task(beacon.serve(partial(announce, addresses))),
             supervise("MTU of containers", keep_mtus),
             supervise("router's socket", partial(keep_router_linked, options.http_address, on_host("/"))),
-            supervise("presence", partial(tell_router, options.http_address, "proxy", parameters)),
+            supervise("presence", partial(keep_daemon_registered, options.http_address, "proxy", parameters)),
         ]
         rewriter = await in_thread(partial(_load_rewriter, options, settings), "load")
         stack.push_async_callback(rewriter.close)

@@ -9,8 +9,7 @@ from typing import Final
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.daemon.tasks import in_thread
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.tasks import in_thread, wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.facts import RunningContainer

@@ -5,7 +5,7 @@ import logging
 import sys
 
 from weave_cli.host.system.privileges import Capability, isolate_from_other_processes, limit_privileges
-from weave_cli.router.dns.server.early_sockets import hold_sockets
+from weave_cli.router.dns.server.sockets import hold_sockets
 
 #: For networking, and to start and kill the forwarder process. As a service, the router may have to read an
 #: installation that only root can read. With userns-remap, its volume belongs to another user.

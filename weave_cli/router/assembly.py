@@ -17,14 +17,15 @@ from typing import Any, Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.net.addresses import split_target
 from weave_cli.net.ipv6 import Ipv6Subnets
-from weave_cli.net.peer_targets import split_target
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.datapath.withdrawals import CHANNEL as WITHDRAWAL_CHANNEL
 from weave_cli.router.dns.registry.registry import CHANNEL as NAME_CHANNEL
 from weave_cli.router.dns.registry.registry import CHANNEL6 as NAME_CHANNEL6
-from weave_cli.router.dns.server.early_sockets import SENTINEL
+from weave_cli.router.dns.server.sockets import SENTINEL
 from weave_cli.router.dns.subsystem import DnsSubsystem
 from weave_cli.router.echo.responder import Responder, responder_label
 from weave_cli.router.http.subsystem import ApiSubsystem
@@ -42,7 +43,6 @@ from weave_cli.router.networks.subsystem import (
     report_free_blocks,
     survey_blocks,
 )
-from weave_cli.router.options import Options
 from weave_cli.router.peers.inquiries import InquiryService, report_facts, report_in_use
 from weave_cli.router.peers.inquiry_messages import CHANNEL as INQUIRY_CHANNEL
 from weave_cli.router.peers.inquiry_messages import FACTS, RESPONDER, SEEN
@@ -51,9 +51,9 @@ from weave_cli.router.peers.subsystem import PeersSubsystem, make_introduction
 from weave_cli.router.pump import Pump
 from weave_cli.router.reporting import ReportSources, make_report
 from weave_cli.router.store.database import Store
-from weave_cli.router_api.rejoin_contract import Rejoined
 from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.responses import RejoinResult
 
 log = logging.getLogger(__name__)
 
@@ -68,7 +68,7 @@ class Router:
     this class's callbacks, none of which runs during construction.
     """
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: RouterOptions) -> None:
         # First, so that a bad password file is reported before the database is changed.
         introduction = make_introduction(options, lambda remote_ip: self._peers.make_features(remote_ip))
         store = Store(Path(options.state_directory) / "weave.db")
@@ -123,7 +123,7 @@ class Router:
         self._api = ApiSubsystem(options, self)
         self._link_subsystems()
 
-    def _make_context(self, options: Options, store: Store, journal: SqliteJournal) -> RouterContext:
+    def _make_context(self, options: RouterOptions, store: Store, journal: SqliteJournal) -> RouterContext:
         rng = random.SystemRandom()
         uid = rng.randrange(1, 1 << 64)
         options = keep_shared_range(options, store, journal)
@@ -252,7 +252,7 @@ class Router:
                 now=context.clock(),
                 node=context.node,
                 targets=peers.targets.wanted(),
-                dataplane=self._datapath.core,
+                datapath=self._datapath.core,
                 terminations=peers.runner.terminations,
                 is_encrypted=peers.runner.is_encrypted,
                 round_trip_us=peers.runner.round_trip_us,
@@ -284,19 +284,19 @@ class Router:
             for name, content in responses.items()
         ]
 
-    async def rejoin(self) -> Rejoined:
+    async def rejoin(self) -> RejoinResult:
         context = self._context
         if original := self._peers.guard.find_original():
             # A copy of the mesh's first host has no other target.
             await self._peers.targets.connect([original], replace=False)
             replace_name(context.store, context.name, random.SystemRandom())
             context.pump.run_for_caller()
-            return Rejoined.RENAMED
+            return RejoinResult.RENAMED
         if self._ipam is None or not self._ipam.allocator.rejoin(context.clock()):
-            return Rejoined.NOTHING
+            return RejoinResult.NOTHING
         context.node.retry(context.clock())
         context.pump.run_for_caller()
-        return Rejoined.ACCEPTED
+        return RejoinResult.ACCEPTED
 
     async def leave(self) -> None:
         if self._ipam:

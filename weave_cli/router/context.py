@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from weave_cli.base.names import PeerName
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.options import Options
 from weave_cli.router.pump import Pump
 from weave_cli.router.store.database import Store
 
@@ -16,7 +16,7 @@ from weave_cli.router.store.database import Store
 class RouterContext:
     """The first argument of each subsystem's constructor."""
 
-    options: Options
+    options: RouterOptions
     name: PeerName
     #: Identifies this run of the router.
     uid: int

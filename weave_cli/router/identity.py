@@ -15,17 +15,17 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.ring import as_cidr
-from weave_cli.router.options import Options
 from weave_cli.router.peers.name_history import find_replacement
 from weave_cli.router.store.database import Store
 
 log = logging.getLogger(__name__)
 
 
-def choose_name(options: Options, store: Store, journal: SqliteJournal, uid: int) -> PeerName:
+def choose_name(options: RouterOptions, store: Store, journal: SqliteJournal, uid: int) -> PeerName:
     """The configured name, else the stored one, else one derived from the machine.
 
     A name chosen by `weave rejoin` overrides each of these.
@@ -38,7 +38,7 @@ def choose_name(options: Options, store: Store, journal: SqliteJournal, uid: int
     return find_replacement(store, name)
 
 
-def keep_shared_range(options: Options, store: Store, journal: SqliteJournal) -> Options:
+def keep_shared_range(options: RouterOptions, store: Store, journal: SqliteJournal) -> RouterOptions:
     """Use the stored range if none is given. Raises UsageError if the options change the range or the name.
 
     A host that owns the whole range may change both, because no other host depends on them.

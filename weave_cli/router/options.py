@@ -12,11 +12,10 @@ from weave_cli import __version__
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.daemon.options import parse_arguments
-from weave_cli.daemon.router_options import Options as Options
-from weave_cli.daemon.router_options import parse_endpoint
+from weave_cli.daemon.router_options import RouterOptions, parse_endpoint
 from weave_cli.net.addresses import parse_subnet
 from weave_cli.net.ipam_init import choose_ipam_init
-from weave_cli.router.wire.intro import HIGHEST_VERSION, LOWEST_VERSION
+from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION, MIN_PROTOCOL_VERSION
 
 
 class _Parser(argparse.ArgumentParser):
@@ -24,29 +23,29 @@ class _Parser(argparse.ArgumentParser):
         raise UsageError(message, hint="See `weave help launch` for the options.")
 
 
-def parse_options(arguments: Sequence[str]) -> Options:
+def parse_options(arguments: Sequence[str]) -> RouterOptions:
     """Return the options. Raises UsageError for invalid arguments."""
     parser = _Parser(prog="weaver", allow_abbrev=False, description="The Weave router.")
     parser.add_argument("--version", action="version", version=f"weave router {__version__}")
     parser.add_argument("peers", nargs="*", metavar="PEER", help="host[:port] of peers to connect to")
-    values = parse_arguments(parser, Options, arguments)
+    values = parse_arguments(parser, RouterOptions, arguments)
     values.setdefault("nickname", socket.gethostname())
     # Version 1 sends its handshake unencrypted to any client.
-    lowest = HIGHEST_VERSION if values.get("password_file") else LOWEST_VERSION
+    lowest = MAX_PROTOCOL_VERSION if values.get("password_file") else MIN_PROTOCOL_VERSION
     values.setdefault("lowest_protocol_version", lowest)
     _resolve_allocation(values)
     dns_address = values.pop("dns_listen", "0.0.0.0:53")
-    options = Options(**values)
+    options = RouterOptions(**values)
     if options.resumes and options.peers:
         raise UsageError(
             f"--resume cannot be used with peers: {' '.join(options.peers)}", hint="Omit one or the other."
         )
     if not 0 < options.port < 65535:
         raise UsageError(f"invalid port: {options.port}", hint="Use a port from 1 to 65534.")
-    if not LOWEST_VERSION <= options.lowest_protocol_version <= HIGHEST_VERSION:
+    if not MIN_PROTOCOL_VERSION <= options.lowest_protocol_version <= MAX_PROTOCOL_VERSION:
         raise UsageError(
             f"invalid --min-protocol-version: {options.lowest_protocol_version}",
-            hint=f"Use a number from {LOWEST_VERSION} to {HIGHEST_VERSION}.",
+            hint=f"Use a number from {MIN_PROTOCOL_VERSION} to {MAX_PROTOCOL_VERSION}.",
         )
     return replace(options, dns_listen=parse_endpoint(dns_address)) if options.wants_dns else options
 

@@ -8,7 +8,7 @@ import sys
 
 from weave_cli import __version__
 from weave_cli.daemon.program import run_daemon
-from weave_cli.daemon.router_options import Options
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.assembly import Router
 from weave_cli.router.options import parse_options
 
@@ -20,7 +20,7 @@ def main() -> int:
     return run_daemon(lambda: parse_options(sys.argv[1:]), _serve)
 
 
-async def _serve(options: Options, stop: asyncio.Event) -> None:
+async def _serve(options: RouterOptions, stop: asyncio.Event) -> None:
     log.info("weave router %s: %s", __version__, " ".join(sys.argv[1:]))
     # weaveDNS has its own thread. A short interval keeps it responsive while this one encodes messages.
     sys.setswitchinterval(0.0005)

@@ -13,8 +13,9 @@ from datetime import UTC, datetime
 from weave_cli import __version__
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import format_address
-from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.ipam.allocator import Allocator
@@ -22,9 +23,8 @@ from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.mesh.dial_schedule import TargetStatus
 from weave_cli.router.mesh.name_conflicts import NameConflict
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.options import Options
 from weave_cli.router.peers import peer_contacts
-from weave_cli.router.wire.intro import HIGHEST_VERSION
+from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
 from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.reports import (
     NO_VERSION_CHECK,
@@ -45,13 +45,13 @@ from weave_cli.router_api.report.reports import (
 class ReportSources:
     """The router components that the report covers."""
 
-    options: Options
+    options: RouterOptions
     name: PeerName
     is_ready: bool
     now: float
     node: MeshNode
     targets: Sequence[str]
-    dataplane: DataPlane
+    datapath: DataPath
     terminations: int
     is_encrypted: Callable[[int], bool]
     round_trip_us: Callable[[int], int | None]
@@ -92,7 +92,7 @@ def _router(sources: ReportSources) -> Router:
     report: Router = {
         "Protocol": "weave",
         "ProtocolMinVersion": options.lowest_protocol_version,
-        "ProtocolMaxVersion": HIGHEST_VERSION,
+        "ProtocolMaxVersion": MAX_PROTOCOL_VERSION,
         "Encryption": options.password_file is not None,
         "PeerDiscovery": options.discovery,
         "Name": format_peer_name(sources.name),
@@ -129,7 +129,7 @@ def _router(sources: ReportSources) -> Router:
         "Connections": [*_list_connections(sources), *_list_targets(sources)],
         "TerminationCount": sources.terminations,
         "Targets": list(sources.targets),
-        "OverlayDiagnostics": sources.dataplane.connections.diagnostics(),
+        "OverlayDiagnostics": sources.datapath.connections.diagnostics(),
         "TrustedSubnets": [str(subnet) for subnet in options.trusted_subnets],
         "Interface": f"{VXLAN_DEVICE} (via kernel), {TAP_DEVICE} (via sleeve)",
         "CaptureStats": None,
@@ -153,7 +153,7 @@ def _router(sources: ReportSources) -> Router:
                 "NickName": escape_line(node.nickname_of(peer)),
                 "LastSeen": datetime.fromtimestamp(last_seen, UTC).isoformat().replace("+00:00", "Z"),
             }
-            for mac, (peer, last_seen) in sorted(sources.dataplane.macs.seen().items())
+            for mac, (peer, last_seen) in sorted(sources.datapath.macs.seen().items())
         ],
     }
     if sources.old_password_users is not None:
@@ -172,7 +172,7 @@ def _router(sources: ReportSources) -> Router:
 
 
 def _list_connections(sources: ReportSources) -> Iterator[LocalConnection]:
-    overlays, has_password = sources.dataplane.connections, sources.options.password_file is not None
+    overlays, has_password = sources.datapath.connections, sources.options.password_file is not None
     for connection in sources.node.connections():
         conn_id = connection.conn_id
         # Attribute values can contain text from the peer.
@@ -278,7 +278,7 @@ def report_addresses(allocator: Allocator) -> Ipam:
         "PendingAllocates": [f"{request.ident} {request.subnet}" for request in view.pending_allocations]
         or None,
     }
-    if (refusal := allocator.why_not()) is not None:
+    if (refusal := allocator.blocked_reason()) is not None:
         report["Refusal"] = escape_line(refusal)
     return report
 

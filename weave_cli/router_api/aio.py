@@ -17,13 +17,13 @@ from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.error_reasons import ERROR_HEADER
 from weave_cli.router_api.responses import AllocatorStatus, Response
-from weave_cli.router_api.sync import RouterUnreachable, find_control_socket
+from weave_cli.router_api.sync import RouterUnreachableError, find_control_socket
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 #: Appears in the error of `docker run`. Docker stores only the text, so engine/recovery.py matches on it.
-ABSENT: Final = "the weave router is not running; start it with 'weave launch'"
+ROUTER_NOT_RUNNING: Final = "the weave router is not running; start it with 'weave launch'"
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _RESPONSE_TIMEOUT_S: Final = 5.0
@@ -89,7 +89,7 @@ class AsyncRouterClient:
         return status or await self.send(endpoints.get_legacy_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
 
     async def send(self, call: Call[T], *, timeout_s: float = _RESPONSE_TIMEOUT_S) -> T:
-        """Return the result of the call. Raises RouterUnreachable without a response, else RouterError.
+        """Return the result of the call. Raises RouterUnreachableError without a response, else RouterError.
 
         `timeout_s` does not apply to blocking calls.
         """
@@ -103,12 +103,14 @@ class AsyncRouterClient:
                 # The router was restarted, which closed the connection that we tried to reuse.
                 response = await self._request(call, limits)
         except aiohttp.ClientConnectorError as error:
-            raise RouterUnreachable(ABSENT) from error
+            raise RouterUnreachableError(ROUTER_NOT_RUNNING) from error
         # engine/recovery.py also matches the next two messages in the errors that Docker stores.
         except TimeoutError as error:
-            raise RouterUnreachable(f"the router did not answer {call.method} {call.path} in time") from error
+            raise RouterUnreachableError(
+                f"the router did not answer {call.method} {call.path} in time"
+            ) from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise RouterUnreachable(
+            raise RouterUnreachableError(
                 f"the router did not answer {call.method} {call.path}: {describe_error(error)}"
             ) from error
         return call.read(response)
@@ -146,7 +148,7 @@ class AsyncRouterClient:
         return self._sessions[path]
 
 
-async def tell_router(http_address: str, daemon: str, facts: Iterable[tuple[str, str]]) -> None:
+async def keep_daemon_registered(http_address: str, daemon: str, facts: Iterable[tuple[str, str]]) -> None:
     """Keep the daemon, `plugin` or `proxy`, listed in the router's report. Runs until cancelled."""
     call = endpoints.register_daemon(daemon, tuple(facts))
     async with AsyncRouterClient(http_address) as router:
@@ -154,7 +156,7 @@ async def tell_router(http_address: str, daemon: str, facts: Iterable[tuple[str,
             delay_s = _REGISTER_RETRY_S
             try:
                 await router.send(call)
-            except RouterUnreachable:
+            except RouterUnreachableError:
                 pass
             except RouterError:
                 delay_s = _UNSUPPORTED_RETRY_S

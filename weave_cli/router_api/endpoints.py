@@ -15,11 +15,11 @@ from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
 from weave_cli.router_api.responses import (
     AllocatorStatus,
-    Contact,
     MeshWideNetwork,
     NameRecord,
-    Rejoined,
+    RejoinResult,
     Response,
+    RouterInstance,
 )
 
 T_co = TypeVar("T_co", covariant=True)
@@ -108,12 +108,12 @@ def forget(peers: Iterable[str]) -> Call[None]:
     return Call(method="POST", path="/forget", form=form, read=responses.check)
 
 
-def rejoin() -> Call[Rejoined]:
+def rejoin() -> Call[RejoinResult]:
     """Resolve the conflict that keeps this host out of the mesh."""
     return Call(method="POST", path="/rejoin", read=responses.read_rejoin_result)
 
 
-def get_contact() -> Call[Contact]:
+def get_contact() -> Call[RouterInstance]:
     """The router's instance ID and DNS domain; cheap enough to poll every two seconds."""
     return Call(method="GET", path="/domain", read=responses.read_contact)
 

@@ -38,7 +38,7 @@ class Reason(StrEnum):
     """The report template is valid, but its execution failed."""
 
 
-class RequestRefused(RouterError):
+class RequestRefusedError(RouterError):
     """Raised by the router's services, and again by the client that receives the error response."""
 
     def __init__(self, message: str, reason: Reason, *, owner: str = "", code: Code | None = None) -> None:

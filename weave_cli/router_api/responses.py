@@ -1,6 +1,6 @@
 """Parses the responses of the router's HTTP API. No I/O.
 
-All parsers raise RequestRefused for an error response, and RouterError for a malformed one.
+All parsers raise RequestRefusedError for an error response, and RouterError for a malformed one.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
 from weave_cli.router_api import legacy
-from weave_cli.router_api.error_reasons import RequestRefused, parse_error_header
+from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_header
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
 CANCELLED: Final = "cancelled"
 
 
-class NoAllocator(RouterError):
+class NoAllocatorError(RouterError):
     """The router was launched without an allocation range."""
 
     code = Code.ALLOCATION_OFF
@@ -31,7 +31,7 @@ class NoAllocator(RouterError):
         )
 
 
-class NoDns(RouterError):
+class NoDnsError(RouterError):
     """The router was launched without weaveDNS."""
 
     code = Code.DNS_OFF
@@ -52,7 +52,7 @@ class Response(NamedTuple):
         return 200 <= self.status < 300
 
 
-class Contact(NamedTuple):
+class RouterInstance(NamedTuple):
     """A running router. A new `instance` means that it was restarted and has lost our DNS names."""
 
     instance: str
@@ -77,7 +77,7 @@ class AllocatorStatus(NamedTuple):
     """For error messages, such as `awaiting consensus (quorum: 2, known: 1)`."""
 
 
-class Rejoined(StrEnum):
+class RejoinResult(StrEnum):
     """The result of `weave rejoin`."""
 
     NOTHING = "nothing"
@@ -125,7 +125,7 @@ class MeshWideNetwork(NamedTuple):
 
 
 def check(response: Response, *, refused: Code | None = None) -> None:
-    """Raise RequestRefused for an error response. refused: the code of that exception."""
+    """Raise RequestRefusedError for an error response. refused: the code of that exception."""
     if response.is_success:
         return
     if response.error_header is None:
@@ -133,7 +133,7 @@ def check(response: Response, *, refused: Code | None = None) -> None:
     else:
         reason, owner = parse_error_header(response.error_header)
     message = response.text.strip() or f"the router responded with status {response.status}"
-    raise RequestRefused(message, reason, owner=owner, code=refused)
+    raise RequestRefusedError(message, reason, owner=owner, code=refused)
 
 
 def read_text(response: Response) -> str:
@@ -154,7 +154,7 @@ def read_takeover(response: Response) -> str:
     return response.text.strip()
 
 
-def read_rejoin_result(response: Response) -> Rejoined:
+def read_rejoin_result(response: Response) -> RejoinResult:
     if response.status == 404:
         raise RouterError(
             "the running router is version 0.2.0 or earlier, which does not support rejoin",
@@ -162,15 +162,15 @@ def read_rejoin_result(response: Response) -> Rejoined:
         )
     text = read_text(response).strip()
     try:
-        return Rejoined(text)
+        return RejoinResult(text)
     except ValueError:
         raise RouterError(f"unexpected response from the router: {text[:40]!r}") from None
 
 
 def check_allocator(response: Response) -> None:
-    """Check the response to an allocator call. Raises NoAllocator if allocation is disabled."""
+    """Check the response to an allocator call. Raises NoAllocatorError if allocation is disabled."""
     if response.status == 404:
-        raise NoAllocator
+        raise NoAllocatorError
     check(response)
     if response.text == CANCELLED:
         raise RouterError(
@@ -216,9 +216,9 @@ def check_present(response: Response) -> None:
         check(response)
 
 
-def read_contact(response: Response) -> Contact:
+def read_contact(response: Response) -> RouterInstance:
     domain = None if response.status == 404 else read_text(response).strip()
-    return Contact(instance=response.instance, domain=domain)
+    return RouterInstance(instance=response.instance, domain=domain)
 
 
 def read_names(response: Response) -> list[NameRecord]:

@@ -21,7 +21,7 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.error_reasons import ERROR_HEADER
-from weave_cli.router_api.responses import NoAllocator, Response
+from weave_cli.router_api.responses import NoAllocatorError, Response
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -30,7 +30,7 @@ _CONNECT_TIMEOUT_S: Final = 3.0
 _RESPONSE_TIMEOUT_S: Final = 60.0
 
 
-class RouterUnreachable(RouterError):
+class RouterUnreachableError(RouterError):
     """The router does not respond: it is not running, or not yet."""
 
     code = Code.ROUTER_UNREACHABLE
@@ -96,7 +96,7 @@ class RouterClient:
         """Whether the router responds and has finished starting."""
         try:
             return self.get_status().status == 200
-        except RouterUnreachable:
+        except RouterUnreachableError:
             return False
 
     def find_domain(self) -> str | None:
@@ -107,7 +107,7 @@ class RouterClient:
         """False if the router was launched without an allocation range."""
         try:
             self.send(endpoints.get_default_subnet())
-        except NoAllocator:
+        except NoAllocatorError:
             return False
         return True
 
@@ -119,11 +119,11 @@ class RouterClient:
                     cidr, ident=ident, check_alive=check_alive, no_error_on_unknown=no_error_on_unknown
                 )
             )
-        except NoAllocator:
+        except NoAllocatorError:
             pass
 
     def send(self, call: Call[T]) -> T:
-        """Return the result of the call. Raises RouterUnreachable without a response, else RouterError."""
+        """Return the result. Raises RouterUnreachableError without a response, else RouterError."""
         connection = None
         try:
             connection = self._connect()
@@ -134,7 +134,7 @@ class RouterClient:
             response = Response(status=raw.status, text=text, error_header=raw.getheader(ERROR_HEADER))
         except (OSError, http.client.HTTPException) as error:
             reason = getattr(error, "strerror", None) or describe_error(error)
-            raise RouterUnreachable(
+            raise RouterUnreachableError(
                 f"cannot connect to the router at {self._address}: {reason}",
                 hint="Start it with 'weave launch', or see 'docker logs weave'.",
             ) from error

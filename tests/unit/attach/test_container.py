@@ -11,7 +11,7 @@ from tests.fakes import guests as fake_guests
 from tests.fakes.docker_engine import FakeContainer, FakeEngine
 from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.attach import address_claims, address_use, router_restore
 from weave_cli.attach import container as container_module
 from weave_cli.attach.container import AttachOptions, OnFailure
@@ -19,7 +19,7 @@ from weave_cli.base.errors import DockerError, HostError, RouterError, UsageErro
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import preflight
-from weave_cli.engine.facts import NotRunning
+from weave_cli.engine.facts import NotRunningError
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
 from weave_cli.router_api.sync import RouterClient
 
@@ -50,7 +50,7 @@ def box(engine: FakeEngine) -> FakeContainer:
 
 
 @pytest.fixture
-def api(box: FakeContainer) -> Iterator[FakeRouterApi]:
+def api(box: FakeContainer) -> Iterator[CannedRouterApi]:
     answers = {
         f"POST /ip/{box.id}": (200, "10.32.0.1/12"),
         f"GET /ip/{box.id}": (200, "10.32.0.1/12"),
@@ -86,13 +86,13 @@ def detach(
     return container_module.detach(engine.client, settings, name, specs, reporter or FakeReporter())
 
 
-def requests_to(api: FakeRouterApi, box: FakeContainer) -> list[str]:
+def requests_to(api: CannedRouterApi, box: FakeContainer) -> list[str]:
     """The router's requests with their form data, and with the container's ID replaced by `ID`."""
     return [f"{request} {body}".replace(box.id, "ID").strip() for request, body in api.asked]
 
 
 def test_addresses_are_returned_in_order_and_named(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     cidrs = attach(engine, api.address, "net:10.32.8.0/24 10.2.1.1/24 net:default box")
     assert list(map(str, cidrs)) == ["10.32.8.1/24", "10.2.1.1/24", "10.32.0.1/12"]
@@ -109,7 +109,7 @@ def test_addresses_are_returned_in_order_and_named(
 
 
 def test_addresses_from_before_a_restart_are_released(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     others = {"containerid": "f" * 64, "addrs": ["10.9.9.9/24"]}
     owned = {"containerid": box.id, "addrs": ["10.32.8.1/24", "10.32.0.1/12"]}
@@ -125,7 +125,7 @@ def test_addresses_from_before_a_restart_are_released(
 def test_name_without_domain_is_not_registered(
     engine: FakeEngine,
     box: FakeContainer,
-    api: FakeRouterApi,
+    api: CannedRouterApi,
     guests: FakeGuests,
     hostname: str,
     domainname: str,
@@ -136,7 +136,7 @@ def test_name_without_domain_is_not_registered(
 
 
 def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     attach(engine, api.address, options=AttachOptions(wants_dns=False))
     assert not any("/name/" in request for request in requests_to(api, box))
@@ -145,7 +145,7 @@ def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
 
 
 def test_hosts_file_is_rewritten_on_request(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests, tmp_path: Path
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, tmp_path: Path
 ) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("old")
@@ -157,7 +157,7 @@ def test_hosts_file_is_rewritten_on_request(
 
 
 def test_linked_containers_keep_their_names(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests, tmp_path: Path
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, tmp_path: Path
 ) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("172.17.0.2\tdb 0123abcd web\n")
@@ -182,7 +182,7 @@ def test_unreachable_running_router_is_an_error(
 
 
 def test_subnet_needs_address_allocation(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     api.answers.clear()
     with pytest.raises(UsageError, match=r"^IP address allocation must be enabled to use 'net:'$"):
@@ -191,7 +191,7 @@ def test_subnet_needs_address_allocation(
 
 
 def test_cancelled_allocation_is_an_error(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     api.answers[f"POST /ip/{box.id}"] = (200, "cancelled")
     with pytest.raises(RouterError, match="cancelled the address request"):
@@ -202,7 +202,7 @@ def test_cancelled_allocation_is_an_error(
 def test_failed_attach_is_undone(
     engine: FakeEngine,
     box: FakeContainer,
-    api: FakeRouterApi,
+    api: CannedRouterApi,
     guests: FakeGuests,
     failure: BaseException,
 ) -> None:
@@ -217,7 +217,7 @@ def test_failed_attach_is_undone(
 
 
 def test_failed_attach_keeps_earlier_addresses(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     guests.attached[_PID] = before = (parse_cidr("10.32.0.1/12"),)
     api.answers[f"PUT /ip/{box.id}/10.2.1.1/24"] = (400, "Unable to claim: taken\n")
@@ -228,7 +228,7 @@ def test_failed_attach_keeps_earlier_addresses(
 
 
 def test_container_already_in_the_subnet_keeps_its_docker_address(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     guests.of_docker[_PID] = (parse_cidr("10.32.0.9/12"),)
     api.answers["GET /ipinfo/defaultsubnet"] = (200, "10.32.0.0/12")
@@ -243,7 +243,7 @@ def test_container_already_in_the_subnet_keeps_its_docker_address(
 
 
 def test_container_with_both_interfaces_keeps_its_weave_address(
-    engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     guests.of_docker[_PID], guests.attached[_PID] = (
         (parse_cidr("10.32.0.9/12"),),
@@ -254,7 +254,7 @@ def test_container_with_both_interfaces_keeps_its_weave_address(
 
 
 def test_kernel_errors_name_the_container(
-    engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests, box: FakeContainer
+    engine: FakeEngine, api: CannedRouterApi, guests: FakeGuests, box: FakeContainer
 ) -> None:
     box.pid = 1  # PID 1 always exists
 
@@ -279,7 +279,7 @@ def test_or_die_kills_a_container_that_cannot_be_attached(
 
 
 def test_dead_missing_and_host_network_containers_are_refused(
-    engine: FakeEngine, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     guests.dead = {_PID}
     with pytest.raises(HostError, match=r"^Container box died$"):
@@ -289,7 +289,7 @@ def test_dead_missing_and_host_network_containers_are_refused(
     with pytest.raises(HostError, match="host network namespace"):
         attach(engine, api.address, "hosted")
     engine.add_container("idle")
-    with pytest.raises(NotRunning, match="idle container is not running"):
+    with pytest.raises(NotRunningError, match="idle container is not running"):
         attach(engine, api.address, "idle")
     with pytest.raises(DockerError, match=r"^Error: No such container: nobody$"):
         attach(engine, api.address, "nobody")
@@ -297,7 +297,7 @@ def test_dead_missing_and_host_network_containers_are_refused(
 
 
 def test_detach_releases_allocated_addresses(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.1/12"))
     cidrs = detach(engine, api.address, "10.2.1.1/24 net:default 10.7.7.7/24 box")
@@ -315,7 +315,7 @@ def test_detach_releases_allocated_addresses(
 
 
 def test_address_in_two_subnets_is_detached_once(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     api.answers[f"GET /ip/{box.id}"] = (200, "10.32.0.1/12 10.32.8.1/24")
     cidrs = detach(engine, api.address, "net:default net:10.32.8.0/24 box")
@@ -324,7 +324,7 @@ def test_address_in_two_subnets_is_detached_once(
 
 
 def test_detach_without_addresses_succeeds(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     api.answers[f"GET /ip/{box.id}"] = (200, "")
     assert detach(engine, api.address, "box") == ()
@@ -333,7 +333,7 @@ def test_detach_without_addresses_succeeds(
 
 
 def test_detach_warns_about_missing_addresses(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, guests: FakeGuests
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
     guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.2.1.2/24"))
     reporter = FakeReporter()
@@ -350,7 +350,7 @@ def test_detach_warns_about_missing_addresses(
 
 
 def test_restore_registers_attached_containers(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     guests = fake_guests.install(monkeypatch, address_use)
     guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.3.1.1/24"))
@@ -371,7 +371,7 @@ def test_restore_registers_attached_containers(
 
 
 def test_restore_claims_addresses_on_docker_networks_that_the_router_lost(
-    engine: FakeEngine, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+    engine: FakeEngine, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_guests.install(monkeypatch, address_use)
     ours, other = engine.add_network("weave", "weavemesh"), engine.add_network("bridge", "bridge")
@@ -386,7 +386,7 @@ def test_restore_claims_addresses_on_docker_networks_that_the_router_lost(
 
 
 def test_restore_releases_addresses_of_removed_containers(
-    engine: FakeEngine, box: FakeContainer, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_guests.install(monkeypatch, address_use)
     idle, removed = engine.add_container("idle", status="exited").id, "f" * 64

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.password_file import describe_unseen, read_password_file
+from weave_cli.base.password_file import describe_invisible_content, read_password_file
 
 
 @pytest.fixture
@@ -84,4 +84,4 @@ def test_oversized_or_unreadable_file_is_rejected(file: Path, tmp_path: Path) ->
     ],
 )
 def test_invisible_content_is_described(data: bytes, expected: str | None) -> None:
-    assert describe_unseen(data) == expected
+    assert describe_invisible_content(data) == expected

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.settings import read_settings, wants_trace
+from weave_cli.base.settings import read_settings, wants_traceback
 
 
 def test_empty_environment_gives_the_defaults() -> None:
@@ -89,13 +89,13 @@ def test_http_address_without_host_means_loopback() -> None:
 def test_debug_works_even_if_other_variables_are_invalid(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WEAVE_PORT", "nonsense")
     monkeypatch.setenv("WEAVE_DEBUG", "1")
-    assert wants_trace()
+    assert wants_traceback()
 
 
 def test_docker_client_arguments_are_kept() -> None:
     settings = read_settings({"DOCKER_CLIENT_ARGS": "-H tcp://10.0.0.1:2375 --debug"})
     assert settings.client_arguments == ("-H", "tcp://10.0.0.1:2375", "--debug")
-    assert settings.docker_place == "tcp://10.0.0.1:2375"
+    assert settings.docker_url == "tcp://10.0.0.1:2375"
 
 
 @pytest.mark.parametrize(("value", "version"), [("1.41", "1.41"), ("v1.44", "1.44"), ("", None)])

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.errors import RouterError
 from weave_cli.cli import root
 from weave_cli.cli.commands.ps import AttachedInterface
@@ -63,7 +63,7 @@ def test_interrupt_exits_with_status_130(monkeypatch: pytest.MonkeyPatch, capsys
     assert capsys.readouterr().err == "interrupted\n"
 
 
-def test_rmpeer_tries_all_peers_and_reports_each(api: FakeRouterApi, capsys: Output) -> None:
+def test_rmpeer_tries_all_peers_and_reports_each(api: CannedRouterApi, capsys: Output) -> None:
     api.answers |= {
         "DELETE /peer/host2": (200, "524288 IPs taken over from host2\n"),
         "DELETE /peer/host3": (400, "7a::3 (host3) is in the mesh\n"),
@@ -76,7 +76,7 @@ def test_rmpeer_tries_all_peers_and_reports_each(api: FakeRouterApi, capsys: Out
     assert root.run(["rmpeer", "host2"]) == 0
 
 
-def test_connect_and_forget_are_silent(api: FakeRouterApi, capsys: Output) -> None:
+def test_connect_and_forget_are_silent(api: CannedRouterApi, capsys: Output) -> None:
     api.answers |= {
         "POST /connect": (200, ""),
         "POST /forget": (200, ""),
@@ -93,7 +93,7 @@ def test_connect_and_forget_are_silent(api: FakeRouterApi, capsys: Output) -> No
     assert capsys.readouterr() == ("", "")
 
 
-def test_report_is_printed_unchanged(api: FakeRouterApi, capsys: Output) -> None:
+def test_report_is_printed_unchanged(api: CannedRouterApi, capsys: Output) -> None:
     api.answers["GET /report"] = (200, "{}")
     api.answers["GET /report?format=%7B%7B.Version%7D%7D"] = (200, "0.1.0")
     assert root.run(["report"]) == 0
@@ -102,7 +102,7 @@ def test_report_is_printed_unchanged(api: FakeRouterApi, capsys: Output) -> None
     assert api.accepts == ["application/json", None]
 
 
-def test_report_hints_at_the_spelling_of_template_fields(api: FakeRouterApi, capsys: Output) -> None:
+def test_report_hints_at_the_spelling_of_template_fields(api: CannedRouterApi, capsys: Output) -> None:
     api.answers["GET /report?format=%7B%7B.router.x%7D%7D"] = (500, "error during template execution\n")
     assert root.run(["report", "-f", "{{.router.x}}"]) == 1
     message, hint = capsys.readouterr().err.splitlines()
@@ -118,7 +118,7 @@ def test_report_hints_at_the_spelling_of_template_fields(api: FakeRouterApi, cap
     ],
 )
 def test_status_shows_router_then_plugin(
-    api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output, has_plugin: bool, expected: str
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output, has_plugin: bool, expected: str
 ) -> None:
     monkeypatch.setattr("weave_cli.deploy.plugin_sockets.is_plugin_listening", lambda: has_plugin)
     api.answers["GET /status"] = (200, "        Version: 1\n")
@@ -127,7 +127,7 @@ def test_status_shows_router_then_plugin(
 
 
 def test_status_of_a_router_that_is_not_ready_goes_to_stderr(
-    api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setattr("weave_cli.deploy.plugin_sockets.is_plugin_listening", lambda: False)
     api.answers["GET /status"] = (503, "        Version: 1\n")
@@ -148,7 +148,7 @@ def test_status_shows_the_plugin_without_a_router(monkeypatch: pytest.MonkeyPatc
     )
 
 
-def test_status_page_shows_no_other_services(api: FakeRouterApi, capsys: Output) -> None:
+def test_status_page_shows_no_other_services(api: CannedRouterApi, capsys: Output) -> None:
     api.answers["GET /status/targets"] = (200, "host2\n")
     assert root.run(["status", "targets"]) == 0
     assert capsys.readouterr() == ("host2\n", "")
@@ -156,7 +156,7 @@ def test_status_page_shows_no_other_services(api: FakeRouterApi, capsys: Output)
 
 @pytest.mark.parametrize(("page", "feature"), [("dns", "weaveDNS"), ("ipam", "IP address allocation")])
 def test_status_page_of_a_disabled_feature_says_so(
-    api: FakeRouterApi, capsys: Output, page: str, feature: str
+    api: CannedRouterApi, capsys: Output, page: str, feature: str
 ) -> None:
     api.answers[f"GET /status/{page}"] = (500, "error during template execution\n")
     assert root.run(["status", page]) == 1
@@ -190,7 +190,7 @@ def test_ps_prints_owner_mac_and_addresses(monkeypatch: pytest.MonkeyPatch, caps
 
 
 def test_dns_args_prints_no_final_newline(
-    api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setenv("DOCKER_BRIDGE", "lo")
     api.answers["GET /domain"] = (200, "weave.local.")
@@ -203,7 +203,7 @@ def test_dns_args_prints_no_final_newline(
 
 
 def test_dns_add_and_remove_work_for_external_addresses_without_docker(
-    api: FakeRouterApi, capsys: Output
+    api: CannedRouterApi, capsys: Output
 ) -> None:
     api.answers |= {
         "GET /domain": (200, "weave.local."),
@@ -222,7 +222,7 @@ def test_dns_add_and_remove_work_for_external_addresses_without_docker(
     assert capsys.readouterr() == ("", "")
 
 
-def test_dns_add_warns_if_weavedns_is_disabled(api: FakeRouterApi, capsys: Output) -> None:
+def test_dns_add_warns_if_weavedns_is_disabled(api: CannedRouterApi, capsys: Output) -> None:
     assert root.run(["dns-add", "10.2.1.1", "-h", "box.weave.local"]) == 0
     output = capsys.readouterr()
     assert output.out == "" and output.err.startswith("WARNING: weaveDNS is disabled")
@@ -232,7 +232,7 @@ def test_dns_add_warns_if_weavedns_is_disabled(api: FakeRouterApi, capsys: Outpu
     ("response", "status", "message"), [((200, ""), 0, ""), ((200, "cancelled"), 1, "the router cancelled")]
 )
 def test_prime_waits_for_the_ring(
-    api: FakeRouterApi, capsys: Output, response: tuple[int, str], status: int, message: str
+    api: CannedRouterApi, capsys: Output, response: tuple[int, str], status: int, message: str
 ) -> None:
     api.answers["GET /ring"] = response
     assert root.run(["prime"]) == status

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli import __version__
 from weave_cli.base.settings import read_settings, wants_ascii
 from weave_cli.cli import root
@@ -45,7 +45,7 @@ def test_typos_and_foreign_commands_get_a_suggestion(typed: str, expected: str |
 @pytest.mark.parametrize(
     "line", ["STATUS", "Status PEERS", "NETWORK LS", "-o JSON Prime", "completion BASH", "PS -h", "STOP-DNS"]
 )
-def test_letter_case_of_commands_does_not_matter(api: FakeRouterApi, line: str, capsys: Output) -> None:
+def test_letter_case_of_commands_does_not_matter(api: CannedRouterApi, line: str, capsys: Output) -> None:
     api.answers |= {f"GET /{path}": (200, "[]") for path in ("status", "status/peers", "network", "ring")}
     assert root.run(line.lower().split()) == 0
     clean = capsys.readouterr()
@@ -85,7 +85,7 @@ def test_version_option_works_without_docker(
     assert root.run(["version"]) == 1
 
 
-def test_commands_without_effect_print_a_notice(api: FakeRouterApi, capsys: Output) -> None:
+def test_commands_without_effect_print_a_notice(api: CannedRouterApi, capsys: Output) -> None:
     api.answers |= {
         "POST /forget": (200, ""),
         "GET /report": (200, '{"Router": {"Port": 6783, "Targets": ["host2"]}}'),
@@ -110,7 +110,7 @@ def test_commands_without_effect_print_a_notice(api: FakeRouterApi, capsys: Outp
 
 
 def test_expose_warns_of_a_name_outside_the_domain(
-    api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setattr("weave_cli.deploy.preflight.check_machine", lambda _: None)
     monkeypatch.setattr(
@@ -184,7 +184,7 @@ def test_ascii_depends_on_the_locale(
     ],
 )
 def test_no_effect_fails_on_a_terminal_and_warns_scripts(
-    api: FakeRouterApi,
+    api: CannedRouterApi,
     monkeypatch: pytest.MonkeyPatch,
     capsys: Output,
     line: str,

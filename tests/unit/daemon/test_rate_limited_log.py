@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from weave_cli.daemon.rate_limited_log import RateLimitedLog, kind_of
+from weave_cli.daemon.rate_limited_log import RateLimitedLog, message_kind
 
 log = logging.getLogger("tests.rate_limited")
 
@@ -31,9 +31,11 @@ def test_three_lines_are_logged_then_a_summary(caplog: pytest.LogCaptureFixture)
 
 
 def test_kind_ignores_the_values_in_a_message() -> None:
-    long, longer = (kind_of("192.0.2.1", f"message of {size} bytes exceeds the limit") for size in (7, 99))
-    assert long == longer != kind_of("192.0.2.1", "not the weave protocol")
-    assert long != kind_of("192.0.2.2", "message of 7 bytes exceeds the limit")
+    long, longer = (
+        message_kind("192.0.2.1", f"message of {size} bytes exceeds the limit") for size in (7, 99)
+    )
+    assert long == longer != message_kind("192.0.2.1", "not the weave protocol")
+    assert long != message_kind("192.0.2.2", "message of 7 bytes exceeds the limit")
 
 
 def test_kinds_beyond_the_limit_share_a_counter(caplog: pytest.LogCaptureFixture) -> None:

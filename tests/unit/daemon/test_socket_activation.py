@@ -12,7 +12,7 @@ import pytest
 
 _PROGRAM = """
 import sys
-from weave_cli.daemon.socket_keeper import take_systemd_sockets
+from weave_cli.daemon.unix_sockets import take_systemd_sockets
 sockets = take_systemd_sockets()
 for path, listener in sockets.items():
     print(path)

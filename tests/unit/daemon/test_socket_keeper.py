@@ -14,17 +14,17 @@ from typing import Any
 import pytest
 
 from tests.fakes.api_router import US, ApiRouter
-from tests.fakes.docker_passage import passage
+from tests.fakes.proxy_harness import running_proxy
 from tests.fakes.until import until
 from weave_cli.base.settings import RESTARTED
-from weave_cli.daemon import socket_keeper
-from weave_cli.daemon.socket_keeper import keep_socket
+from weave_cli.daemon import unix_sockets as socket_keeper
 from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.plugin.server import DriverServer
 from weave_cli.proxy.http import listening
 from weave_cli.proxy.http.listening import announce, open_beacon
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 
 
 @pytest.fixture(autouse=True)
@@ -86,7 +86,7 @@ async def test_router_listens_again(tmp_path: Path) -> None:
 
 
 async def test_proxy_listens_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with passage(tmp_path, None):
+    async with running_proxy(tmp_path, None):
         await remove_and_wait(tmp_path / "weave.sock")
         assert b"HTTP/1.1 5" in await request(tmp_path / "weave.sock", "GET", "/_ping")  # without Docker
     assert not (tmp_path / "weave.sock").exists()

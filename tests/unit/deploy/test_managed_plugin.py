@@ -88,9 +88,9 @@ def test_created_plugin_is_recognized() -> None:
     assert engine.containers == {}
     plugin = find_managed(engine.client)
     assert plugin is not None and not plugin.is_enabled and plugin.version == __version__
-    assert plugin.is_made_from(CONFIG)
+    assert plugin.matches_config(CONFIG)
     for other in (_config("--log-level=debug"), _config(address="127.0.0.1:6784"), _config(content="d")):
-        assert not plugin.is_made_from(other)
+        assert not plugin.matches_config(other)
 
 
 def test_leftover_export_container_counts_as_stale_helper(monkeypatch: pytest.MonkeyPatch) -> None:

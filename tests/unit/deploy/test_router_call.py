@@ -8,7 +8,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.deploy import router_call
 from weave_cli.deploy.router_call import call_router, explain_unreachable
 from weave_cli.engine import lookup
-from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def test_unreachable_router_is_explained_by_its_container(
 ) -> None:
     if status:
         engine.add_ours("weave", status=status)
-    assert explain_unreachable(RouterUnreachable("unreachable"), read_settings({})).message == message
+    assert explain_unreachable(RouterUnreachableError("unreachable"), read_settings({})).message == message
 
 
 @pytest.mark.parametrize(("status", "calls"), [("running", 3), (None, 1), ("exited", 1), ("restarting", 1)])
@@ -47,7 +47,7 @@ def test_starting_router_is_waited_for(
     def call(_: RouterClient) -> str:
         attempts.append("again")
         if len(attempts) < 3:
-            raise RouterUnreachable("unreachable") from ConnectionRefusedError()
+            raise RouterUnreachableError("unreachable") from ConnectionRefusedError()
         return "response"
 
     if status == "running":
@@ -63,7 +63,7 @@ def test_wait_for_a_starting_router_is_limited(engine: FakeEngine, monkeypatch: 
     monkeypatch.setattr(router_call, "_START_TIMEOUT_S", 0)
 
     def call(_: RouterClient) -> str:
-        raise RouterUnreachable("unreachable") from ConnectionRefusedError()
+        raise RouterUnreachableError("unreachable") from ConnectionRefusedError()
 
-    with pytest.raises(RouterUnreachable, match="unreachable"):
+    with pytest.raises(RouterUnreachableError, match="unreachable"):
         call_router(call, read_settings({}))

@@ -15,7 +15,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, open_docker
-from weave_cli.engine.facts import NotRunning
+from weave_cli.engine.facts import NotRunningError
 
 
 @pytest.fixture
@@ -70,7 +70,7 @@ def test_distinguishes_missing_and_stopped_containers(docker: Docker | Settings)
     assert lookup.find_running(docker, "idle") is None
     with pytest.raises(DockerError, match=r"^Error: No such container: ../../version$"):
         lookup.get_running(docker, "../../version")
-    with pytest.raises(NotRunning):
+    with pytest.raises(NotRunningError):
         lookup.get_running(docker, "idle")
 
 

@@ -18,7 +18,7 @@ from weave_cli.engine.recovery import (
     list_disconnected,
     list_failed,
 )
-from weave_cli.router_api.aio import ABSENT
+from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
 
 _INSPECT = f"/containers/{'c' * 64}/json"
 _ABSENT = (
@@ -45,7 +45,7 @@ def failed_container(error: str, *, policy: str = "always", status: str = "exite
         "NetworkDriver.CreateEndpoint: the weave plugin was not done with it within 10 s",
         "NetworkDriver.CreateEndpoint: weave bridge not present. Did you launch weave?",
         "IpamDriver.RequestAddress: this host (10.0.0.3) is a copy of a (10.0.0.2): run 'weave rejoin' here",
-        f"IpamDriver.RequestAddress: no address in 10.32.0.0/12 within 8 s: {ABSENT}",
+        f"IpamDriver.RequestAddress: no address in 10.32.0.0/12 within 8 s: {ROUTER_NOT_RUNNING}",
         "IpamDriver.RequestAddress: weave container is not present. Have you launched it?",
         "IpamDriver.RequestAddress: no address in 10.32.0.0/12 within 8 s: weave container is not present."
         " Have you launched it?",
@@ -132,7 +132,7 @@ def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passe
     }
     assert (f"GET /v1.44{_INSPECT}" in api.requests) == (version != "1.41")
     assert sum(request.endswith(_INSPECT) for request in api.requests) == (2 if version == "1.52" else 1)
-    assert container.describe_connecting("weave") == (
+    assert container.connect_command("weave") == (
         "docker network connect --ip=10.32.0.7 --ip6=fd00::7 --alias=db.x weave db"
     )
 

@@ -80,7 +80,7 @@ def test_calls_reuse_an_open_connection(api: FakeDockerApi, settings: Settings, 
     for _ in range(3):
         assert call(settings, "GET", "/info")[0] == 200
     assert len((tmp_path / "log").read_text().splitlines()) == 1
-    engine_http._idle_connections[settings.docker_place].sock.shutdown(socket.SHUT_RDWR)
+    engine_http._idle_connections[settings.docker_url].sock.shutdown(socket.SHUT_RDWR)
     assert call(settings, "GET", "/info")[0] == 200
     assert len((tmp_path / "log").read_text().splitlines()) == 2
 

@@ -75,7 +75,7 @@ def list_rules(facts: FirewallFacts, *, ipv6: bool) -> list[str]:
 
 @pytest.mark.parametrize("trusted", ["", "10.0.0.0/8", "2001:db8::/48", "10.0.0.0/8,::/0"])
 def test_each_family_has_the_rules_for_its_trusted_subnets(trusted: str) -> None:
-    facts = FirewallFacts(clear_sources=parse_trusted_subnets(trusted), dns_listens="172.17.0.1")
+    facts = FirewallFacts(clear_sources=parse_trusted_subnets(trusted), dns_listen_address="172.17.0.1")
     rules, rules6 = list_rules(facts, ipv6=False), list_rules(facts, ipv6=True)
     assert "::" not in "".join(rules) and "." not in "".join(rules6)
     assert with_router_facts(FirewallFacts(), rules, rules6) == facts

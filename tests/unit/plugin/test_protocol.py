@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.plugin import protocol
-from weave_cli.plugin.protocol import BadRequest, Pool
+from weave_cli.plugin.protocol import BadRequestError, Pool
 
 ENDPOINT = "ebe371eb1fb8ef217f89fbbaf3252e701dcc6a5df871ad7bf96dfcd6aa84b68d"
 
@@ -137,7 +137,7 @@ def test_interface_names_that_the_kernel_refuses_are_refused(name: str) -> None:
 
 @pytest.mark.parametrize("body", [{}, {"EndpointID": ""}, {"EndpointID": 7}, {"EndpointID": ["x"]}])
 def test_missing_fields_are_refused(body: dict[str, Any]) -> None:
-    with pytest.raises(BadRequest):
+    with pytest.raises(BadRequestError):
         protocol.parse_join(body)
 
 
@@ -145,7 +145,7 @@ def test_missing_fields_are_refused(body: dict[str, Any]) -> None:
 def test_endpoint_ids_unfit_for_interface_names_are_refused(endpoint: str) -> None:
     body = {"EndpointID": endpoint, "Interface": {"Address": "10.32.0.1/12"}}
     for read in (protocol.parse_create_endpoint, protocol.parse_join, protocol.read_endpoint_id):
-        with pytest.raises(BadRequest, match="EndpointID"):
+        with pytest.raises(BadRequestError, match="EndpointID"):
             read(body)
 
 
@@ -154,20 +154,20 @@ def test_invalid_network_ids_are_refused(network: str) -> None:
     body = {"NetworkID": network, "EndpointID": "e", "Interface": {"Address": "10.32.0.1/12"}}
     reads = (protocol.parse_create_network, protocol.read_network_id, protocol.parse_create_endpoint)
     for read in (*reads, protocol.parse_join):
-        with pytest.raises(BadRequest, match="invalid NetworkID"):
+        with pytest.raises(BadRequestError, match="invalid NetworkID"):
             read(body)
 
 
 @pytest.mark.parametrize("mac", [" ", "02:00", "zz:zz:zz:zz:zz:zz", "02:00:00:00:00:01:02", "020000000001"])
 def test_invalid_mac_addresses_are_refused(mac: str) -> None:
     body = {"EndpointID": ENDPOINT, "Interface": {"Address": "10.32.0.1/12", "MacAddress": mac}}
-    with pytest.raises(BadRequest, match="MacAddress"):
+    with pytest.raises(BadRequestError, match="MacAddress"):
         protocol.parse_create_endpoint(body)
 
 
 @pytest.mark.parametrize("text", ["\ud800", "a\0b", "a\nb"])
 def test_unprintable_text_is_refused(text: str) -> None:
-    with pytest.raises(BadRequest, match="NetworkID"):
+    with pytest.raises(BadRequestError, match="NetworkID"):
         protocol.read_network_id({"NetworkID": text})
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.engine.facts import MAC_OPTION
-from weave_cli.plugin.protocol import BadRequest
+from weave_cli.plugin.protocol import BadRequestError
 from weave_cli.plugin.server import DriverServer
 
 
@@ -31,7 +31,7 @@ async def _advise(_body: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _reject(_body: Mapping[str, Any]) -> dict[str, Any]:
-    raise BadRequest("EndpointID is missing")
+    raise BadRequestError("EndpointID is missing")
 
 
 async def _break(_body: Mapping[str, Any]) -> dict[str, Any]:

@@ -9,23 +9,24 @@ import pytest
 from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.identity import keep_shared_range
 from weave_cli.router.ipam.ring import Ring
-from weave_cli.router.options import Options, parse_options
+from weave_cli.router.options import parse_options
 from weave_cli.router.peers.name_history import find_replacement, replace_name
 
 _US, _OTHER = PeerName(1), PeerName(2)
 
 #: Starts a router with these arguments after the stored range was divided among these peers.
-Start = Callable[..., Options]
+Start = Callable[..., RouterOptions]
 
 
 @pytest.fixture
 def start(tmp_path: Path) -> Start:
     def run(
         *arguments: str, owners: tuple[PeerName, ...] = (_US, _OTHER), whole: str = "10.40.0.0/16"
-    ) -> Options:
+    ) -> RouterOptions:
         path = tmp_path / "weave.db"
         for file in tmp_path.iterdir():
             file.unlink()

@@ -47,7 +47,7 @@ def _router() -> Router:
         now=0.0,
         node=cast(Any, node),
         targets=(),
-        dataplane=cast(Any, SimpleNamespace(connections=overlays, macs=SimpleNamespace(seen=dict))),
+        datapath=cast(Any, SimpleNamespace(connections=overlays, macs=SimpleNamespace(seen=dict))),
         terminations=0,
         is_encrypted=lambda _: False,
         round_trip_us=lambda _: None,

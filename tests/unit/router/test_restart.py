@@ -14,8 +14,8 @@ from tests.fakes.names import FakeNames
 from tests.fakes.until import until
 from weave_cli.net.addresses import parse_address
 from weave_cli.router.assembly import Router
-from weave_cli.router.dns.server.early_sockets import SENTINEL, hold_sockets
 from weave_cli.router.dns.server.server import DnsServer
+from weave_cli.router.dns.server.sockets import SENTINEL, hold_sockets
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.options import parse_options
 

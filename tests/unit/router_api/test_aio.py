@@ -11,9 +11,9 @@ from tests.fakes.until import until
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import parse_peer_name
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 CONTAINER = "c" * 64
 
@@ -105,9 +105,9 @@ async def test_allocator_works_without_dns() -> None:
 async def test_stopped_router_is_reported() -> None:
     async with router_and_client() as (router, client):
         await router.stop()
-        with pytest.raises(RouterUnreachable) as caught:
+        with pytest.raises(RouterUnreachableError) as caught:
             await client.allocate()
-        assert caught.value.message == ABSENT
+        assert caught.value.message == ROUTER_NOT_RUNNING
 
 
 @pytest.mark.parametrize("reply", [b"", b"SSH-2.0-x\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{]"])

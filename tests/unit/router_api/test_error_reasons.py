@@ -11,10 +11,15 @@ from tests.fakes.api_router import THEM, US, ApiRouter, running
 from tests.fakes.router_http import CannedResponse, serving
 from tests.fakes.until import until
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router_api import endpoints, legacy
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.error_reasons import Reason, RequestRefused, format_error_header, parse_error_header
+from weave_cli.router_api.error_reasons import (
+    Reason,
+    RequestRefusedError,
+    format_error_header,
+    parse_error_header,
+)
 from weave_cli.router_api.responses import AllocatorState, AllocatorStatus
 from weave_cli.router_api.sync import RouterClient
 
@@ -34,9 +39,9 @@ LEGACY_ERRORS = [
 async def read_errors(address: str, call: endpoints.Call[object]) -> set[tuple[Reason, str]]:
     """Send the call with both clients; return the reasons and owners of their errors."""
     async with AsyncRouterClient(address) as client:
-        with pytest.raises(RequestRefused) as from_async:
+        with pytest.raises(RequestRefusedError) as from_async:
             await client.send(call)
-    with pytest.raises(RequestRefused) as from_sync:
+    with pytest.raises(RequestRefusedError) as from_sync:
         await asyncio.to_thread(RouterClient(address).send, call)
     return {(caught.value.reason, caught.value.owner) for caught in (from_async, from_sync)}
 

@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.router_http import serving
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api import endpoints
-from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
 def test_connect_sends_each_peer_quoted_and_replace_first() -> None:
@@ -35,7 +35,7 @@ def test_connection_error_names_the_address_and_the_fix() -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{unused.getsockname()[1]}"
-        with pytest.raises(RouterUnreachable) as caught:
+        with pytest.raises(RouterUnreachableError) as caught:
             RouterClient(address).get_status()
     assert address in caught.value.message
     assert "weave launch" in (caught.value.hint or "")

@@ -20,8 +20,8 @@ from weave_cli.net.addresses import is_address6
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
-from weave_cli.router_api.responses import NoAllocator
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.responses import NoAllocatorError
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -50,9 +50,9 @@ async def claim_attached(docker: AsyncDockerClient, router: AsyncRouterClient) -
                 with suppress(RouterError):  # plugin and proxy both do this
                     await router.send(endpoints.release(owner, address))
             await router.claim(entry.cidr, ident=container, check_alive=True, no_error_on_unknown=True)
-        except NoAllocator:
+        except NoAllocatorError:
             return True
-        except RouterUnreachable:
+        except RouterUnreachableError:
             raise
         except RouterError as error:
             log.error("cannot claim %s for container %s: %s", entry.cidr, container[:12], error)

@@ -24,8 +24,7 @@ from weave_cli.attach.registrar.attached_addresses import claim_attached
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.daemon.program import supervise
-from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.tasks import cancel, supervise
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_running_networks
 from weave_cli.engine.events import ContainerEvent, Event
@@ -33,7 +32,7 @@ from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lookup import find_running
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -261,7 +260,7 @@ class Registrar(ABC):
         with self._logging_failure(f"withdraw the names of {container_id[:12]}"):
             try:
                 await self._router.remove_names(container_id)
-            except RouterUnreachable:
+            except RouterUnreachableError:
                 self._unreported.add(container_id)
                 raise
 
@@ -271,5 +270,5 @@ class Registrar(ABC):
             yield
         except RouterError as error:
             log.warning("cannot %s: %s", action, error)
-            if isinstance(error, RouterUnreachable):
+            if isinstance(error, RouterUnreachableError):
                 self._monitor.report_failure()

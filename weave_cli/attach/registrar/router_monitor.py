@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from weave_cli.base.errors import RouterError
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.responses import Contact
+from weave_cli.router_api.responses import RouterInstance
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +32,7 @@ class RouterMonitor:
         self._router = router
         self._interval_s = interval_s
         self._listeners: list[Callable[[], None]] = []
-        self.contact: Contact | None = None
+        self.contact: RouterInstance | None = None
         """The router as last seen; None while it is down."""
 
     def add_listener(self, on_return: Callable[[], None]) -> None:

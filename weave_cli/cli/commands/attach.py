@@ -85,11 +85,11 @@ def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
 @contextmanager
 def explaining_early_exit(name: str) -> Iterator[None]:
     """Report that a container exited right after starting, without advising to start it again."""
-    from weave_cli.engine.facts import NotRunning
+    from weave_cli.engine.facts import NotRunningError
 
     try:
         yield
-    except NotRunning as error:
-        raise NotRunning(
+    except NotRunningError as error:
+        raise NotRunningError(
             f"{name} container exited immediately after starting.", hint=f"See 'docker logs {name}'."
         ) from error

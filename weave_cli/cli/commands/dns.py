@@ -16,9 +16,14 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
-from weave_cli.cli.framework.suggestions import ips_then_container, known_names, one_of, qualified_names
+from weave_cli.cli.framework.suggestions import (
+    complete_from,
+    ips_then_container,
+    known_names,
+    qualified_names,
+)
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.router_call import RouterStopped, call_router
+from weave_cli.deploy.router_call import RouterStoppedError, call_router
 from weave_cli.net.addresses import Address, format_address, split_addresses
 
 if TYPE_CHECKING:
@@ -63,7 +68,7 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
     The name points to each ADDRESS, by default to CONTAINER's weave addresses. It is removed when the
     container stops; without CONTAINER, it stays until 'weave dns-remove'.
     """
-    from weave_cli.router_api.dns_question import BadName, make_question
+    from weave_cli.router_api.dns_client import InvalidNameError, encode_query
 
     addresses, container = _split_arguments(arguments, fqdn)
     api, domain = _get_router()
@@ -80,8 +85,8 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
             f"{fqdn} is not in the domain {suffix}, so it was not added.\nUse -h {suggested}."
         )
     try:
-        make_question(fqdn, 0)
-    except BadName as error:
+        encode_query(fqdn, 0)
+    except InvalidNameError as error:
         get_output().notice(f"WARNING: most programs cannot look up {fqdn}: {error}.")
     targets = addresses or _list_addresses(running)
     if not targets:
@@ -99,7 +104,11 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
 
 @command("dns-remove")
 @click.option(
-    "-h", "fqdn", metavar="FQDN", shell_complete=one_of(qualified_names), help="Name to remove (default: all)"
+    "-h",
+    "fqdn",
+    metavar="FQDN",
+    shell_complete=complete_from(qualified_names),
+    help="Name to remove (default: all)",
 )
 @_addresses_and_container
 def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
@@ -116,7 +125,7 @@ def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
 
 
 @command("dns-lookup", needs=Needs.ROUTER)
-@click.argument("name", shell_complete=one_of(known_names))
+@click.argument("name", shell_complete=complete_from(known_names))
 def dns_lookup(*, name: str) -> None:
     """Look up a name in weaveDNS.
 
@@ -134,18 +143,18 @@ def dns_lookup(*, name: str) -> None:
 def look_up_name(name: str, settings: Settings) -> Sequence[str]:
     """Resolve a name. The domain may be omitted, as in `weave status dns`."""
     from weave_cli.attach.dns import find_dns_server
-    from weave_cli.router_api.dns_question import BadAnswer, BadName, ask_addresses
-    from weave_cli.router_api.responses import NoDns
+    from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
+    from weave_cli.router_api.responses import NoDnsError
 
     domain = call_router(lambda api: api.find_domain(), settings)
     if domain is None:
-        raise NoDns
+        raise NoDnsError
     server, port = find_dns_server(settings)
 
     def query(qname: str) -> list[str]:
         """Query IPv4 addresses, and IPv6 addresses only for names in weaveDNS."""
         is_weave_name = "." not in qname.strip(".") or _is_in_domain(qname, domain)
-        resolve = partial(ask_addresses, qname, server, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
+        resolve = partial(resolve_addresses, qname, server, timeout_s=_LOOKUP_TIMEOUT_S, port=port)
         return [*resolve(), *(resolve(ipv6=True) if is_weave_name else ())]
 
     try:
@@ -154,9 +163,9 @@ def look_up_name(name: str, settings: Settings) -> Sequence[str]:
             # The router adds the domain only to names without a dot.
             addresses = query(f"{name}.{domain}")
         return addresses
-    except BadName as error:
+    except InvalidNameError as error:
         raise UsageError(f"cannot look up {name!r}: {error}") from error
-    except (OSError, BadAnswer) as error:
+    except (OSError, InvalidResponseError) as error:
         reason = f": {getattr(error, 'strerror', None) or error}"
         raise RouterError(
             f"weaveDNS does not respond at {server}{'' if isinstance(error, TimeoutError) else reason}",
@@ -181,7 +190,7 @@ def _get_router() -> tuple[RouterClient, str | None]:
     """Return a router client and the DNS domain (None if disabled); raises RouterError if unreachable."""
     try:
         api, domain = call_router(lambda api: (api, api.find_domain()), read_settings())
-    except RouterStopped as error:
+    except RouterStoppedError as error:
         error.exit_status = ExitStatus.NOT_RUNNING
         raise
     if domain is None:

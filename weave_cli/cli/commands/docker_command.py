@@ -13,13 +13,14 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import Interrupted, undoing, uninterruptible
 from weave_cli.base.names import RUN_LABEL
 from weave_cli.deploy.own_containers import remove_container
-from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.client import Docker
+from weave_cli.engine.lookup import list_container_rows
 
 _PROGRAM: Final = "docker"
 _GRACE_S: Final = 1.0
 
 
-class DockerCommandFailed(DockerError):
+class DockerCommandError(DockerError):
     """The docker command failed, and has already printed the reason on stderr."""
 
     def __init__(self, subcommand: str, status: int) -> None:
@@ -35,7 +36,7 @@ def new_run_label() -> str:
 def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str] = ()) -> str:
     """Run `docker OPTIONS run -d ARGUMENTS` and return the container's ID. Its messages go to stderr.
 
-    An interrupt may leave a container with this label. Raises DockerCommandFailed with the exit status, and
+    An interrupt may leave a container with this label. Raises DockerCommandError with the exit status, and
     DockerError if there is no docker command.
     """
     command = [_PROGRAM, *options, "run", f"--label={label}", "--detach", *arguments]
@@ -58,7 +59,7 @@ def run_detached(arguments: Sequence[str], *, label: str, options: Sequence[str]
                 _stop_process(process)
         raise
     if process.returncode != 0:
-        raise DockerCommandFailed("run", process.returncode)
+        raise DockerCommandError("run", process.returncode)
     return output.strip()
 
 

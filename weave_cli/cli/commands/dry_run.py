@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from weave_cli.attach.address_claims import find_addresses
 from weave_cli.attach.bridge import firewall_facts
-from weave_cli.attach.container import naming_container
+from weave_cli.attach.container import container_errors
 from weave_cli.attach.dns import list_names
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
@@ -21,7 +21,7 @@ from weave_cli.host.firewall.iptables import read_exposures
 from weave_cli.host.firewall.rules import wanted_chains
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address
-from weave_cli.router_api.report.report_states import list_owners, living_names
+from weave_cli.router_api.report.report_states import list_live_names, list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
@@ -45,7 +45,7 @@ def plan_detach(
     container = lookup.get_running(client, name)
     api = RouterClient(settings.http_address)
     allocated, cidrs = find_addresses(api, container.id, specs, settings)
-    with naming_container(container.pid, name):
+    with container_errors(container.pid, name):
         current = None if is_in_our_namespace(container.pid) else read_guest(container.pid)
     removed = [cidr for cidr in cidrs if cidr in (current or ())]
     yield from (removal("address", str(cidr), f"from container {name}") for cidr in removed)
@@ -110,7 +110,7 @@ def _plan_address_release(
     report = call_router(lambda _: read_report(settings), settings)
     addresses = {format_address(cidr.address): cidr for cidr in cidrs}
     is_container = owner != EXPOSE_OWNER
-    for entry in living_names(report["DNS"]) if "DNS" in report else ():
+    for entry in list_live_names(report["DNS"]) if "DNS" in report else ():
         is_ours = entry["ContainerID"] == owner and entry["Origin"] == report["Router"]["Name"]
         is_selected = not is_container or entry["Hostname"].rstrip(".") in names
         if is_ours and is_selected and entry["Address"] in addresses:

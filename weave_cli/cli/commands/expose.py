@@ -80,7 +80,7 @@ def add_addresses(
     """Give the host the addresses, and return them in the order of the specs."""
     from weave_cli.attach import address_claims
     from weave_cli.base import lock
-    from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+    from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
     api, bridge = RouterClient(settings.http_address), HostBridge(settings)
 
@@ -104,7 +104,7 @@ def add_addresses(
             for spec, cidr in zip(specs, cidrs, strict=True):
                 try:
                     api.expose(cidr, masquerades=masquerades)
-                except RouterUnreachable as error:
+                except RouterUnreachableError as error:
                     if isinstance(spec, FromSubnet) or not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
                     _expose_without_router(bridge, cidr, reporter, masquerades=masquerades)
@@ -120,7 +120,7 @@ def remove_addresses(
     """Remove the addresses that the specs select, and return them even if the host did not have them."""
     from weave_cli.attach import address_claims
     from weave_cli.base import lock
-    from weave_cli.router_api.sync import RouterClient, RouterUnreachable
+    from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
     api, bridge = RouterClient(settings.http_address), HostBridge(settings)
     with lock.owner_lock(EXPOSE_OWNER, reporter):
@@ -130,14 +130,14 @@ def remove_addresses(
             for cidr in cidrs:
                 try:
                     api.hide(cidr)
-                except RouterUnreachable as error:
+                except RouterUnreachableError as error:
                     if not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
                     _hide_without_router(bridge, cidr)
                 with suppress(RouterError):
                     api.remove_names(EXPOSE_OWNER, cidr.address)
             address_claims.release_all(api, EXPOSE_OWNER, allocated, cidrs)
-    address_claims.warn_of_missing_addresses("This host", EXPOSE_OWNER, cidrs, present, reporter)
+    address_claims.warn_about_missing_addresses("This host", EXPOSE_OWNER, cidrs, present, reporter)
     return cidrs
 
 

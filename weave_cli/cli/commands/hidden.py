@@ -9,7 +9,7 @@ import click
 
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import HostError, UsageError
-from weave_cli.base.names import BRIDGE, JOINT_PREFIX, OTHER_JOINT_PREFIX
+from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import WeaveCommand, command
 from weave_cli.cli.framework.location import Needs
@@ -90,10 +90,10 @@ def attach_bridge(*, bridge: str | None) -> None:
         from weave_cli.router_api.sync import RouterClient
 
         other = settings.docker_bridge if bridge is None else bridge
-        if len(JOINT_PREFIX + other) > _MAX_DEVICE_NAME:
+        if len(BRIDGE_VETH_PREFIX + other) > _MAX_DEVICE_NAME:
             raise UsageError(
                 f"bridge name is too long: {other}",
-                hint=f"The limit is {_MAX_DEVICE_NAME - len(JOINT_PREFIX)} characters.",
+                hint=f"The limit is {_MAX_DEVICE_NAME - len(BRIDGE_VETH_PREFIX)} characters.",
             )
         with host_lock(progress):
             if find_bridge_type() is None:
@@ -101,7 +101,7 @@ def attach_bridge(*, bridge: str | None) -> None:
                     "Weave bridge not found. Please run 'weave launch' and try again",
                     code=Code.BRIDGE_MISSING,
                 )
-            join_bridges(f"{JOINT_PREFIX}{other}", f"{OTHER_JOINT_PREFIX}{other}", other)
+            join_bridges(f"{BRIDGE_VETH_PREFIX}{other}", f"{BRIDGE_VETH_PEER_PREFIX}{other}", other)
             # A running router adds the rules itself when it next checks the firewall.
             if not RouterClient(settings.http_address).is_ready():
                 ensure_rules_without_router(firewall_facts(settings, read_exposures()))

@@ -20,7 +20,7 @@ from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.drawing import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.net.addresses import is_ipv6, parse_subnet
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 if TYPE_CHECKING:
     from weave_cli.engine.client import Docker
@@ -160,7 +160,7 @@ def _remove(name: str) -> None:
                     call_router(lambda api: api.remove_network(name), settings)
                     _wait_for_docker(docker, name, exists=False)
                 return
-            except RequestRefused as error:
+            except RequestRefusedError as error:
                 # A container that was just removed still counts for a moment.
                 if error.reason is not Reason.NETWORK_IN_USE or time.monotonic() > deadline:
                     raise

@@ -14,15 +14,16 @@ import click
 from weave_cli.base.error_codes import ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import split_host_port
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import dry_run_option, get_output, print_dry_run, report_no_effect
 from weave_cli.cli.framework.session import exclusive_session
-from weave_cli.cli.framework.suggestions import known_targets, new_targets, one_of, unreachable_owners
+from weave_cli.cli.framework.suggestions import complete_from, known_targets, new_targets, unreachable_owners
 from weave_cli.cli.output.result import describe_error
 from weave_cli.deploy.router_call import call_router
-from weave_cli.net.addresses import normalize_ip, split_host_port
+from weave_cli.net.addresses import normalize_ip
 
 #: The plugin checks the host's /etc/hosts every 2 s and copies changes for the router.
 _HOSTS_FILE_TIMEOUT_S: Final = 5.0
@@ -34,7 +35,7 @@ _NOT_FOUND: Final = re.compile(r"lookup ([^:\s]+): .*")
 
 @command("connect", needs=Needs.SOCKETS)
 @click.option("--replace", is_flag=True, help="Forget all other peers; without PEER, forget all")
-@click.argument("peers", nargs=-1, metavar="[PEER]...", shell_complete=one_of(new_targets))
+@click.argument("peers", nargs=-1, metavar="[PEER]...", shell_complete=complete_from(new_targets))
 def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     """Add peers to connect to.
 
@@ -54,7 +55,9 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
 
 
 @command("forget", needs=Needs.SOCKETS)
-@click.argument("peers", nargs=-1, required=True, metavar="PEER...", shell_complete=one_of(known_targets))
+@click.argument(
+    "peers", nargs=-1, required=True, metavar="PEER...", shell_complete=complete_from(known_targets)
+)
 @dry_run_option
 def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
     """Stop trying to connect to peers.
@@ -81,7 +84,7 @@ def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
 
 @command("rmpeer", needs=Needs.SOCKETS)
 @click.argument(
-    "peers", nargs=-1, required=True, metavar="PEER...", shell_complete=one_of(unreachable_owners)
+    "peers", nargs=-1, required=True, metavar="PEER...", shell_complete=complete_from(unreachable_owners)
 )
 @dry_run_option
 def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:

@@ -14,7 +14,7 @@ from weave_cli.base.names import BRIDGE, EXPOSE_OWNER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
-from weave_cli.cli.framework.suggestions import one_of, ps_owners
+from weave_cli.cli.framework.suggestions import complete_from, ps_owners
 from weave_cli.cli.output.drawing import format_list
 from weave_cli.net.addresses import Cidr
 
@@ -30,7 +30,7 @@ class AttachedInterface(NamedTuple):
 
 
 @command("ps")
-@click.argument("names", nargs=-1, metavar="[CONTAINER]...", shell_complete=one_of(ps_owners))
+@click.argument("names", nargs=-1, metavar="[CONTAINER]...", shell_complete=complete_from(ps_owners))
 def ps(*, names: tuple[str, ...]) -> int:
     """List containers with their weave addresses.
 

@@ -18,9 +18,9 @@ from weave_cli.deploy import own_containers
 from weave_cli.deploy.router_call import call_router
 from weave_cli.engine.client import Docker
 from weave_cli.host.system import systemd
-from weave_cli.router_api.rejoin import rejoin
-from weave_cli.router_api.rejoin_contract import Rejoined
+from weave_cli.router_api.endpoints import rejoin
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.responses import RejoinResult
 from weave_cli.router_api.sync import RouterClient
 
 _POLL_S: Final = 0.2
@@ -31,12 +31,12 @@ _JOIN_TIMEOUT_S: Final = 60.0
 def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> bool:
     """Reclaim the containers' addresses and report those that were lost; False if there was nothing to do."""
     outcome = call_router(lambda api: api.send(rejoin()), settings)
-    if outcome is Rejoined.NOTHING:
+    if outcome is RejoinResult.NOTHING:
         reporter.notice("Nothing to do: this host has its own name and addresses.", NoticeCode.NOTHING_TO_DO)
         return False
     api = RouterClient(settings.http_address)
     with registering_addresses(client, api, reporter):
-        if outcome is Rejoined.RENAMED:
+        if outcome is RejoinResult.RENAMED:
             _restart_router(client, settings, reporter)
             _wait(api.is_ready, _START_TIMEOUT_S, "the router is not ready")
         reporter.progress("waiting for another host")

@@ -18,7 +18,7 @@ from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.options import addresses_and_stopped, multicast_option, split_container
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
-from weave_cli.cli.framework.suggestions import docker_run_arguments, one_of, running_containers
+from weave_cli.cli.framework.suggestions import complete_from, docker_run_arguments, running_containers
 from weave_cli.net.addresses import Fixed, check_assignable, is_address_spec, split_address_specs
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ def _docker_run(docker: Docker, settings: Settings, docker_args: Sequence[str]) 
             container_id = docker_command.run_detached(
                 arguments, label=label, options=settings.client_arguments
             )
-        except docker_command.DockerCommandFailed as error:
+        except docker_command.DockerCommandError as error:
             # Docker treats an address after its options as the image name, and its error does not say so.
             if misplaced := next(filter(is_address_spec, docker_args), None):
                 error.hint = f"Addresses for the container come first: weave run {misplaced} ..."
@@ -171,7 +171,7 @@ def start(*, arguments: tuple[str, ...]) -> None:
 
 
 @command("restart")
-@click.argument("container", shell_complete=one_of(running_containers))
+@click.argument("container", shell_complete=complete_from(running_containers))
 def restart(*, container: str) -> None:
     """Restart a container and keep its addresses.
 

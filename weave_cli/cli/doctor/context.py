@@ -24,12 +24,12 @@ if TYPE_CHECKING:
     from weave_cli.engine.managed_spec import ManagedPlugin
 
 
-class NeedsDocker(Exception):
+class DockerRequiredError(Exception):
     """Ends a check that cannot continue while Docker is unreachable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Circumstances:
+class CheckContext:
     """The input of all checks."""
 
     settings: Settings
@@ -49,7 +49,7 @@ class Circumstances:
     @property
     def docker(self) -> Docker:
         if self.client is None:
-            raise NeedsDocker
+            raise DockerRequiredError
         return self.client
 
     @property
@@ -82,12 +82,12 @@ class Circumstances:
         return () if self.report is None else tuple(self.report["Router"]["Connections"])
 
 
-def read_context(settings: Settings) -> Circumstances:
+def read_context(settings: Settings) -> CheckContext:
     """Collect the context; Docker and the router may be down."""
     # Imported late: the Docker SDK is slow to import, and `weave status connections` does not need it.
-    from weave_cli.deploy.managed_plugin import find_managed
     from weave_cli.engine import lookup
     from weave_cli.engine.client import open_docker
+    from weave_cli.engine.lookup import find_managed
 
     # Services can be examined even if Docker is down.
     router, plugin, proxy = _find_service(settings.router_container), _find_service(PLUGIN_CONTAINER), None
@@ -101,7 +101,7 @@ def read_context(settings: Settings) -> Circumstances:
     except DockerError as error:
         client, docker_error = None, error
     report = _read_report(settings)
-    return Circumstances(
+    return CheckContext(
         settings=settings,
         client=client,
         docker_error=docker_error,
@@ -129,7 +129,7 @@ def _read_report(settings: Settings) -> Report | None:
         return None
 
 
-def read_underlay(context: Circumstances) -> Iterator[tuple[str, int]]:
+def read_underlay(context: CheckContext) -> Iterator[tuple[str, int]]:
     """Yield the endpoint and IP address of each connection or target; IPv4 only."""
     for connection in context.connections:
         try:

@@ -13,18 +13,18 @@ from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone
 from weave_cli.host.firewall.nftables import list_docker_bridges
-from weave_cli.host.firewall.probe_results import Port, PortTrial
-from weave_cli.host.firewall.probes import Path, find_path, try_bridge, try_ports
+from weave_cli.host.firewall.probe_results import Port, PortProbe
+from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
 from weave_cli.host.firewall.rules import DNS_PORT, with_router_facts
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.net.addresses import Cidr, format_address, is_in_subnets, parse_address, parse_cidr
-from weave_cli.net.kernel_ports import choose_ports, list_kernel_ports
+from weave_cli.net.overlays import choose_ports, list_kernel_ports
 from weave_cli.router_api.report.connections import is_self
 from weave_cli.router_api.report.reports import Report
 
@@ -36,13 +36,13 @@ def find_firewall_problems(settings: Settings, report: Report) -> tuple[Finding,
     read, which `weave doctor` reports.
     """
     try:
-        state = read_firewall(Circumstances(settings=settings, report=report))
+        state = read_firewall(CheckContext(settings=settings, report=report))
     except (WeaveError, OSError):
         return ()
     return tuple(finding for finding in check_firewall(state) if finding.verdict >= Verdict.WARNING)
 
 
-def read_firewall(context: Circumstances) -> FirewallState:
+def read_firewall(context: CheckContext) -> FirewallState:
     backend = iptables.find_backend()
     listing = tuple(iptables.list_rules(backend))
     # Use the running router's settings where its report has them.
@@ -50,7 +50,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
         firewall_facts(context.settings, iptables.read_exposures()),
         mesh_port=context.port,
         clear_sources=context.clear_sources,
-        dns_listens=find_guarded_address(context.report, listing),
+        dns_listen_address=find_guarded_address(context.report, listing),
     )
     listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
     if not context.router_runs:
@@ -71,7 +71,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
         ports=ports,
         router_runs=context.router_runs,
         has_bridge=has_bridge,
-        bridge_probe=try_bridge(_read_subnet(context)) if has_bridge else None,
+        bridge_probe=probe_bridge(_read_subnet(context)) if has_bridge else None,
         port_probe=port_probe,
         probe_error=probe_error,
         dns_probe=_probe_dns(context),
@@ -95,7 +95,7 @@ def read_firewall(context: Circumstances) -> FirewallState:
     return replace(state, ipv6=ipv6, uses_ipv6=uses_ipv6)
 
 
-def _has_ipv6_networks(context: Circumstances) -> bool:
+def _has_ipv6_networks(context: CheckContext) -> bool:
     if context.client is None:
         return False
     from weave_cli.engine.attachments import list_driver_networks
@@ -106,11 +106,11 @@ def _has_ipv6_networks(context: Circumstances) -> bool:
     return False
 
 
-def _find_blocking_zone(result: PortTrial | None) -> str:
+def _find_blocking_zone(result: PortProbe | None) -> str:
     return find_zone(result.device) if result and _is_blocked_by_firewalld(result) else ""
 
 
-def _list_peers(context: Circumstances, *, ipv6: bool) -> list[str]:
+def _list_peers(context: CheckContext, *, ipv6: bool) -> list[str]:
     """Return the IP addresses of connections and targets in one address family."""
     hosts = (host_of(entry["Address"]) for entry in context.connections if not is_self(entry))
     return [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
@@ -123,9 +123,7 @@ def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
     return host_of(report["DNS"]["Address"])
 
 
-def _probe_ports(
-    context: Circumstances, ports: Sequence[Port], *, ipv6: bool
-) -> tuple[PortTrial | None, str]:
+def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortProbe | None, str]:
     """Return the probe's result, or None and the error.
 
     With trusted subnets, our own rules close the VXLAN port to all other hosts. It is probed only from a
@@ -138,11 +136,11 @@ def _probe_ports(
         return None, ""
     try:
         if not trusted or is_in_subnets(path.other, trusted):
-            return try_ports(ports, path), ""
+            return probe_ports(ports, path), ""
         vxlan = ("udp", choose_ports(context.port, trusted).vxlan)
-        result = try_ports([port for port in ports if port != vxlan], path)
+        result = probe_ports([port for port in ports if port != vxlan], path)
         if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], ipv6=ipv6)):
-            second = try_ports([vxlan], path)
+            second = probe_ports([vxlan], path)
             # The device selects the firewalld zone that the fix names.
             device = result.device if result.blocked else second.device
             result = result._replace(device=device, blocked=result.blocked + second.blocked)
@@ -151,7 +149,7 @@ def _probe_ports(
         return None, error.message
 
 
-def _probe_dns(context: Circumstances) -> PortTrial | None:
+def _probe_dns(context: CheckContext) -> PortProbe | None:
     """Probe like a container on a plugin network, from the gateway bridge, which may not exist yet."""
     own = find_interface_address(context.settings.docker_bridge)
     if own is None or context.report is None or "DNS" not in context.report:
@@ -159,17 +157,19 @@ def _probe_dns(context: Circumstances) -> PortTrial | None:
     gateway = find_interface_address(DOCKER_GATEWAY_BRIDGE)
     with suppress(HostError):  # already reported through `probe_error`
         path = Path(DOCKER_GATEWAY_BRIDGE, own, format_address(parse_address(gateway or own) + 1))
-        result = try_ports([("udp", DNS_PORT)], path)
+        result = probe_ports([("udp", DNS_PORT)], path)
         # Docker adds the bridge to its firewalld zone when it creates it.
         return None if gateway is None and _is_blocked_by_firewalld(result) else result
     return None
 
 
-def _is_blocked_by_firewalld(result: PortTrial) -> bool:
-    return any(entry.dropper is not None and entry.dropper.is_firewalld for entry in result.blocked)
+def _is_blocked_by_firewalld(result: PortProbe) -> bool:
+    return any(
+        entry.dropping_chain is not None and entry.dropping_chain.is_firewalld for entry in result.blocked
+    )
 
 
-def _read_subnet(context: Circumstances) -> Cidr:
+def _read_subnet(context: CheckContext) -> Cidr:
     """Return the default subnet for containers."""
     if context.report is None or "IPAM" not in context.report:
         return parse_cidr(DEFAULT_RANGE)

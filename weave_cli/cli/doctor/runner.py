@@ -20,14 +20,14 @@ from weave_cli.cli.doctor.checks import (
 )
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.checks.plugin import check_plugin
-from weave_cli.cli.doctor.context import Circumstances, NeedsDocker, read_context
+from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
 from weave_cli.cli.doctor.findings import Finding, Findings, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
-from weave_cli.host.bridge_probe import try_kernel
+from weave_cli.host.kernel_probe import probe_kernel
 
 #: In order of dependency: a problem in one category can cause those in later ones.
-CATEGORIES: Final[Mapping[str, Callable[[Circumstances], Iterable[Finding]]]] = {
-    "kernel": lambda _: host.check_kernel(platform.release(), try_kernel()),
+CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
+    "kernel": lambda _: host.check_kernel(platform.release(), probe_kernel()),
     "docker": docker.check_docker,
     "image": docker.check_image,
     "daemons": daemons.check_daemons,
@@ -51,10 +51,10 @@ def run_checks(settings: Settings) -> Findings:
     return {name: findings for name in CATEGORIES if (findings := list(run_check(name, context)))}
 
 
-def run_check(name: str, context: Circumstances) -> Iterator[Finding]:
+def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
     try:
         yield from CATEGORIES[name](context)
-    except NeedsDocker:
+    except DockerRequiredError:
         yield note(f"{name}.unchecked", "not checked: needs Docker")
     except (WeaveError, OSError) as error:
         yield failure(

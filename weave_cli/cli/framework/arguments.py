@@ -51,7 +51,7 @@ def list_options(command: click.Command) -> dict[str, click.Option]:
     return {name: param for param in command.params if isinstance(param, click.Option) for name in param.opts}
 
 
-def normalize_words(command: click.Command, arguments: Sequence[str]) -> list[str]:
+def normalize_arguments(command: click.Command, arguments: Sequence[str]) -> list[str]:
     """Rewrite arguments into a form that click can parse.
 
     Each OptionalValue becomes `--option=value`. Flags may have a value, as in Weave Net. Whitespace around an

@@ -9,7 +9,7 @@ import click
 
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.settings import docker_config_warning, read_settings
-from weave_cli.cli.framework.arguments import normalize_words
+from weave_cli.cli.framework.arguments import normalize_arguments
 from weave_cli.cli.framework.location import Needs, RemoteCommand, runs_remotely
 from weave_cli.cli.framework.output_options import get_output, output_option
 from weave_cli.cli.output.console import print_wrapped, show
@@ -60,7 +60,7 @@ class WeaveCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         try:
             if not ctx.ignore_unknown_options:
-                args = normalize_words(self, args)
+                args = normalize_arguments(self, args)
             return super().parse_args(ctx, args)
         except click.UsageError as error:
             error.ctx = error.ctx or ctx  # click omits it if an option lacks its value

@@ -35,7 +35,7 @@ def wait_for_docker(settings: Settings, reporter: Reporter) -> Docker:
             if error.code != Code.DOCKER_UNREACHABLE or time.monotonic() > deadline:
                 raise
         if not is_reported:
-            reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_AWAY)
+            reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_UNAVAILABLE)
             is_reported = True
         time.sleep(_POLL_S)
 
@@ -66,7 +66,7 @@ class DockerRetry:
                     raise
 
     def _wait_until_reachable(self) -> bool:
-        self._reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_AWAY)
+        self._reporter.notice(_WAITING_NOTICE, NoticeCode.DOCKER_UNAVAILABLE)
         while self._remaining_s > 0:
             started = time.monotonic()
             if is_reachable(self._client):

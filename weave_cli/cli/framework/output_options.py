@@ -55,7 +55,7 @@ def asks_for_json(arguments: Iterable[str]) -> bool:
 dry_run_option = click.option("--dry-run", is_flag=True, help="List what would be done, without doing it")
 
 
-def answer_launched(
+def emit_launched(
     *,
     router: str | None = None,
     plugin: str | None = None,

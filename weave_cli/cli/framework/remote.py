@@ -32,7 +32,7 @@ _ARCHITECTURES: Final = {
 }  # fmt: skip
 
 
-class RemoteCommandFailed(DockerError):
+class RemoteCommandError(DockerError):
     """The command has already reported the reason on stderr."""
 
     def __init__(self, name: str, status: int) -> None:
@@ -77,12 +77,12 @@ def forward(
 
 
 def run_remotely(settings: Settings, needs: Needs, arguments: Sequence[str]) -> str:
-    """Return what a command prints; raises RemoteCommandFailed, or KeyboardInterrupt if interrupted."""
+    """Return what a command prints; raises RemoteCommandError, or KeyboardInterrupt if interrupted."""
     status, output = _capture(settings, needs, RemoteCommand(arguments=arguments))
     if status == ExitStatus.INTERRUPTED:
         raise KeyboardInterrupt
     if status != ExitStatus.SUCCESS:
-        raise RemoteCommandFailed(arguments[0], status)
+        raise RemoteCommandError(arguments[0], status)
     return output.decode()
 
 
@@ -93,7 +93,7 @@ def run_remotely_as_json(settings: Settings, needs: Needs, arguments: Sequence[s
     try:
         document = json.loads(output)
     except ValueError:
-        raise RemoteCommandFailed(arguments[0], status) from None
+        raise RemoteCommandError(arguments[0], status) from None
     # Another version may use codes that this one does not know.
     notices, codes = {str(code): code for code in NoticeCode}, {str(code): code for code in Code}
     for text, code in zip(document["notices"], document["noticeCodes"], strict=True):
@@ -174,15 +174,15 @@ def _build_image(settings: Settings, content: str | None, reporter: Reporter) ->
 
     if content is None:
         raise HostError(
-            f"Docker at {settings.docker_place} lacks image {image_name()}, which this machine cannot build",
+            f"Docker at {settings.docker_url} lacks image {image_name()}, which this machine cannot build",
             hint="Run 'weave setup' on that host, with the same version of weave.",
             code=Code.IMAGE,
         )
     client = open_docker(settings)
     check_architecture(str(client.version().get("Arch") or ""), platform.machine())
     reporter.notice(
-        f"Building image {image_name()} in Docker at {settings.docker_place}, once for this installation.",
-        NoticeCode.IMAGE_MADE,
+        f"Building image {image_name()} in Docker at {settings.docker_url}, once for this installation.",
+        NoticeCode.IMAGE_BUILT,
     )
     return build_image(client, reporter.progress)
 

@@ -31,7 +31,7 @@ _STOPPED: Final = ("created", "exited", "dead")
 _NETWORK_OPTIONS: Final = ("--net", "--network")
 
 
-def one_of(source: Source) -> Complete:
+def complete_from(source: Source) -> Complete:
     """Complete with the source's values, omitting those already given."""
 
     def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -170,13 +170,13 @@ def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
 
 def known_names(settings: Settings) -> Iterator[Suggestion]:
     """Names in weaveDNS, with and without its domain."""
-    from weave_cli.router_api.report.report_states import living_names
+    from weave_cli.router_api.report.report_states import list_live_names
 
     report = _report(settings)
     if "DNS" not in report:
         return
     domain = report["DNS"]["Domain"].strip(".")
-    for entry in living_names(report["DNS"]):
+    for entry in list_live_names(report["DNS"]):
         fqdn = entry["Hostname"].rstrip(".")
         yield fqdn, entry["Address"]
         if "." not in (short := fqdn.removesuffix(f".{domain}")):

@@ -11,7 +11,7 @@ import click
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.command import command
-from weave_cli.cli.framework.output_options import answer_launched, get_output, print_dry_run
+from weave_cli.cli.framework.output_options import emit_launched, get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.command_class import LaunchCommand
 from weave_cli.cli.launch.options import (
@@ -24,7 +24,7 @@ from weave_cli.cli.launch.options import (
     wait_option,
 )
 from weave_cli.cli.output.progress import Progress
-from weave_cli.net.peer_targets import split_target
+from weave_cli.net.addresses import split_target
 
 if TYPE_CHECKING:
     from weave_cli.deploy.launch_options import Component, LaunchOptions
@@ -92,7 +92,7 @@ def launch_plugin(*, managed: bool, **values: Any) -> None:
         from weave_cli.cli.launch.local_host import LOCAL_HOST
 
         plugin_id = launch_managed_plugin(docker, LOCAL_HOST, settings, options, progress)
-    answer_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
+    emit_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
 @command("launch-proxy", kind=LaunchCommand)
@@ -113,12 +113,12 @@ def _run_launch(values: dict[str, Any], only: Component | None = None) -> None:
     with exclusive_session() as (docker, settings, progress):
         from weave_cli.cli.launch.launch import launch
         from weave_cli.cli.launch.local_host import LOCAL_HOST
-        from weave_cli.deploy.builds import warn_of_outdated
+        from weave_cli.deploy.builds import warn_about_outdated
 
         ids = launch(docker, LOCAL_HOST, settings, options, progress, only)
-        warn_of_outdated(settings, progress)
+        warn_about_outdated(settings, progress)
     text = f"{ids[only]}\n" if only else ""
-    answer_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
+    emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"), text=text)
     if sys.stdout.isatty() and not (only or options.peers or options.has("--resume")):
         _show_join_command(settings, options.get("--host"))
     if options.wait is not None:  # after releasing the host lock
@@ -165,7 +165,7 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
     with docker_session() if dry_run else exclusive_session() as (docker, settings, progress):
         from weave_cli.base.plan import PlannedAction
         from weave_cli.cli.launch import install_service as operation
-        from weave_cli.deploy.builds import warn_of_outdated
+        from weave_cli.deploy.builds import warn_about_outdated
 
         if uninstall and dry_run:
             print_dry_run(operation.plan_uninstall(settings))
@@ -178,4 +178,4 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
             print_dry_run(PlannedAction(act="write", kind="file", name=path) for path in units)
         else:
             operation.install(docker, settings, progress)
-            warn_of_outdated(settings, progress)
+            warn_about_outdated(settings, progress)

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.settings import Settings
-from weave_cli.host.system.socket_server import Server, find_server
+from weave_cli.host.system.unix_sockets import Server, find_server
 
 _CONFIGURATION: Final = "/etc/docker/daemon.json"
 #: Option of dockerd -> the file's name in its certificate directory.

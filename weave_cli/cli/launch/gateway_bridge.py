@@ -19,13 +19,14 @@ from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, list_container_rows, read_engine_facts
-from weave_cli.engine.gateway_network import create_gateway_network
+from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.networks import create_gateway_network
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
-from weave_cli.host.system.ipv6_forwarding import list_autoconfigured_interfaces
-from weave_cli.host.system.own_addresses import list_outer_ipv6
+from weave_cli.host.system.own_addresses import list_external_ipv6
+from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
 
-CONSEQUENCE: Final = (
+NO_IPV6_CONSEQUENCE: Final = (
     "published ports see all IPv6 clients as the bridge's IPv4 address, and containers have no IPv6 route out"
 )
 
@@ -50,7 +51,7 @@ def needs_ipv6(client: Docker) -> bool:
     return (
         any(row["Driver"] in (MESH_DRIVER, GLOBAL_DRIVER) for row in with_ipv6)
         and not any(row["Name"] == DOCKER_GATEWAY_BRIDGE for row in with_ipv6)
-        and bool(list_outer_ipv6())
+        and bool(list_external_ipv6())
     )
 
 
@@ -97,7 +98,7 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
             )
             return
     reporter.notice(
-        f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {CONSEQUENCE}.\n"
+        f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {NO_IPV6_CONSEQUENCE}.\n"
         f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}.\n"
         f"To change it: {describe_fix(obstacles)}",
         NoticeCode.NOTE,

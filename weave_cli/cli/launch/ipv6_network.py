@@ -9,7 +9,8 @@ from weave_cli.base.names import MESH_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import networks
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.client import Docker
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.recovery import list_disconnected, reconnect
 from weave_cli.net.addresses import Cidr
 
@@ -24,7 +25,7 @@ def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) ->
         reporter.notice(
             f"WARNING: network {name} {difference}, and Docker cannot change it while containers use it.\n"
             f"To change it: {'; '.join(steps)}; weave launch-plugin",
-            NoticeCode.NETWORK_STAYS,
+            NoticeCode.NETWORK_KEPT,
         )
         return
     with uninterruptible():
@@ -37,7 +38,7 @@ def ensure_ipv6(client: Docker, name: str, subnet6: Cidr, reporter: Reporter) ->
                 reconnect(client, container, name)
             except DockerError as error:
                 reporter.notice(
-                    f"WARNING: {error.message}\nTo reconnect it: {container.describe_connecting(name)}",
+                    f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(name)}",
                     NoticeCode.NOTE,
                 )
     reporter.notice(f"Network {name} was recreated with the IPv6 subnet {subnet6}.", NoticeCode.NOTE)

@@ -16,7 +16,7 @@ from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import DEFAULT_RANGE, MESH_PORT
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.netlink.ip_sockets import resolve_host
-from weave_cli.host.system.own_addresses import find_default_source, list_outer_addresses
+from weave_cli.host.system.own_addresses import find_default_source, list_external_addresses
 from weave_cli.router_api.report.connections import is_self
 from weave_cli.router_api.report.reports import Ipam, Report
 from weave_cli.router_api.sync import RouterClient
@@ -27,7 +27,7 @@ _POLL_S: Final = 0.2
 _RING: Final = "the address range"
 
 
-class NotJoined(RouterError):
+class NotJoinedError(RouterError):
     """The router runs, but --wait timed out."""
 
     exit_status = ExitStatus.NOT_JOINED
@@ -54,7 +54,7 @@ def wait_until_joined(
 ) -> None:
     """Wait until the peers are connected and addresses can be allocated. port: the default port of peers.
 
-    Raises NotJoined after `limit_s`, or immediately if a peer can never connect.
+    Raises NotJoinedError after `limit_s`, or immediately if a peer can never connect.
     """
     deadline = time.monotonic() + limit_s
     is_primed = False
@@ -127,9 +127,9 @@ def _request_ring(api: RouterClient) -> None:
         api.wait_for_ring()
 
 
-def _not_joined(missing: Mapping[str, str], limit_s: float) -> NotJoined:
+def _not_joined(missing: Mapping[str, str], limit_s: float) -> NotJoinedError:
     lines = "".join(f"\n  {label}: {reason}" for label, reason in missing.items())
-    return NotJoined(
+    return NotJoinedError(
         f"weave is running, but after {format_duration(limit_s)} these are still missing:{lines}",
         hint="It keeps trying; see 'weave status connections'. To stop it: 'weave stop'.",
     )
@@ -155,6 +155,6 @@ def make_join_command(report: Report, host: str | None) -> str | None:
 
 
 def _choose_address() -> str | None:
-    addresses = list_outer_addresses()
+    addresses = list_external_addresses()
     preferred = (find_default_source(ipv6=ipv6) for ipv6 in (False, True))
     return next((address for address in (*preferred, *addresses) if address in addresses), None)

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Final
 
-from weave_cli.attach.bridge import warn_of_ipv6_filter
+from weave_cli.attach.bridge import warn_about_ipv6_filter
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
@@ -53,7 +53,7 @@ from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import make_config
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router_api.responses import NoAllocator
+from weave_cli.router_api.responses import NoAllocatorError
 from weave_cli.router_api.sync import RouterClient
 
 #: The first version that uses the router's unix socket.
@@ -128,7 +128,7 @@ def _ensure_network_ipv6(client: Docker, network: str, settings: Settings, repor
         return
     if subnet6 is not None:
         ensure_ipv6(client, network, subnet6, reporter)
-        warn_of_ipv6_filter(reporter)
+        warn_about_ipv6_filter(reporter)
 
 
 def _start(
@@ -220,7 +220,7 @@ def _check_network(client: Docker, name: str) -> None:
         and network["Name"] == name
         and network["Driver"] not in (MESH_DRIVER, GLOBAL_DRIVER)
     ):
-        raise own_containers.NameTaken(
+        raise own_containers.NameInUseError(
             f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
             hint=f"Remove it: docker network rm {name}. Or choose another name with --mesh-network-name.",
         )
@@ -239,7 +239,7 @@ def _check_subnet(host: Host, options: LaunchOptions, settings: Settings, report
     """Report if the router's default subnet is unexpected, or if a firewall blocks it."""
     try:
         subnet = RouterClient(settings.http_address).default_subnet()
-    except NoAllocator:
+    except NoAllocatorError:
         subnet = parse_cidr(DEFAULT_RANGE)
     is_given = options.has("--ipalloc-range") or options.has("--ipalloc-default-subnet")
     if not is_given and str(subnet) != DEFAULT_RANGE:
@@ -259,7 +259,7 @@ def launch_managed_plugin(
         )
     existing = lookup.find_managed(client)
     if existing is not None and existing.version is None:
-        raise own_containers.NameTaken(
+        raise own_containers.NameInUseError(
             f"plugin {SWARM_DRIVER} already exists and was not created by weave",
             hint=f"Remove it: docker plugin rm -f {SWARM_DRIVER}",
         )
@@ -272,7 +272,7 @@ def launch_managed_plugin(
         variables=lookup.read_image_environment(client, image_name()),
         content=content_id(),
     )
-    if existing is not None and existing.is_made_from(config):
+    if existing is not None and existing.matches_config(config):
         enable_managed_plugin(client, reporter)
         return existing.id
     with uninterruptible():

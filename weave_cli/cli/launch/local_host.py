@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from weave_cli.attach.bridge import accept_bridges, list_bridge_removals, tear_down, warn_of_firewall
+from weave_cli.attach.bridge import accept_bridges, list_bridge_removals, tear_down, warn_about_firewall
 from weave_cli.attach.name_transfer import discard_names
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.plan import PlannedAction
@@ -66,7 +66,7 @@ LOCAL_HOST: Final = Host(
     has_bridge=lambda: bool(read_bridge()),
     list_devices=list_our_devices,
     allow_bridge_traffic=accept_bridges,
-    check_firewall=warn_of_firewall,
+    check_firewall=warn_about_firewall,
     remove_network_setup=tear_down,
     list_network_setup=list_bridge_removals,
     prepare_control_socket=prepare_run_directory,

@@ -14,15 +14,15 @@ import click
 
 from weave_cli.cli.framework.arguments import OptionalValue
 from weave_cli.cli.framework.options import Function, duration_option, parsed_by
-from weave_cli.cli.framework.suggestions import one_of, weave_networks
+from weave_cli.cli.framework.suggestions import complete_from, weave_networks
 from weave_cli.daemon.options import DaemonOptions, Option, list_launch_options
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
-from weave_cli.daemon.router_options import Options
+from weave_cli.daemon.router_options import RouterOptions
 
 _Decorator = Callable[[Any], Any]
 
-_COMPLETIONS: Final = {"--mesh-network-name": one_of(weave_networks)}
+_COMPLETIONS: Final = {"--mesh-network-name": complete_from(weave_networks)}
 
 
 def stack(*options: _Decorator) -> Callable[[Function], Function]:
@@ -71,7 +71,7 @@ def _declared(
 
 
 router_options = stack(
-    *_declared(Options),
+    *_declared(RouterOptions),
     click.option(
         "--password-file",
         type=click.Path(allow_dash=True),

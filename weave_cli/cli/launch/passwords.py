@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import (
-    describe_unseen,
+    describe_invisible_content,
     join_passwords,
     read_password,
     read_password_file,
@@ -39,7 +39,7 @@ def choose_password(options: LaunchOptions, settings: Settings, reporter: Report
     """
     passwords = _read(options, settings)
     for path, password in passwords:
-        if (description := describe_unseen(password)) is None:
+        if (description := describe_invisible_content(password)) is None:
             continue
         source, file = ("the password", "FILE") if path is None else (f"password file {path}", path)
         reporter.notice(

@@ -20,7 +20,7 @@ from weave_cli.deploy.launch_options import Daemon, LaunchOptions, make_daemon
 from weave_cli.deploy.preflight import NeededPort
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.net.addresses import is_loopback
-from weave_cli.net.proxy_listeners import ANYWHERE, Place, parse_place
+from weave_cli.net.proxy_listeners import ANY_ADDRESS, ListenAddress, parse_listen_address
 
 _LOOPBACK: Final = "127.0.0.1"
 
@@ -32,7 +32,7 @@ def plan_proxy(
     listeners = _choose_listeners(client, options, settings, reporter)
     ports = [listener for listener in listeners if listener.path is None]
     for listener in ports:
-        address = listener.address or ANYWHERE
+        address = listener.address or ANY_ADDRESS
         host.check_port(NeededPort("tcp", listener.port, address, "the proxy", "choose another port with -H"))
     proxy = make_daemon("proxy", options, settings)
     arguments = (*(f"-H={listener}" for listener in listeners), *proxy.arguments)
@@ -41,8 +41,8 @@ def plan_proxy(
 
 def _choose_listeners(
     client: Docker, options: LaunchOptions, settings: Settings, reporter: Reporter
-) -> list[Place]:
-    listeners = [parse_place(text) for text in options.listen]
+) -> list[ListenAddress]:
+    listeners = [parse_listen_address(text) for text in options.listen]
     wants_port = (
         any(listener.path is None for listener in listeners) if listeners else not _uses_socket(settings)
     )
@@ -52,34 +52,34 @@ def _choose_listeners(
         if not listeners:
             reporter.notice(
                 f"The proxy listens at unix://{PROXY_SOCKET} only, as {reason}."
-                f" To open a port anyway: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
+                f" To open a port anyway: weave launch-proxy -H tcp://{ANY_ADDRESS}:{PROXY_PORT}"
             )
-            return [Place(path=PROXY_SOCKET)]
+            return [ListenAddress(path=PROXY_SOCKET)]
         reporter.notice(f"WARNING: {reason}: they get the same access as users of Docker's socket.")
     return listeners or find_default_listeners(settings, reporter)
 
 
 def find_default_listeners(
     settings: Settings, reporter: Reporter, *, read: Callable[[Settings], DockerdConfig] = read_dockerd_config
-) -> list[Place]:
+) -> list[ListenAddress]:
     """Listen the way the user reaches Docker, but on no more addresses than Docker. Raises HostError."""
     if _uses_socket(settings):
-        return [Place(path=PROXY_SOCKET)]
+        return [ListenAddress(path=PROXY_SOCKET)]
     docker = read(settings).addresses
     if not docker:
         reporter.notice(
             f"The proxy listens at unix://{PROXY_SOCKET} only, as Docker has no TCP port of its own."
             f" To open one: weave launch-proxy -H tcp://{_LOOPBACK}:{PROXY_PORT}"
         )
-        return [Place(path=PROXY_SOCKET)]
+        return [ListenAddress(path=PROXY_SOCKET)]
     listeners = [
-        Place(address=address, port=PROXY_PORT)
+        ListenAddress(address=address, port=PROXY_PORT)
         for address in choose_addresses(urlsplit(settings.client_host).hostname or "", docker)
     ]
-    if listeners[0].address != ANYWHERE:
+    if listeners[0].address != ANY_ADDRESS:
         reporter.notice(
             f"The proxy listens at {' and '.join(map(str, listeners))} only, to match how you reach"
-            f" Docker. For all addresses of the host: weave launch-proxy -H tcp://{ANYWHERE}:{PROXY_PORT}"
+            f" Docker. For all addresses of the host: weave launch-proxy -H tcp://{ANY_ADDRESS}:{PROXY_PORT}"
         )
     return listeners
 
@@ -94,7 +94,7 @@ def choose_addresses(client: str, docker: Sequence[str]) -> list[str]:
     if is_loopback(client):  # on this host, or through a tunnel
         return [_LOOPBACK]
     if any(_is_any(address) for address in docker):
-        return [ANYWHERE]
+        return [ANY_ADDRESS]
     return sorted(dict.fromkeys(docker), key=is_loopback)  # the first one is shown to clients
 
 

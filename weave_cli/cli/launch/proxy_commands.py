@@ -70,14 +70,14 @@ def config() -> None:
 
 def _find_address(settings: Settings) -> str:
     """Return the proxy's first address. Raises RouterError if there is no proxy."""
-    from weave_cli.net.proxy_listeners import advertise, parse_place
+    from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
     if runs_remotely(Needs.ROUTER, settings):
         from weave_cli.cli.framework.remote import run_remotely_as_json
 
         result = run_remotely_as_json(settings, Needs.ROUTER, ("config",))
         # Validate the Docker host's response, because a shell evaluates it here.
-        address = str(parse_place(str(result["options"][0]).removeprefix("-H=")))
+        address = str(parse_listen_address(str(result["options"][0]).removeprefix("-H=")))
         if address.startswith("unix://") and not settings.endpoint.is_socket:
             raise RouterError(
                 f"The proxy listens at {address} only, which other hosts cannot reach.",

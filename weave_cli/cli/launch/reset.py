@@ -26,8 +26,9 @@ from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.resumer import list_resumers, remove_resumers
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer, RunningContainer
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.router_api.report.report_states import list_owners
 from weave_cli.router_api.sync import RouterClient
@@ -85,7 +86,7 @@ def _plan_reset(
         try:
             retry.run(partial(remove, client, reporter))
         except DockerError as error:
-            reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_STAYS)
+            reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
 
     if plugin is not None:
         yield plan_removal(client, plugin, reporter)

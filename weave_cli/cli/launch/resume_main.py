@@ -10,7 +10,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.local_host import LOCAL_HOST, Host
 from weave_cli.cli.launch.swarm_plugin import enable_managed_plugin
-from weave_cli.cli.output.console import tell_problem
+from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.own_containers import remove_container
 from weave_cli.deploy.resumer import find_copied_image, read_record, start_copy
@@ -42,7 +42,7 @@ def main() -> int:
         with Progress() as progress:
             resume(open_docker(settings), LOCAL_HOST, settings, progress)
     except WeaveError as error:
-        tell_problem(error)
+        print_error(error)
         return error.exit_status
     return 0
 

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 from weave_cli.attach.name_transfer import save_names
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, WeaveError
-from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, TAP_DEVICE, WAIT_LIMIT_S, image_name
-from weave_cli.base.plan import PlannedAction, Step, carry_out, removal, removals
+from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER, TAP_DEVICE, WAIT_TIMEOUT_S, image_name
+from weave_cli.base.plan import PlannedAction, Step, execute_plan, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.launch.swarm_plugin import disable_managed_plugin, explain_kept_plugin, find_stoppable
@@ -115,7 +115,7 @@ def plan_stop_plugin(client: Docker, host: Host, _settings: Settings, reporter: 
     if managed is None and (daemon is None or not daemon.is_running):
         reporter.notice("Plugin is not running.", NoticeCode.NOT_RUNNING)
     if in_use:
-        reporter.notice(explain_kept_plugin(in_use), NoticeCode.NETWORK_STAYS)
+        reporter.notice(explain_kept_plugin(in_use), NoticeCode.NETWORK_KEPT)
     elif managed is not None:
         disabled = PlannedAction(act="disable", kind="plugin", name=managed.name)
         yield Step(partial(disable_managed_plugin, client, reporter), [disabled])
@@ -126,7 +126,7 @@ def plan_stop_plugin(client: Docker, host: Host, _settings: Settings, reporter: 
 
 def remove_plugin(client: Docker, host: Host, daemon: OurContainer) -> None:
     """Remove the plugin and its network without messages, to undo a launch."""
-    carry_out(_plan_plugin_removal(client, host, daemon, _SilentReporter()))
+    execute_plan(_plan_plugin_removal(client, host, daemon, _SilentReporter()))
     _clean_up_sockets(client, host)
 
 
@@ -135,7 +135,7 @@ def _plan_plugin_removal(
 ) -> Iterator[Step]:
     network = _find_default_network(client, daemon)
     if network is not None and network.describe_members():
-        reporter.notice(_explain_kept_network(network), NoticeCode.NETWORK_STAYS)
+        reporter.notice(_explain_kept_network(network), NoticeCode.NETWORK_KEPT)
         yield plan_removal(client, daemon, reporter)
         return
     actions = [] if network is None else [removal("network", network.name)]
@@ -166,7 +166,7 @@ def _remove_default_network(
         except DockerError as error:
             reporter.notice(
                 f"WARNING: {error.message}\nDocker may be slow with it until weave is launched again.",
-                NoticeCode.NETWORK_STAYS,
+                NoticeCode.NETWORK_KEPT,
             )
 
 
@@ -202,7 +202,7 @@ def warn_about_proxied(client: Docker, reporter: Reporter) -> None:
     if names:
         reporter.notice(
             f"These containers need the proxy to start: {', '.join(names)}.\n"
-            f"Without it, they start {WAIT_LIMIT_S // 60} minutes late and without the network."
+            f"Without it, they start {WAIT_TIMEOUT_S // 60} minutes late and without the network."
             " Run 'weave launch-proxy', or recreate them without the proxy.",
             NoticeCode.PROXY_NEEDED,
         )
@@ -215,7 +215,7 @@ def find_component(client: Docker, name: str) -> OurContainer | None:
         return service
     daemon = lookup.find_our_container(client, name)
     if daemon is not None and not daemon.is_ours:
-        raise own_containers.NameTaken(
+        raise own_containers.NameInUseError(
             f"container {name} was not created by weave (image {daemon.image})",
             hint=f"Remove it with the program that created it, or with 'docker rm -f {name}'.",
         )

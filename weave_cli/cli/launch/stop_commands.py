@@ -94,7 +94,7 @@ def _apply(
     expects_relaunch: bool = False,
 ) -> None:
     """Execute the plan, or only print it."""
-    from weave_cli.base.plan import carry_out
+    from weave_cli.base.plan import execute_plan
     from weave_cli.cli.launch.local_host import LOCAL_HOST
     from weave_cli.cli.launch.stop import prepare_relaunch
     from weave_cli.deploy.proxy_beacon import points_to_proxy
@@ -109,7 +109,7 @@ def _apply(
         if expects_relaunch:
             prepare_relaunch(docker, LOCAL_HOST, settings, progress)
         used_proxy = points_to_proxy(settings)
-        carry_out(plan(docker, LOCAL_HOST, settings, progress))
+        execute_plan(plan(docker, LOCAL_HOST, settings, progress))
         has_lost_proxy = used_proxy and not points_to_proxy(settings)
     if has_lost_proxy:
         # on stdout, as the original script did

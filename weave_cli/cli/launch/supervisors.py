@@ -98,7 +98,7 @@ class Supervisor(ABC):
             hint = f"You can stop it with 'weave stop-{component}'."
             if peers:
                 hint = f"To add peers, run 'weave connect {' '.join(map(quote_word, peers))}'.\n{hint}"
-            raise own_containers.AlreadyRunning(f"{existing.name} is already running", hint=hint)
+            raise own_containers.AlreadyRunningError(f"{existing.name} is already running", hint=hint)
 
     def serve(self, daemon: Daemon) -> str:
         """Start the daemon, wait until it is ready, and return its ID."""
@@ -140,12 +140,12 @@ class Containers(Supervisor):
             return None
         if not existing.is_ours:
             state = "another running container" if existing.is_running else "another container"
-            raise own_containers.NameTaken(
+            raise own_containers.NameInUseError(
                 f"cannot launch the {component}: there is {state} named {name} (image {existing.image})",
                 hint=f"Rename or remove it: docker rm -f {name}",
             )
         if existing.status == "restarting":
-            raise own_containers.Restarting(
+            raise own_containers.RestartingError(
                 f"{name} keeps restarting",
                 hint=f"See 'docker logs {name}'; you can stop it with 'weave stop-{component}'.",
             )

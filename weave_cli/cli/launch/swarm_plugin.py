@@ -64,7 +64,7 @@ def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
                 try:
                     networks.disconnect(client, network, attached)
                 except DockerError as error:
-                    reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_STAYS)
+                    reporter.notice(f"WARNING: {error.message}", NoticeCode.NETWORK_KEPT)
     reporter.progress(f"removing plugin {SWARM_DRIVER}")
     disable_managed(client)
     remove_managed(client)
@@ -73,7 +73,7 @@ def remove_managed_plugin(client: Docker, reporter: Reporter) -> None:
         reporter.notice(
             f"Networks of the swarm stay: {names}. If this host is a manager, Docker waits 15 s per network"
             f" for their plugin at startup. If no host needs them: docker network rm {names}",
-            NoticeCode.NETWORK_STAYS,
+            NoticeCode.NETWORK_KEPT,
         )
 
 

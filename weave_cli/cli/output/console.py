@@ -34,7 +34,7 @@ def write_file(path: str, content: bytes) -> None:
         ) from error
 
 
-def tell(text: str) -> None:
+def print_stderr(text: str) -> None:
     """Print a line on stderr."""
     sys.stderr.write(f"{escape_terminal(redact_passwords(text))}\n")
 
@@ -45,10 +45,10 @@ def print_wrapped(text: str) -> None:
         from weave_cli.cli.output.wrapping import wrap_message
 
         text = wrap_message(escape_terminal(redact_passwords(text)))
-    tell(text)
+    print_stderr(text)
 
 
-def tell_problem(error: WeaveError) -> None:
+def print_error(error: WeaveError) -> None:
     """Print an error's message and hint."""
     print_wrapped(error.message)
     if error.hint:
@@ -60,10 +60,10 @@ def print_bug(error: BaseException, *, wants_trace: bool) -> None:
     if wants_trace:
         import traceback  # slow to import
 
-        tell("".join(traceback.format_exception(error)).rstrip())
+        print_stderr("".join(traceback.format_exception(error)).rstrip())
         return
     print_wrapped(describe_bug(error))
-    tell(BUG_HINT)
+    print_stderr(BUG_HINT)
 
 
 def describe_bug(error: BaseException) -> str:

@@ -81,7 +81,7 @@ class Output:
         """Report a failure. JSON has the first of several, next to any result already emitted."""
         self._error = self._error or error
         if not self.is_json:
-            console.tell_problem(error)
+            console.print_error(error)
 
     def finish(self) -> None:
         """Write the JSON document, if JSON was requested and there is a result or an error."""

@@ -23,11 +23,11 @@ from weave_cli.cli.framework.location import Needs, RemoteCommand, runs_remotely
 from weave_cli.cli.framework.options import duration_option
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.suggestions import single_choice
-from weave_cli.cli.output.console import choose_paint, print_wrapped, show, show_raw, tell, write_file
+from weave_cli.cli.output.console import choose_paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.drawing import choose_characters, color_states
 from weave_cli.cli.output.result import Output
 from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report, read_services
+from weave_cli.deploy.status import read_daemon_status, read_report
 
 _PAGES: Final = ("targets", "connections", "peers", "dns", "ipam", "topology")
 
@@ -100,7 +100,7 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
         _draw_picture(settings, svg, wants_dot=dot)
     elif page:
         is_ready, text = _read_page(page, settings)
-        (show_raw if is_ready else tell)(text)
+        (show_raw if is_ready else print_stderr)(text)
     else:
         is_ready, host_table, text = _read_overview(settings)
         show(host_table)
@@ -128,7 +128,7 @@ def _read_overview(settings: Settings) -> tuple[bool, str, str]:
 
 def _list_services(settings: Settings) -> Iterator[str]:
     """Yield the proxy and plugin sections, which the original script printed after the router's page."""
-    services = read_services(settings)
+    services = read_daemon_status(settings)
     if services.proxy:
         yield f"\n        Service: proxy\n        Address: {' '.join(services.proxy)}"
     if services.has_plugin:
@@ -141,13 +141,13 @@ def _list_services(settings: Settings) -> Iterator[str]:
 
 def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     """Return whether the router is ready, and the page's text."""
-    from weave_cli.router_api.responses import NoAllocator, NoDns
+    from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
     if page == "topology" or (page == "connections" and sys.stdout.isatty()):
         return True, _draw(page, settings)
     reply = call_router(lambda api: api.get_status([page]), settings)
     if reply.status == 500 and page in ("dns", "ipam"):  # that subsystem is disabled
-        raise NoDns if page == "dns" else NoAllocator
+        raise NoDnsError if page == "dns" else NoAllocatorError
     if reply.status not in (200, 503):
         raise RouterError(
             f"the router has no status page {page}: {reply.text.strip() or reply.status}",

@@ -12,16 +12,16 @@ from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.topology import Link, read_topology
-from weave_cli.deploy.status import Services, read_report, read_services
+from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     find_ring_state,
+    list_live_names,
     list_owners,
-    living_names,
 )
 from weave_cli.router_api.report.reports import Dns, Ipam, Peer, PeerConnection, Report, Storage
-from weave_cli.router_api.responses import NoAllocator, NoDns
+from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 
 
 def emit_status(page: str, settings: Settings, output: Output) -> bool:
@@ -30,13 +30,13 @@ def emit_status(page: str, settings: Settings, output: Output) -> bool:
         report = read_report(settings)
     except RouterError:
         if not page:  # the plugin and proxy may still be running
-            output.emit("Status", overview(None, read_services(settings)))
+            output.emit("Status", overview(None, read_daemon_status(settings)))
         raise
     if page:
         kind, make_data = _PAGES[page]
         output.emit(kind, make_data(report))
     else:
-        output.emit("Status", overview(report, read_services(settings)))
+        output.emit("Status", overview(report, read_daemon_status(settings)))
     if not report["Ready"]:
         output.fail(
             RouterError("the router is not ready yet", hint="Try again soon.", code=Code.ROUTER_NOT_READY)
@@ -44,7 +44,7 @@ def emit_status(page: str, settings: Settings, output: Output) -> bool:
     return report["Ready"]
 
 
-def overview(report: Report | None, services: Services) -> dict[str, Any]:
+def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
     """`weave status`; components that are disabled or not running are null."""
     return {
         "ready": report is not None and report["Ready"],
@@ -127,7 +127,7 @@ def peers(report: Report) -> dict[str, Any]:
 def dns(report: Report) -> dict[str, Any]:
     """`weave status dns`, without removed names."""
     if (section := report.get("DNS")) is None:
-        raise NoDns
+        raise NoDnsError
     return {
         "domain": section["Domain"],
         "entries": [
@@ -137,7 +137,7 @@ def dns(report: Report) -> dict[str, Any]:
                 "container": entry["ContainerID"],
                 "origin": entry["Origin"],
             }
-            for entry in living_names(section)
+            for entry in list_live_names(section)
         ],
     }
 
@@ -145,7 +145,7 @@ def dns(report: Report) -> dict[str, Any]:
 def ipam(report: Report) -> dict[str, Any]:
     """`weave status ipam`: each peer's share of the range, this host first."""
     if (section := report.get("IPAM")) is None:
-        raise NoAllocator
+        raise NoAllocatorError
     own_name = report["Router"]["Name"]
     return {
         "range": section["Range"],
@@ -241,7 +241,7 @@ def _dns_overview(section: Dns) -> dict[str, Any]:
         "domain": section["Domain"],
         "upstream": list(section["Upstream"]),
         "ttlSeconds": section["TTL"],
-        "entries": sum(1 for _ in living_names(section)),
+        "entries": sum(1 for _ in list_live_names(section)),
     }
 
 

@@ -10,7 +10,7 @@ from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import show_raw
 from weave_cli.deploy.router_call import call_router
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 
 @command("report", needs=Needs.ROUTER)
@@ -23,7 +23,7 @@ def report(*, template: str | None) -> None:
     output = get_output()
     try:
         text = call_router(lambda api: api.get_report(template), read_settings())
-    except RequestRefused as error:
+    except RequestRefusedError as error:
         if error.reason is Reason.TEMPLATE_FAILED:
             error.hint = "Use field names as in 'weave report', such as {{.Router.NickName}}."
         raise

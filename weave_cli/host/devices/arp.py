@@ -15,7 +15,7 @@ from typing import Final
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.fdb import NDA_DST, NDA_LLADDR, TapEntries
 from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
-from weave_cli.host.netlink.messages import explained, pack_mac
+from weave_cli.host.netlink.links import kernel_errors, pack_mac
 from weave_cli.host.netlink.netlink_socket import (
     DELNEIGH,
     GETNEIGH,
@@ -86,5 +86,5 @@ def _forget_neighbour(device: str, address: int, mac: str) -> None:
     rows = (line.split() for line in Path(_ARP_CACHE).read_text().splitlines()[1:])
     if is_address6(address) or any(row[0] == text and row[5] == device and row[3] != mac for row in rows):
         entry = NEIGHBOUR.pack(family_of(text), socket.if_nametoindex(device), 0, 0, 0)
-        with explained(f"remove the neighbour entry for {text}"), suppress(FileNotFoundError):
+        with kernel_errors(f"remove the neighbour entry for {text}"), suppress(FileNotFoundError):
             request(DELNEIGH, entry + encode_attributes({NDA_DST: pack_ip(text)}))

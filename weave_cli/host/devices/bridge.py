@@ -10,7 +10,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     Link,
     add_address,
     find_link,
@@ -22,7 +22,7 @@ from weave_cli.host.netlink.messages import (
 )
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
 from weave_cli.net.addresses import Cidr
-from weave_cli.net.ipv6 import find_ipv4, list_derived
+from weave_cli.net.ipv6 import find_ipv4, list_derived_addresses
 from weave_cli.net.networks import AUTOMATIC, Network
 
 #: Weave Net's datapath, and the veth pairs that connected it to the bridge.
@@ -80,17 +80,17 @@ def get_bridge(name: str) -> Link:
     """Return the bridge. Raises BridgeNotFoundError if it does not exist."""
     bridge = read_bridge(name)
     if bridge is None:
-        raise absence(name)
+        raise bridge_not_found(name)
     return bridge
 
 
-class BridgeAbsent(HostError):
+class BridgeNotFoundError(HostError):
     code = Code.BRIDGE_MISSING
 
 
-def absence(name: str) -> BridgeAbsent:
+def bridge_not_found(name: str) -> BridgeNotFoundError:
     """Return the error for a missing bridge."""
-    return BridgeAbsent(
+    return BridgeNotFoundError(
         f"{name} bridge not present. Did you launch weave?", hint="Start it with `weave launch`."
     )
 
@@ -120,6 +120,6 @@ def remove_exposed(cidr: Cidr) -> bool:
     if link is None:
         return False
     cidrs6 = (address.cidr for address in list_ipv6_addresses() if address.device == BRIDGE)
-    for derived in list_derived(cidrs6, (cidr,)):
+    for derived in list_derived_addresses(cidrs6, (cidr,)):
         remove_address(link, derived)
     return remove_address(link, cidr)

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from weave_cli.host.devices.container_links import read_addresses_behind, read_container_addresses
-from weave_cli.host.netlink.messages import dump_addresses, dump_links
+from weave_cli.host.devices.container_links import read_container_addresses, read_peer_addresses
+from weave_cli.host.netlink.links import dump_addresses, dump_links
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.networks import find_network
 
@@ -28,7 +28,7 @@ class BridgeAddress(NamedTuple):
 
     def is_on_container(self) -> bool:
         """Whether the container on this port still has the address."""
-        return any(cidr.address == self.cidr.address for cidr in read_addresses_behind(self.port))
+        return any(cidr.address == self.cidr.address for cidr in read_peer_addresses(self.port))
 
 
 def list_bridge_addresses() -> list[BridgeAddress]:

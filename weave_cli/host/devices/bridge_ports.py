@@ -18,7 +18,7 @@ from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     Link,
     dump_links,
     find_link,

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from weave_cli.base.errors import HostError
-from weave_cli.host.netlink.messages import dump_addresses, dump_links, find_link
+from weave_cli.host.netlink.links import dump_addresses, dump_links, find_link
 from weave_cli.net.addresses import Cidr
 
 
@@ -40,7 +40,7 @@ def read_container_addresses(namespace: int) -> dict[int, list[Cidr]]:
     return dump_addresses(namespace, with_ipv6=True)
 
 
-def read_addresses_behind(device: str) -> list[Cidr]:
+def read_peer_addresses(device: str) -> list[Cidr]:
     """Return the addresses of the other end of a veth pair; empty if they cannot be read."""
     with suppress(HostError, OSError):
         if (link := find_link(device)) and link.namespace is not None:

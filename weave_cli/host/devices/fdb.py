@@ -20,15 +20,22 @@ from typing import Final, Literal, NamedTuple
 
 from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
-from weave_cli.host.netlink.messages import explained, find_link, get_link, netlink_call, pack_mac, refusal
+from weave_cli.host.netlink.links import (
+    find_link,
+    get_link,
+    kernel_error,
+    kernel_errors,
+    netlink_call,
+    pack_mac,
+)
 from weave_cli.host.netlink.netlink_socket import (
     APPEND,
     CREATE,
     DELNEIGH,
     GETNEIGH,
     HEADER,
-    LARGEST_DATAGRAM,
     LINK,
+    MAX_DATAGRAM_SIZE,
     NEIGHBOUR,
     NEWNEIGH,
     REPLACE,
@@ -161,7 +168,7 @@ def forget_learned(macs: Collection[bytes], addresses: Collection[str], device: 
 
 
 def _read_entries(index: int) -> list[PresentEntry]:
-    with explained("read the forwarding entries"):
+    with kernel_errors("read the forwarding entries"):
         # A dump of entries selects its device with an ifinfomsg, as a request for links does.
         bodies = list_objects(GETNEIGH, LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0))
     return [
@@ -181,7 +188,7 @@ def _read_entries(index: int) -> list[PresentEntry]:
 
 def _remove(index: int, flags: int, mac: bytes, address: str = "") -> bool:
     """Remove an entry from the device or its bridge, depending on `flags`. Returns False if there is none."""
-    with explained(f"remove the forwarding entry for {mac.hex(':')}"), suppress(FileNotFoundError):
+    with kernel_errors(f"remove the forwarding entry for {mac.hex(':')}"), suppress(FileNotFoundError):
         request(DELNEIGH, _encode(index, 0, flags, mac, address))
         return True
     return False
@@ -190,7 +197,7 @@ def _remove(index: int, flags: int, mac: bytes, address: str = "") -> bool:
 def _add(index: int, change: FdbChange) -> None:
     """Add an entry. If the table is full, evict the learned entries that have been idle longest."""
     mac, address = change.entry
-    with explained(f"add forwarding entry {mac} at {address}"):
+    with kernel_errors(f"add forwarding entry {mac} at {address}"):
         body = _encode(index, _NUD_NOARP | _NUD_PERMANENT, _NTF_SELF, pack_mac(mac), address)
         for tries_left in reversed(range(_MAX_TRIES)):
             try:
@@ -248,9 +255,9 @@ class TapEntries:
             codes = set()
             with suppress(BlockingIOError):
                 while True:
-                    codes.add(-read_number(self._socket.recv(LARGEST_DATAGRAM)[HEADER.size :]))
+                    codes.add(-read_number(self._socket.recv(MAX_DATAGRAM_SIZE)[HEADER.size :]))
             if errors := codes - {ignored_errno}:
-                raise refusal("change the bridge's entries for its TAP port", min(errors))
+                raise kernel_error("change the bridge's entries for its TAP port", min(errors))
 
 
 def open_fdb_events() -> AbstractContextManager[socket.socket]:

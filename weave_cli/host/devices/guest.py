@@ -12,15 +12,15 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import GUEST_LINK, HOST_LINK_PREFIX, MOVING_LINK_PREFIX, READY_SYSCTL
+from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.devices.veth import create_endpoint_veth
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     add_address,
     dump,
-    explained,
     find_link,
     get_link,
+    kernel_errors,
     list_addresses,
     list_addresses6,
     netlink_call,
@@ -33,7 +33,7 @@ from weave_cli.host.netlink.netlink_socket import read_attributes
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.host.system.sysctls import ensure_interface_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6
-from weave_cli.net.ipv6 import list_derived
+from weave_cli.net.ipv6 import list_derived_addresses
 
 _CARRIER_LIMIT_S: Final = 1.0
 _CARRIER_POLL_S: Final = 0.001
@@ -48,12 +48,12 @@ def read_guest(pid: int, *, with_ipv6: bool = False) -> tuple[Cidr, ...] | None:
         if interface.name == GUEST_LINK:
             return (
                 *interface.addresses,
-                *list_derived(interface.addresses6 if with_ipv6 else (), interface.addresses),
+                *list_derived_addresses(interface.addresses6 if with_ipv6 else (), interface.addresses),
             )
     return None
 
 
-def read_guest_of_docker(pid: int) -> tuple[Cidr, ...]:
+def read_docker_guest_addresses(pid: int) -> tuple[Cidr, ...]:
     """Return the container's addresses on Docker networks of weave, whatever their interfaces are called."""
     return tuple(
         cidr
@@ -116,13 +116,13 @@ def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
 
 
 def _connect(pid: int, mac: str | None) -> None:
-    host_end, guest_end = f"{HOST_LINK_PREFIX}{pid}", f"{MOVING_LINK_PREFIX}{pid}"
+    host_end, guest_end = f"{HOST_LINK_PREFIX}{pid}", f"{GUEST_LINK_PREFIX}{pid}"
     create_endpoint_veth(host_end, guest_end, mac=mac)
     with open_netlink() as netlink:
         guest = get_link(guest_end)
-        with explained(f"move {guest_end} into the network namespace of process {pid}"):
+        with kernel_errors(f"move {guest_end} into the network namespace of process {pid}"):
             netlink.link("set", index=guest.index, net_ns_pid=pid, ifname=GUEST_LINK)
-        with explained(f"set up {host_end}"):
+        with kernel_errors(f"set up {host_end}"):
             # Hairpin mode: lets a container reach itself through an address that the host translates.
             netlink.brport("set", index=get_link(host_end).index, mode=1)
 
@@ -166,7 +166,7 @@ def _remove(cidrs: Collection[Cidr]) -> None:
     link = find_link(GUEST_LINK)
     if link is None:
         return
-    for cidr in (*list_derived(list_addresses6(link), cidrs), *cidrs):
+    for cidr in (*list_derived_addresses(list_addresses6(link), cidrs), *cidrs):
         remove_address(link, cidr)
     if not list_addresses(link):
         remove_link(link.name)
@@ -176,5 +176,5 @@ def _remove_all_but(kept: tuple[Cidr, ...]) -> None:
     link = find_link(GUEST_LINK)
     if link is not None:
         others = [cidr for cidr in list_addresses(link) if cidr not in kept]
-        for cidr in (*list_derived(list_addresses6(link), others), *others):
+        for cidr in (*list_derived_addresses(list_addresses6(link), others), *others):
             remove_address(link, cidr)

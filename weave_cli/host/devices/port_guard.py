@@ -16,7 +16,7 @@ from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.devices.port_filter import add_filter
-from weave_cli.host.netlink.messages import IFLA_LINKINFO, Link, explained, list_links
+from weave_cli.host.netlink.links import IFLA_LINKINFO, Link, kernel_errors, list_links
 from weave_cli.host.netlink.netlink_socket import (
     LINK,
     NESTED,
@@ -85,7 +85,9 @@ def set_flag(port: Link, flag: int, value: bool) -> None:
 def _set_options(port: Link, options: Mapping[int, bytes]) -> None:
     """Set bridge port options. Ignores a port that has been removed or has left its bridge."""
     info = encode_attributes({_IFLA_INFO_SLAVE_DATA | NESTED: encode_attributes(options)})
-    with explained(f"configure the bridge port {port.name}", {errno.ENODEV: None, errno.EOPNOTSUPP: None}):
+    with kernel_errors(
+        f"configure the bridge port {port.name}", {errno.ENODEV: None, errno.EOPNOTSUPP: None}
+    ):
         request(
             NEWLINK, LINK.pack(0, 0, port.index, 0, 0) + encode_attributes({IFLA_LINKINFO | NESTED: info})
         )

@@ -20,7 +20,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
-from weave_cli.host.netlink.messages import NEEDS_ROOT, Link, find_link, set_link
+from weave_cli.host.netlink.links import NEEDS_ROOT, Link, find_link, set_link
 
 # From linux/if_tun.h.
 _TUNSETIFF: Final = 0x400454CA

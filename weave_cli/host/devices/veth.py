@@ -13,11 +13,11 @@ from typing import Final, NamedTuple
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, GUEST_LINK
-from weave_cli.host.devices.bridge import absence
+from weave_cli.host.devices.bridge import bridge_not_found
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
-from weave_cli.host.netlink import messages as links
+from weave_cli.host.netlink import links
 from weave_cli.host.netlink.interfaces import read_mtu
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     IFF_UP,
     IFLA_ADDRESS,
     IFLA_IFALIAS,
@@ -28,9 +28,9 @@ from weave_cli.host.netlink.messages import (
     IFLA_MASTER,
     IFLA_MTU,
     encode_link,
-    explained,
     find_link,
     get_link,
+    kernel_errors,
     pack_mac,
     remove_link,
     set_link,
@@ -62,7 +62,7 @@ def create_endpoint_veth(
     *,
     bridge: str = BRIDGE,
     mac: str | None = None,
-    most_mtu: int | None = None,
+    max_mtu: int | None = None,
 ) -> VethInfo:
     """Create a pair whose host end is a guarded bridge port. The guest end stays down in this namespace.
 
@@ -72,9 +72,9 @@ def create_endpoint_veth(
     packed_mac = _random_mac() if mac is None else pack_mac(mac)
     for _ in range(_MAX_ATTEMPTS):
         bridge_state = master, bridge_mtu = _read_bridge(bridge)
-        mtu = min(bridge_mtu, most_mtu or bridge_mtu)
+        mtu = min(bridge_mtu, max_mtu or bridge_mtu)
         pair = encode_pair(host_name, guest_name, master=master, mtu=mtu, mac=packed_mac)
-        with explained(f"create the veth pair {host_name} and {guest_name}"):
+        with kernel_errors(f"create the veth pair {host_name} and {guest_name}"):
             try:
                 request(NEWLINK, pair, CREATE | EXCLUSIVE)
             except FileExistsError:
@@ -131,16 +131,13 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
 
 def mark_guest(name: str) -> None:
     """Mark the guest end as ours, so that it is recognized under a user-chosen name."""
-    with explained(f"set the alias of {name}"):
+    with kernel_errors(f"set the alias of {name}"):
         request(NEWLINK, encode_link({IFLA_IFNAME: name, IFLA_IFALIAS: GUEST_LINK}))
 
 
 def list_link_names(prefix: str) -> list[str]:
     """Return the sorted names of the devices that start with `prefix`."""
     return sorted(link.name for link in links.list_links() if link.name.startswith(prefix))
-
-
-delete_link = remove_link
 
 
 def is_link_present(name: str) -> bool:
@@ -157,7 +154,7 @@ def _read_bridge(name: str) -> tuple[int, int]:
     try:
         return socket.if_nametoindex(name), read_mtu(name)
     except OSError as error:
-        raise absence(name) from error
+        raise bridge_not_found(name) from error
 
 
 def _random_mac() -> bytes:

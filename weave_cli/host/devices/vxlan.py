@@ -18,7 +18,7 @@ from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.devices.wireguard import TunnelSettings
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     Link,
     bring_up_on_port,
     find_link,

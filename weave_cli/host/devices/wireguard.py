@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING, Any, Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import TUNNEL_DEVICE
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     Link,
     add_address,
     bring_up_on_port,
     dump,
-    explained,
     find_link,
     get_link,
+    kernel_errors,
     list_addresses,
     netlink_call,
     open_netlink,
@@ -68,12 +68,12 @@ class TunnelSettings:
 
     address: str
     udp_port: int
-    is_sole_way: bool = True
+    is_exclusive: bool = True
 
     @property
     def vxlan_source(self) -> str | None:
         """The only address that VXLAN devices send from, if there is only one."""
-        return self.address if self.is_sole_way else None
+        return self.address if self.is_exclusive else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
         _ensure_address(link, wanted.address)
         public_key = _configure(wanted.udp_port)
         bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)
-        with explained(f"add the routes through {TUNNEL_DEVICE}"):
+        with kernel_errors(f"add the routes through {TUNNEL_DEVICE}"):
             _ensure_routes(netlink, link.index, wanted)
         return Tunnel(link.index, public_key)
 
@@ -118,7 +118,7 @@ def read_tunnel_port() -> int | None:
 def remove_tunnel() -> bool:
     """Remove the device, its keys and its routes. Returns False if there was no device."""
     with open_netlink() as netlink:
-        with explained("remove the tunnel's routes"):
+        with kernel_errors("remove the tunnel's routes"):
             for rule in list(_our_rules(_list_rules(netlink))):
                 netlink.rule("del", **rule)
                 dump(lambda: netlink.flush_routes(family=_AF_INET, table=_TABLE))
@@ -194,7 +194,7 @@ def _ensure_address(link: Link, address: str) -> None:
 
 def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None:
     rules = [{"src": wanted.address, "src_len": 32}]
-    if not wanted.is_sole_way:
+    if not wanted.is_exclusive:
         # VXLAN devices that also send unencrypted have no fixed source address, so match locally generated
         # packets by destination.
         subnet = format_address(TUNNEL_SUBNET.address)
@@ -269,7 +269,7 @@ def _open_wireguard() -> Iterator[WireGuard]:
 
     # Importing pyroute2 resets its log level, and at debug level it would log keys.
     logging.getLogger("pyroute2").setLevel(logging.WARNING)
-    with explained(f"configure {TUNNEL_DEVICE}"), WireGuard() as wireguard:
+    with kernel_errors(f"configure {TUNNEL_DEVICE}"), WireGuard() as wireguard:
         yield wireguard
 
 

@@ -19,7 +19,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import BRIDGE, JOINT_PREFIX, find_network_id
+from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, find_network_id
 from weave_cli.host.firewall.nftables import has_docker_table, list_docker_bridges
 from weave_cli.host.firewall.rules import (
     FILTER,
@@ -33,11 +33,11 @@ from weave_cli.host.firewall.rules import (
     wanted_chains,
     with_router_facts,
 )
-from weave_cli.host.netlink.messages import NEEDS_ROOT, find_link, list_addresses
+from weave_cli.host.netlink.links import NEEDS_ROOT, find_link, list_addresses
 from weave_cli.host.system.binaries import run_program
 from weave_cli.host.system.firewall_lock import share_lock
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
-from weave_cli.net.ipv6 import list_derived
+from weave_cli.net.ipv6 import list_derived_addresses
 
 log = logging.getLogger(__name__)
 
@@ -81,7 +81,7 @@ def for_ipv6(backend: str) -> str:
 def ensure_rules(facts: FirewallFacts, *, ipv6: bool = False) -> bool:
     """Create or repair our chains and jumps, and return whether anything changed. Cheap if nothing did."""
     backend = find_backend()
-    return make_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend))
+    return apply_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend))
 
 
 def ensure_rules_without_router(facts: FirewallFacts) -> None:
@@ -127,7 +127,7 @@ def docker_manages_ipv6() -> bool:
     return "-N DOCKER" in list_rules(for_ipv6(find_backend()), NAT) or has_docker_table("ip6")
 
 
-def make_rules(backend: str, facts: FirewallFacts) -> bool:
+def apply_rules(backend: str, facts: FirewallFacts) -> bool:
     """Like `ensure_rules`, but with this program regardless of Docker's backend. Raises HostError."""
     chains = wanted_chains(facts, ipv6=_is_for_ipv6(backend))
     wanted = {(chain.table, chain.name) for chain in chains}
@@ -225,7 +225,7 @@ def _with_host_state(facts: FirewallFacts, backend: str) -> FirewallFacts:
     interfaces = [name for _, name in socket.if_nameindex()]
     return replace(
         facts,
-        is_joined=any(name.startswith(JOINT_PREFIX) for name in interfaces),
+        is_joined=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
         docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
         has_br_netfilter=has_br_netfilter(),
     )
@@ -239,7 +239,7 @@ def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
     derived = (
         exposure._replace(cidr=cidr)
         for exposure in facts.exposures
-        for cidr in list_derived(present, [exposure.cidr])
+        for cidr in list_derived_addresses(present, [exposure.cidr])
     )
     return replace(facts, exposures=(*facts.exposures, *derived))
 

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
-from weave_cli.host.firewall.probe_results import Dropper, is_iptables_table
+from weave_cli.host.firewall.probe_results import DroppingChain, is_iptables_table
 from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.host.netlink.netlink_socket import (
-    LARGEST_DATAGRAM,
+    MAX_DATAGRAM_SIZE,
     open_events,
     read_attributes,
     read_text,
@@ -149,17 +149,19 @@ def tracing(source: str, destination: str) -> Iterator[socket.socket]:
                 nft.table("del", name=_OWN_TABLE)
 
 
-def find_dropping_chain(events: socket.socket) -> Dropper | None:
+def find_dropping_chain(events: socket.socket) -> DroppingChain | None:
     """Return the chain that dropped one of the packets traced so far; None if none was dropped."""
     base_chain, is_leaving = "", False
     with suppress(BlockingIOError):
         while True:
-            for _, _, body in split_messages(events.recv(LARGEST_DATAGRAM)):
+            for _, _, body in split_messages(events.recv(MAX_DATAGRAM_SIZE)):
                 family, attributes = body[0], read_attributes(body[4:])  # after struct nfgenmsg
                 table, chain = (read_text(attributes.get(kind)) for kind in (_TRACE_TABLE, _TRACE_CHAIN))
                 if _TRACE_PACKET in attributes:  # sent once per base chain, at its first rule or policy
                     base_chain, is_leaving = chain, _TRACE_OUTPUT_DEVICE in attributes
                 verdict = read_attributes(attributes.get(_TRACE_VERDICT, b"")).get(_VERDICT_CODE)
                 if _DROP in (verdict, attributes.get(_TRACE_POLICY)):
-                    return Dropper(FAMILIES.get(family, str(family)), table, base_chain, chain, is_leaving)
+                    return DroppingChain(
+                        FAMILIES.get(family, str(family)), table, base_chain, chain, is_leaving
+                    )
     return None

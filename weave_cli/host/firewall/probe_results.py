@@ -11,7 +11,7 @@ _IPTABLES: Final = ("raw", "mangle", "nat", "filter", "security")
 Port = tuple[str, int]
 
 
-class Dropper(NamedTuple):
+class DroppingChain(NamedTuple):
     """Where nftables dropped a packet: in `chain`, which is `base_chain` or was reached from it.
 
     `is_leaving` means that the packet already had an output device.
@@ -45,24 +45,24 @@ class Dropper(NamedTuple):
         return is_iptables_table(self.family, self.table)
 
 
-class BridgeTrial(NamedTuple):
+class BridgeProbe(NamedTuple):
     """Whether two endpoints on the weave bridge can reach each other.
 
     `dropping_chain` is None if nothing was dropped, or if nftables could not trace it.
     """
 
     passes: bool
-    dropper: Dropper | None = None
+    dropping_chain: DroppingChain | None = None
 
 
 class BlockedPort(NamedTuple):
     """A port that other hosts cannot reach, with the chain that drops their packets, if known."""
 
     port: Port
-    dropper: Dropper | None
+    dropping_chain: DroppingChain | None
 
 
-class PortTrial(NamedTuple):
+class PortProbe(NamedTuple):
     """The blocked ports on `device`, through which packets from other hosts arrive."""
 
     device: str

@@ -26,18 +26,18 @@ from weave_cli.host.firewall.iptables import (
     read_mesh_address,
 )
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropping_chain, list_base_chains, tracing
-from weave_cli.host.firewall.probe_results import BlockedPort, BridgeTrial, Port, PortTrial
+from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, Port, PortProbe
 from weave_cli.host.netlink.ip_sockets import family_of
-from weave_cli.host.netlink.messages import (
+from weave_cli.host.netlink.links import (
     add_address,
-    explained,
     get_link,
+    kernel_errors,
     netlink_call,
     open_netlink,
     remove_link,
     set_link,
 )
-from weave_cli.host.netlink.netns import call_in_new_namespace, call_in_opened, open_new_namespace
+from weave_cli.host.netlink.netns import call_in_namespace_fd, call_in_new_namespace, open_new_namespace
 from weave_cli.host.system.binaries import run_program
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_any_cidr
 
@@ -57,7 +57,7 @@ class _Endpoint(NamedTuple):
     link: str
 
 
-def try_bridge(subnet: Cidr) -> BridgeTrial:
+def probe_bridge(subnet: Cidr) -> BridgeProbe:
     """Exchange a packet between the last two usable addresses of the subnet.
 
     Raises HostError if the bridge is missing or endpoints cannot be attached to it.
@@ -65,13 +65,13 @@ def try_bridge(subnet: Cidr) -> BridgeTrial:
     last = subnet.network.end - 2
     with _endpoint("ab", last) as first, _endpoint("cd", last - 1) as second:
         for local, remote in ((first, second), (second, first)):
-            call_in_opened(local.namespace, partial(_set_up_endpoint, local, remote, subnet.prefix_len))
+            call_in_namespace_fd(local.namespace, partial(_set_up_endpoint, local, remote, subnet.prefix_len))
         if _exchange(first, second):
-            return BridgeTrial(passes=True)
+            return BridgeProbe(passes=True)
         with suppress(OSError), tracing(first.address, second.address) as events:
             passes = _exchange(first, second)
-            return BridgeTrial(passes=passes, dropper=None if passes else find_dropping_chain(events))
-    return BridgeTrial(passes=False)
+            return BridgeProbe(passes=passes, dropping_chain=None if passes else find_dropping_chain(events))
+    return BridgeProbe(passes=False)
 
 
 @contextmanager
@@ -113,7 +113,7 @@ def _exchange(first: _Endpoint, second: _Endpoint) -> bool:
 def _open_socket(
     namespace: int, kind: int = socket.SOCK_DGRAM, family: int = socket.AF_INET
 ) -> socket.socket:
-    return call_in_opened(namespace, lambda: socket.socket(family, kind))
+    return call_in_namespace_fd(namespace, lambda: socket.socket(family, kind))
 
 
 def _arrives(source: socket.socket, target: socket.socket, timeout_s: float) -> bool:
@@ -147,7 +147,7 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
     if own is not None and is_ipv6(own) != ipv6:
         return None
     external = "3fff:fff::1" if ipv6 else "192.0.2.1"
-    with open_netlink() as netlink, suppress(HostError), explained("find the route to other hosts"):
+    with open_netlink() as netlink, suppress(HostError), kernel_errors("find the route to other hosts"):
         (route,) = netlink.route("get", dst=other or external)
         source = route.get_attr("RTA_PREFSRC")
         if source is not None and not source.startswith("fe80:"):
@@ -159,7 +159,7 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
     return None
 
 
-def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
+def probe_ports(ports: Sequence[Port], path: Path) -> PortProbe:
     """Find out which ports are blocked. Raises HostError if the firewall rules cannot be copied."""
     ipv6 = is_ipv6(path.own)
     iptables, nftables = _read_rules(ipv6=ipv6)
@@ -167,14 +167,14 @@ def try_ports(ports: Sequence[Port], path: Path) -> PortTrial:
     # Some rules cannot be created unless the devices that they name exist.
     devices = {name for _, name in socket.if_nameindex()} & set(re.findall(r"[^\s\"',{}]+", nftables))
 
-    def run() -> PortTrial:
+    def run() -> PortProbe:
         with open_new_namespace() as remote_namespace:
             _connect_namespaces(path, remote_namespace, devices)
             for command, text in inputs:
                 if (result := run_program(command, stdin=text + "\n")).status != 0:
                     raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
             blocked = tuple(filter(None, (_probe_port(port, path, remote_namespace) for port in ports)))
-            return PortTrial(path.device, blocked, ipv6)
+            return PortProbe(path.device, blocked, ipv6)
 
     return call_in_new_namespace(run)
 
@@ -199,7 +199,7 @@ def _connect_namespaces(path: Path, remote_namespace: int, devices: set[str]) ->
         )
         netlink.link("set", index=get_link("lo").index, state="up")
     set_up(path.device, path.own, path.other)
-    call_in_opened(remote_namespace, lambda: set_up(_REMOTE_DEVICE, path.other, path.own))
+    call_in_namespace_fd(remote_namespace, lambda: set_up(_REMOTE_DEVICE, path.other, path.own))
 
 
 def _probe_port(port: Port, path: Path, remote_namespace: int) -> BlockedPort | None:

@@ -188,7 +188,7 @@ class FirewallFacts:
     """Whether iptables also sees frames between bridge ports."""
     docker_bridges: tuple[str, ...] = ()
     """The current bridges of all Docker networks."""
-    dns_listens: str = ""
+    dns_listen_address: str = ""
     """The address of Docker's bridge, where weaveDNS serves containers and this host."""
     dns_address: str = ""
     """Where weaveDNS listens, if it has moved from another address."""
@@ -217,7 +217,9 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
     default_bridges = (facts.docker_bridge, DOCKER_GATEWAY_BRIDGE)
     bridges = (*default_bridges, BRIDGE, *facts.docker_bridges)
     if ipv6:  # the API and weaveDNS listen on IPv4
-        facts = replace(facts, control_address="", dns_listens="", dns_address="", former_dns_addresses=())
+        facts = replace(
+            facts, control_address="", dns_listen_address="", dns_address="", former_dns_addresses=()
+        )
     address, port = split_host_port(facts.control_address)
     has_password = facts.clear_sources is not None
     trusted = [subnet for subnet in facts.clear_sources or () if isinstance(subnet, Cidr6) == ipv6]
@@ -241,7 +243,7 @@ def _values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, Any]:
         "other_vxlan": {facts.mesh_port + 1, facts.mesh_port + 2} - {vxlan},
         "api_loopback": [address] if address.startswith("127.") else [],
         "api_port": [port],
-        "dns": facts.dns_listens.split(),
+        "dns": facts.dns_listen_address.split(),
         "moved_dns": facts.dns_address.split(),
         "former_dns": facts.former_dns_addresses,
         "exposed": [exposure.subnet for exposure in exposures],
@@ -295,7 +297,7 @@ def wanted_chains(facts: FirewallFacts, *, ipv6: bool = False) -> tuple[Chain, .
 
 def removable_chains() -> tuple[Chain, ...]:
     """Return every chain that we may have created. Their rules are irrelevant."""
-    facts = FirewallFacts(dns_address="any", dns_listens="any", clear_sources=())
+    facts = FirewallFacts(dns_address="any", dns_listen_address="any", clear_sources=())
     both = (*wanted_chains(facts), *wanted_chains(facts, ipv6=True))
     return tuple({chain.name: chain for chain in both}.values())
 
@@ -316,7 +318,7 @@ def with_router_facts(
     for address in find(r'WEAVE-INPUT .* "weave: only at (\S+)" -j DROP', (*listing, *listing6)):
         facts = replace(facts, mesh_address=address)
     for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
-        facts = replace(facts, dns_listens=address)
+        facts = replace(facts, dns_listen_address=address)
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
         return facts
     trusted: list[Cidr] = []

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE, GUEST_LINK
-from weave_cli.host.netlink.messages import Link, dump_addresses, dump_links, explained
+from weave_cli.host.netlink.links import Link, dump_addresses, dump_links, kernel_errors
 from weave_cli.host.netlink.netlink_socket import read_number
 from weave_cli.net.addresses import Cidr, Cidr6
 
@@ -37,7 +37,7 @@ class Interface(NamedTuple):
 
 def dump_interfaces() -> list[Interface]:
     """Return all devices in the calling thread's namespace, ordered by index. Raises HostError."""
-    with explained("list network devices"):
+    with kernel_errors("list network devices"):
         links, addresses = dump_links(), dump_addresses(with_ipv6=True)
 
     def select(link: Link, kind: type[Cidr]) -> tuple[Cidr, ...]:

@@ -38,7 +38,7 @@ NESTED, _TYPE_MASK = 0x8000, 0x3FFF
 # Socket options.
 _SOL_NETLINK, _ADD_MEMBERSHIP, _GET_STRICT_CHK = 270, 1, 12
 
-LARGEST_DATAGRAM: Final = 1 << 16
+MAX_DATAGRAM_SIZE: Final = 1 << 16
 #: After this many interrupted dumps, return the last one. On some hosts, devices change constantly.
 MAX_DUMPS: Final = 20
 _TIMEOUT_S: Final = 10.0
@@ -64,7 +64,7 @@ def request(kind: int, body: bytes, flags: int = 0, protocol: int = socket.NETLI
     """Change or get one object, and return the body of the response."""
     with open_socket(protocol) as kernel:
         kernel.send(encode_request(kind, body, flags | _ACKNOWLEDGE))
-        response_kind, _, response = next(split_messages(kernel.recv(LARGEST_DATAGRAM)))
+        response_kind, _, response = next(split_messages(kernel.recv(MAX_DATAGRAM_SIZE)))
     _raise_error(response_kind, response)
     return response
 
@@ -92,7 +92,7 @@ def dump_objects(
         kernel.send(encode_request(kind, body, _DUMP))
         messages: list[tuple[int, int, bytes]] = []
         while not messages or messages[-1][0] != _DONE:
-            messages += split_messages(kernel.recv(LARGEST_DATAGRAM))
+            messages += split_messages(kernel.recv(MAX_DATAGRAM_SIZE))
             _raise_error(messages[-1][0], messages[-1][2])
         if not any(flags & _DUMP_INTERRUPTED for _, flags, _ in messages):
             break

@@ -72,7 +72,7 @@ def open_new_namespace() -> Iterator[int]:
         os.close(descriptor)
 
 
-def call_in_opened(namespace: int, function: Callable[[], T]) -> T:
+def call_in_namespace_fd(namespace: int, function: Callable[[], T]) -> T:
     """Run a function in the namespace of an open descriptor."""
     return _call_in_thread(lambda: _enter(f"/proc/self/fd/{namespace}"), function, name="opened namespace")
 

@@ -15,7 +15,7 @@ from weave_cli.base.names import (
     TUNNEL_DEVICE,
     VXLAN_DEVICE,
 )
-from weave_cli.host.netlink.messages import dump, list_links, netlink_call
+from weave_cli.host.netlink.links import dump, list_links, netlink_call
 from weave_cli.net.addresses import Cidr
 
 _ROUTES: Final = Path("/proc/net/route")

@@ -57,7 +57,7 @@ def read_newest(copies: Iterable[Path]) -> str | None:
     return _read(by_mtime[max(by_mtime)]) if by_mtime else None
 
 
-def renew_copies(published: Path = _COPIES, container_root: Path = Path("/")) -> None:
+def refresh_copies(published: Path = _COPIES, container_root: Path = Path("/")) -> None:
     """Update this container's two files from the host's, so that names resolve as on the host."""
     for path in (_RESOLV_CONF, _HOSTS):
         copy = Path(container_root, path.lstrip("/"))
@@ -67,7 +67,7 @@ def renew_copies(published: Path = _COPIES, container_root: Path = Path("/")) ->
                 copy.write_text(text)  # in place, because a bind-mounted file cannot be replaced
 
 
-def leave_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_first: bool = False) -> None:
+def publish_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_first: bool = False) -> None:
     """Publish the host's two files for the router if they have changed. Raises OSError.
 
     With `is_first`, rewrite even an unchanged copy, so that it becomes the newest file.
@@ -88,12 +88,12 @@ def leave_copies(root: Path = HOST_FILES, published: Path = _COPIES, *, is_first
         os.close(directory)
 
 
-async def keep_copies() -> None:
+async def keep_copies_current() -> None:
     """Publish the copies whenever the host's files change. Runs forever."""
     is_first = True
     while True:
         try:
-            leave_copies(is_first=is_first)
+            publish_copies(is_first=is_first)
             is_first = False
         except OSError as error:
             log.warning("cannot copy the host's resolver configuration for the router: %s", error)

@@ -15,7 +15,7 @@ from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.net.addresses import is_ipv6
 
 #: Returned for a socket without a visible process.
-UNSEEN_OWNER: Final = "a process that is not visible from here"
+INVISIBLE_OWNER: Final = "a process that is not visible from here"
 
 # Columns of /proc/net/{tcp,udp}[6], and the states of listening sockets.
 _LOCAL, _STATE, _INODE = 1, 3, 9
@@ -36,7 +36,7 @@ def find_listener(
     if not inodes:
         return None
     owner = find_socket_owner(inodes, proc)
-    return UNSEEN_OWNER if owner is None else str(owner)
+    return INVISIBLE_OWNER if owner is None else str(owner)
 
 
 @dataclass(frozen=True, slots=True)

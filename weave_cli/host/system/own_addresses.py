@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import HostError
 from weave_cli.host.netlink.interfaces import dump_interfaces
 from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
-from weave_cli.host.netlink.messages import dump_addresses
+from weave_cli.host.netlink.links import dump_addresses
 from weave_cli.net.addresses import Cidr6, format_address, format_address6
 
 #: Devices for containers and virtual machines, whose addresses are the same on many hosts.
@@ -64,13 +64,13 @@ def lacks_family(remote: str) -> bool:
     source = find_source(remote)
     if source is not None and ("%" in source) == ("%" in remote):
         return False
-    has_ipv4, has_ipv6 = bool(list_external_ipv4()), bool(list_outer_ipv6())
+    has_ipv4, has_ipv6 = bool(list_external_ipv4()), bool(list_external_ipv6())
     return has_ipv4 != has_ipv6 and has_ipv6 != ipv6
 
 
-def list_outer_addresses() -> list[str]:
+def list_external_addresses() -> list[str]:
     """Return the addresses by which other hosts may know this one: IPv4 if there are any, otherwise IPv6."""
-    return list_external_ipv4() or list_outer_ipv6()
+    return list_external_ipv4() or list_external_ipv6()
 
 
 def list_external_ipv4() -> list[str]:
@@ -86,7 +86,7 @@ def list_external_ipv4() -> list[str]:
     ]
 
 
-def list_outer_ipv6() -> list[str]:
+def list_external_ipv6() -> list[str]:
     """Exclude link-local addresses, and temporary ones (RFC 8981), which change daily."""
     return [
         format_address6(entry.cidr.address)

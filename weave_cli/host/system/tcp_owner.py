@@ -39,7 +39,7 @@ def find_tcp_owner(
 
     `client` and `server` are the addresses as the server's socket reports them.
     """
-    if response := _ask_kernel(client, server):
+    if response := _query_kernel(client, server):
         uid, inode = response
         return uid if inode else None  # a closed socket appears to belong to root
     row = _find_row((_format_endpoint(*client), _format_endpoint(*server)), proc)
@@ -52,7 +52,7 @@ def find_tcp_program(client: tuple[str, int], *, proc: Path = Path("/proc")) -> 
     return None if row is None else find_socket_owner({row[_INODE]}, proc)
 
 
-def _ask_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int, int] | None:
+def _query_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int, int] | None:
     """Return the user ID and inode; None for an unknown socket or a kernel without inet_diag."""
     endpoints = (client[1], server[1], pack_ip(client[0]), pack_ip(server[0]))
     query = _REQUEST.pack(family_of(client[0]), socket.IPPROTO_TCP, 0, _ALL)

@@ -16,8 +16,7 @@ from itertools import chain
 from typing import Final
 
 from weave_cli.base.errors import DockerError, RouterError, StoreError
-from weave_cli.daemon.tasks import Tasks
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.lookup import inspect_container
@@ -25,7 +24,7 @@ from weave_cli.net.addresses import Cidr, Range, format_address, parse_address, 
 from weave_cli.plugin.ipam.allocations import ReleaseQueue
 from weave_cli.plugin.ipam.assigned_addresses import AssignedAddress, list_assigned
 from weave_cli.plugin.journal import ContainerAddress, HeldAddress, Journal
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -262,7 +261,7 @@ class AddressKeeper:
             )
 
     async def _hold(self, cidr: Cidr, *, is_configured: bool) -> bool:
-        """False if another owner has the address. Raises RouterUnreachable after a timeout."""
+        """False if another owner has the address. Raises RouterUnreachableError after a timeout."""
         is_held = None
         with suppress(TimeoutError):
             async with asyncio.timeout(_CLAIM_LIMIT_S):
@@ -270,7 +269,7 @@ class AddressKeeper:
                     self._releases.hold_in_background(cidr, is_configured=is_configured)
                 )
         if is_held is None:
-            raise RouterUnreachable(f"the router did not respond to the claim of {cidr}")
+            raise RouterUnreachableError(f"the router did not respond to the claim of {cidr}")
         return is_held
 
     def _list_configured(self) -> set[int]:

@@ -16,11 +16,11 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from weave_cli.base.errors import RouterError, StoreError, describe_error
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -211,7 +211,7 @@ class ReleaseQueue:
             )
         except RouterError as error:
             log.info("cannot keep %s for a stopped container: %s", cidr, error)
-            return None if isinstance(error, RouterUnreachable) else False
+            return None if isinstance(error, RouterUnreachableError) else False
         return True
 
     def _forget(self, address: int, task: asyncio.Task[Any]) -> None:

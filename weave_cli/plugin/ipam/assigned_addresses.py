@@ -6,8 +6,9 @@ from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
 from weave_cli.engine.attachments import DockerNetwork, list_driver_networks
-from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import read_networks
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.networks import inspect_network
 
 

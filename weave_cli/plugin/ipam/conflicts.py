@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import format_address
 from weave_cli.plugin.journal import Journal

@@ -31,9 +31,9 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.protocol import AddressRequest, Pool, Reply
 from weave_cli.plugin.server import CallHandler, always
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.responses import AllocatorState
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -118,7 +118,7 @@ class IpamDriver:
                     cidr = await self._acquire(request)
             except TimeoutError:  # it waited for an earlier claim of the address first
                 raise RouterError(await self._explain_timeout(request)) from None
-            except RequestRefused as error:
+            except RequestRefusedError as error:
                 if not (request.is_gateway and request.pool and request.address):
                     raise
                 if error.reason is not Reason.OWNED_BY_PEER:
@@ -261,7 +261,7 @@ class IpamDriver:
                 log.debug("cannot find out whether addresses are free: %s", error)
 
     async def _retry_at_boot(self, request: AddressRequest) -> Cidr:
-        return await self._startup.retry(partial(self._request_from_router, request), RouterUnreachable)
+        return await self._startup.retry(partial(self._request_from_router, request), RouterUnreachableError)
 
     async def _request_from_router(self, request: AddressRequest) -> Cidr:
         if request.pool is None:
@@ -269,7 +269,7 @@ class IpamDriver:
         if request.address is None:
             try:
                 allocated = await self._router.allocate(request.pool.ip_range)
-            except RequestRefused as error:
+            except RequestRefusedError as error:
                 if error.reason is not Reason.SUBNET_OUT_OF_RANGE:
                     raise
                 raise UsageError(
@@ -282,7 +282,7 @@ class IpamDriver:
         owner = ANONYMOUS_OWNER if request.is_gateway else format_address(wanted.address)
         try:
             await self._router.claim(wanted, ident=owner, local_only=request.is_optional)
-        except RequestRefused as error:
+        except RequestRefusedError as error:
             raise _explain_owner(error, wanted) from None
         return wanted
 
@@ -322,7 +322,7 @@ class IpamDriver:
             raise
 
 
-def _explain_owner(error: RequestRefused, wanted: Cidr) -> WeaveError:
+def _explain_owner(error: RequestRefusedError, wanted: Cidr) -> WeaveError:
     """If an owner on this host has the address, name the command that assigned it."""
     address, owner = format_address(wanted.address), error.owner
     if not owner:

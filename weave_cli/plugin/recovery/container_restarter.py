@@ -14,11 +14,16 @@ from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.recovery import FailedContainer, list_failed, list_sharing, restart_failed
+from weave_cli.engine.recovery import (
+    FailedContainer,
+    list_failed,
+    list_failed_by_namespace_owner,
+    restart_failed,
+)
 
 log = logging.getLogger(__name__)
 
@@ -72,7 +77,7 @@ class ContainerRestarter:
 
     async def _restart_failed(self) -> None:
         containers = await self._docker.call(_list_failed, self._drivers)
-        sharing = await self._docker.call(list_sharing) if containers else {}
+        sharing = await self._docker.call(list_failed_by_namespace_owner) if containers else {}
         limit = asyncio.Semaphore(_MAX_PARALLEL)
         await asyncio.gather(
             *(

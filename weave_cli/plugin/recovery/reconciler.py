@@ -15,9 +15,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from weave_cli.attach.registrar.dns_names import CONTAINER_ID, read_registered
+from weave_cli.attach.registrar.dns_names import read_registered
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, UsageError, describe_error
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import (
     DockerNetwork,
@@ -26,6 +26,7 @@ from weave_cli.engine.attachments import (
     read_resources_in_use,
 )
 from weave_cli.engine.client import read_engine_facts
+from weave_cli.engine.facts import CONTAINER_ID
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.net.addresses import Cidr, format_address, is_address6
 from weave_cli.plugin.ipam.address_keeper import AddressKeeper

@@ -18,7 +18,7 @@ from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.exchange import (
     Exchange,
     Request,
-    RequestRejected,
+    RequestRejectedError,
     Rewriter,
     Target,
     describe_with_hint,
@@ -30,15 +30,15 @@ from weave_cli.proxy.http.http1 import (
     NO_BODY,
     Body,
     BodyParser,
-    BodyTooLarge,
-    MalformedMessage,
+    BodyTooLargeError,
+    MalformedMessageError,
     RequestHead,
     parse_request,
     write_request,
     write_response,
 )
 from weave_cli.proxy.http.pipe import BufferedReader, copy_to_end
-from weave_cli.proxy.http.relay import ConnectionAborted, Relay
+from weave_cli.proxy.http.relay import Relay, RelayAbortedError
 from weave_cli.proxy.http.streams import Stream
 
 log = logging.getLogger(__name__)
@@ -83,7 +83,7 @@ class ClientConnection:
         """Whether the connection is between requests and can be closed safely."""
 
     async def serve(self) -> None:
-        """Serve until the connection ends; raises ConnectionAborted or OSError if it ends early."""
+        """Serve until the connection ends; raises RelayAbortedError or OSError if it ends early."""
         try:
             while await self._serve_request():
                 pass
@@ -102,10 +102,10 @@ class ClientConnection:
             if data == _HTTP2 and self._docker is None:
                 return await self._relay_http2(data)
             request, target = _parse(data)
-        except MalformedMessage as error:
+        except MalformedMessageError as error:
             await self._fail(HTTPStatus.BAD_REQUEST, error.message, None)
             await self._linger()
-            raise ConnectionAborted(f"invalid request: {error.message}") from error
+            raise RelayAbortedError(f"invalid request: {error.message}") from error
         try:
             if self._docker is None:
                 self._docker = BufferedReader(await self._dial())
@@ -126,7 +126,7 @@ class ClientConnection:
         try:
             self._docker = BufferedReader(await self._dial())
         except DockerError as error:
-            raise ConnectionAborted(f"cannot relay HTTP/2: {describe_with_hint(error)}") from error
+            raise RelayAbortedError(f"cannot relay HTTP/2: {describe_with_hint(error)}") from error
         await self._docker.stream.send(data)
         await asyncio.gather(copy_to_end(self._client, self._docker), copy_to_end(self._docker, self._client))
         return False
@@ -137,12 +137,12 @@ class ClientConnection:
             return None
         self.is_idle = False
         if not self._client.buffer[:1].isalpha():
-            raise MalformedMessage(f"request starts with {bytes(self._client.buffer[:8])!r}")
+            raise MalformedMessageError(f"request starts with {bytes(self._client.buffer[:8])!r}")
         try:
             async with asyncio.timeout(self._timeouts.head_s):
                 return await self._client.read_head(MAX_HEAD_SIZE)
         except TimeoutError:
-            raise ConnectionAborted(f"request head incomplete after {self._timeouts.head_s:.0f} s") from None
+            raise RelayAbortedError(f"request head incomplete after {self._timeouts.head_s:.0f} s") from None
 
     async def _await_client(self) -> bool:
         """Wait for data; returns False if the client or Docker closes, or after idle_s."""
@@ -156,7 +156,7 @@ class ClientConnection:
         try:
             done, _ = await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if not done and is_first:
-                raise ConnectionAborted(f"no request within {timeout_s:.0f} s")
+                raise RelayAbortedError(f"no request within {timeout_s:.0f} s")
             return all(task.result() for task in done) and bool(self._client.buffer)
         finally:
             await cancel(*tasks)
@@ -165,23 +165,23 @@ class ClientConnection:
         """Let the exchange change the request, and perhaps the response."""
         try:
             original = await self._read_request(request, target)
-        except BodyTooLarge as error:
+        except BodyTooLargeError as error:
             await self._fail(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, error.message, request)
             return False
         try:
             rewritten = await exchange.prepare(original)
-        except RequestRejected as error:
+        except RequestRejectedError as error:
             return await self._reject(error, request)
         except Exception as error:
             log.exception("%s %s: unexpected error", request.method, request.target)
-            return await self._reject(RequestRejected(f"weave proxy: {error!r}"), request)
+            return await self._reject(RequestRejectedError(f"weave proxy: {error!r}"), request)
         assert self._docker is not None
         await self._docker.stream.send(write_request(rewritten, request))
         buffering = exchange if exchange.buffers_response else None
         return await Relay(self._client, self._docker, request, BodyParser(NO_BODY), buffering).run()
 
     async def _read_request(self, request: RequestHead, target: Target) -> Request:
-        """Read the body; raises BodyTooLarge, and ConnectionAborted if it is incomplete."""
+        """Read the body; raises BodyTooLargeError, and RelayAbortedError if it is incomplete."""
         body = Body()
         parser = BodyParser(request.framing, sink=body.add)
         if request.waits_for_continue and not parser.is_complete and not self._client.buffer:
@@ -189,13 +189,13 @@ class ClientConnection:
         try:
             async with asyncio.timeout(self._timeouts.head_s):
                 if not await self._client.drain(parser):
-                    raise ConnectionAborted("request body is truncated")
+                    raise RelayAbortedError("request body is truncated")
         except TimeoutError:
-            raise ConnectionAborted(f"request body incomplete after {self._timeouts.head_s:.0f} s") from None
-        except BodyTooLarge:
+            raise RelayAbortedError(f"request body incomplete after {self._timeouts.head_s:.0f} s") from None
+        except BodyTooLargeError:
             raise
-        except MalformedMessage as error:
-            raise ConnectionAborted(f"invalid request body: {error.message}") from error
+        except MalformedMessageError as error:
+            raise RelayAbortedError(f"invalid request body: {error.message}") from error
         return Request(
             method=request.method,
             target=target,
@@ -203,7 +203,7 @@ class ClientConnection:
             body=bytes(body.data),
         )
 
-    async def _reject(self, error: RequestRejected, request: RequestHead) -> bool:
+    async def _reject(self, error: RequestRejectedError, request: RequestHead) -> bool:
         response = error_response(error.status, str(error))
         await self._client.stream.send(write_response(response, request, closes=not request.keeps_alive))
         return request.keeps_alive
@@ -230,7 +230,7 @@ def _parse(data: bytes) -> tuple[RequestHead, Target]:
     try:
         return request, parse_target(request.target)
     except ValueError as error:
-        raise MalformedMessage(f"invalid request target: {error}") from None
+        raise MalformedMessageError(f"invalid request target: {error}") from None
 
 
 async def _wait_closed(stream: Stream) -> bool:

@@ -100,7 +100,7 @@ class Response:
     body: bytes = b""
 
 
-class RequestRejected(Exception):
+class RequestRejectedError(Exception):
     """Raised by an Exchange. The client gets the message in the format of a Docker error."""
 
     def __init__(self, message: str, *, status: int = 500) -> None:
@@ -120,7 +120,7 @@ def error_response(status: int, message: str) -> Response:
 class Exchange:
     """One API call that may be rewritten. Its methods are called in this order, each at most once.
 
-    Exceptions other than RequestRejected are bugs: they are logged, and the client gets status 500.
+    Exceptions other than RequestRejectedError are bugs: they are logged, and the client gets status 500.
     """
 
     @property
@@ -132,11 +132,11 @@ class Exchange:
         return False
 
     async def prepare(self, request: Request) -> Request:
-        """Return the request to send to Docker. May be slow. Raises RequestRejected to bypass Docker."""
+        """Return the request to send to Docker. May be slow. Raises RequestRejectedError to bypass Docker."""
         return request
 
     async def finish(self, response: Response) -> Response:
-        """Return the response for the client. Raises RequestRejected to send an error instead."""
+        """Return the response for the client. Raises RequestRejectedError to send an error instead."""
         return response
 
     async def close(self) -> None:

@@ -23,7 +23,7 @@ _REQUEST = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([^\s\x00-\x1f]+) HTT
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-9]\d\d)(?: (.*))?", re.ASCII)
 
 
-class MalformedMessage(WeaveError):
+class MalformedMessageError(WeaveError):
     """Not HTTP, or ambiguous."""
 
 
@@ -90,14 +90,14 @@ def find_end(data: bytes | bytearray, start: int = 0) -> int | None:
 
 
 def parse_request(head: bytes) -> RequestHead:
-    """Raises MalformedMessage with the reason."""
+    """Raises MalformedMessageError with the reason."""
     first, headers = _split(head)
     match = _REQUEST.fullmatch(first)
     if match is None:
-        raise MalformedMessage(f"invalid HTTP/1 request line: {_excerpt(first)}")
+        raise MalformedMessageError(f"invalid HTTP/1 request line: {_excerpt(first)}")
     framing = _declared_framing(headers)
     if framing is not None and framing.is_chunked and match[3] == "0":
-        raise MalformedMessage("chunked bodies are not allowed in HTTP/1.0")
+        raise MalformedMessageError("chunked bodies are not allowed in HTTP/1.0")
     return RequestHead(
         method=match[1], target=match[2], minor=int(match[3]), headers=headers, framing=framing or NO_BODY
     )
@@ -108,7 +108,7 @@ def parse_response(head: bytes, *, method: str) -> ResponseHead:
     first, headers = _split(head)
     match = _STATUS.fullmatch(first)
     if match is None:
-        raise MalformedMessage(f"invalid HTTP/1 status line: {_excerpt(first)}")
+        raise MalformedMessageError(f"invalid HTTP/1 status line: {_excerpt(first)}")
     status = int(match[2])
     if method == "HEAD" or status < 200 or status in (204, 304):
         framing = NO_BODY
@@ -127,7 +127,7 @@ def _split(head: bytes) -> tuple[str, Headers]:
 def _parse_line(line: str) -> tuple[str, str]:
     name, colon, value = line.partition(":")
     if not colon or not _TOKEN.fullmatch(name) or "\r" in value or "\0" in value:
-        raise MalformedMessage(f"invalid header line: {_excerpt(line)}")
+        raise MalformedMessageError(f"invalid header line: {_excerpt(line)}")
     return name, value.strip(" \t")
 
 
@@ -137,15 +137,15 @@ def _declared_framing(headers: Headers) -> Framing | None:
     lengths = headers.get_all("Content-Length")
     if codings:
         if [coding.lower() for coding in codings] != ["chunked"]:
-            raise MalformedMessage(f"unknown Transfer-Encoding: {_excerpt(', '.join(codings))}")
+            raise MalformedMessageError(f"unknown Transfer-Encoding: {_excerpt(', '.join(codings))}")
         if lengths:
-            raise MalformedMessage("both Transfer-Encoding and Content-Length")
+            raise MalformedMessageError("both Transfer-Encoding and Content-Length")
         return CHUNKED
     if not lengths:
         return None
     text = lengths[0]
     if len(lengths) > 1 or not (text.isascii() and text.isdigit() and len(text) <= 18):
-        raise MalformedMessage(f"invalid Content-Length: {_excerpt(', '.join(lengths))}")
+        raise MalformedMessageError(f"invalid Content-Length: {_excerpt(', '.join(lengths))}")
     return Framing(length=int(text))
 
 
@@ -192,7 +192,7 @@ class BodyParser:
     def feed(self, data: memoryview) -> int:
         """Return how many of these bytes belong to the body: all, until it is complete.
 
-        Raises MalformedMessage for invalid chunks.
+        Raises MalformedMessageError for invalid chunks.
         """
         if self._is_chunked:
             return self._feed_chunks(data)
@@ -225,9 +225,9 @@ class BodyParser:
         self._line += window[: end or len(window)]
         if not end:
             if len(self._line) >= _MAX_CHUNK_LINE_SIZE and self._trailers < 0:
-                raise MalformedMessage("chunk size line is too long")
+                raise MalformedMessageError("chunk size line is too long")
             if len(self._line) > _MAX_TRAILER_SIZE:
-                raise MalformedMessage("trailer line is too long")
+                raise MalformedMessageError("trailer line is too long")
             return position + len(window)
         line = bytes(self._line).rstrip(b"\r\n")
         self._handle_line(line, len(self._line))
@@ -237,12 +237,12 @@ class BodyParser:
     def _handle_line(self, line: bytes, size: int) -> None:
         if self._awaits_chunk_end:
             if line:
-                raise MalformedMessage("chunk is longer than its declared size")
+                raise MalformedMessageError("chunk is longer than its declared size")
             self._awaits_chunk_end = False
         elif self._trailers >= 0:
             self._trailers += size
             if self._trailers > _MAX_TRAILER_SIZE:
-                raise MalformedMessage("too many trailers")
+                raise MalformedMessageError("too many trailers")
             self.is_complete = not line
         else:
             self._remaining = _parse_size(line)
@@ -257,11 +257,11 @@ class BodyParser:
 def _parse_size(line: bytes) -> int:
     digits = line.partition(b";")[0].strip(b" \t")
     if not digits or len(digits) > 15 or not _HEX.issuperset(digits):
-        raise MalformedMessage(f"invalid chunk size: {line[:40]!r}")
+        raise MalformedMessageError(f"invalid chunk size: {line[:40]!r}")
     return int(digits, 16)
 
 
-class BodyTooLarge(MalformedMessage):
+class BodyTooLargeError(MalformedMessageError):
     """A body above MAX_BODY_SIZE."""
 
 
@@ -272,9 +272,9 @@ class Body:
         self.data = bytearray()
 
     def add(self, data: memoryview) -> None:
-        """Raises BodyTooLarge."""
+        """Raises BodyTooLargeError."""
         if len(self.data) + len(data) > MAX_BODY_SIZE:
-            raise BodyTooLarge(f"body is larger than {MAX_BODY_SIZE} bytes")
+            raise BodyTooLargeError(f"body is larger than {MAX_BODY_SIZE} bytes")
         self.data += data
 
 

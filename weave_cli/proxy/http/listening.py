@@ -20,11 +20,11 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.names import PROXY_BEACON, PROXY_DIRECTORY
-from weave_cli.daemon.socket_keeper import keep_socket
 from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.listeners import find_listener
 from weave_cli.host.system.unix_sockets import bind_unix_socket
-from weave_cli.net.proxy_listeners import ANYWHERE, Place
+from weave_cli.net.proxy_listeners import ANY_ADDRESS, ListenAddress
 
 log = logging.getLogger(__name__)
 
@@ -37,7 +37,9 @@ _ACCEPT_RETRY_S: Final = 0.2
 class Listener:
     """A listening socket. It is recreated if its file is removed."""
 
-    def __init__(self, place: Place, bind: Callable[[], socket.socket], file: Path | None = None) -> None:
+    def __init__(
+        self, place: ListenAddress, bind: Callable[[], socket.socket], file: Path | None = None
+    ) -> None:
         """`bind` raises HostError. `file` is the path of a Unix socket as this process sees it."""
         self.place = place
         self._bind = bind
@@ -85,7 +87,7 @@ class Listener:
         self._inode = None
 
 
-def open_listener(place: Place, *, like: str) -> Listener:
+def open_listener(place: ListenAddress, *, like: str) -> Listener:
     """Listen; a unix socket gets the owner and mode of the socket `like`. Raises HostError."""
     if place.path is None:
         return Listener(place, partial(_bind_port, place))
@@ -105,7 +107,7 @@ def open_beacon() -> Listener:
                 hint="Is another proxy running on this host? See 'docker ps' and 'ss -lxp'.",
             ) from None
 
-    return Listener(Place(path=PROXY_BEACON), bind, on_host(PROXY_BEACON))
+    return Listener(ListenAddress(path=PROXY_BEACON), bind, on_host(PROXY_BEACON))
 
 
 def announce(addresses: Sequence[str], client: socket.socket) -> None:
@@ -114,10 +116,10 @@ def announce(addresses: Sequence[str], client: socket.socket) -> None:
         client.send("".join(f"{address}\n" for address in addresses).encode())
 
 
-def _bind_port(place: Place) -> socket.socket:
+def _bind_port(place: ListenAddress) -> socket.socket:
     try:
         family, _, _, _, address = socket.getaddrinfo(
-            place.address or ANYWHERE, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+            place.address or ANY_ADDRESS, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
     except socket.gaierror as error:
         raise _listen_error(place, error.strerror, "Specify an address of this host with -H.") from None
@@ -135,7 +137,7 @@ def _bind_port(place: Place) -> socket.socket:
     return sock
 
 
-def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
+def _bind_path(place: ListenAddress, file: Path, like: str) -> socket.socket:
     if file.parent == on_host(real_host_path(PROXY_DIRECTORY)):
         file.parent.mkdir(parents=True, exist_ok=True)
     try:
@@ -161,5 +163,5 @@ def _bind_path(place: Place, file: Path, like: str) -> socket.socket:
     return sock
 
 
-def _listen_error(place: Place, reason: str | None, hint: str, code: Code | None = None) -> HostError:
+def _listen_error(place: ListenAddress, reason: str | None, hint: str, code: Code | None = None) -> HostError:
     return HostError(f"cannot listen on {place}: {reason}", hint=hint, code=code)

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.proxy.http.http1 import BodyParser, MalformedMessage, find_end
+from weave_cli.proxy.http.http1 import BodyParser, MalformedMessageError, find_end
 from weave_cli.proxy.http.streams import Stream
 
 #: Let other connections run after this many chunks without a pause.
@@ -35,16 +35,16 @@ class BufferedReader:
         return False
 
     async def read_head(self, limit: int) -> bytes | None:
-        """Read up to the empty line; returns None at the end of the stream. Raises MalformedMessage."""
+        """Read up to the empty line; returns None at the end of the stream. Raises MalformedMessageError."""
         start = 0
         while (end := find_end(self.buffer, start)) is None:
             start = len(self.buffer)
             if start > limit:
-                raise MalformedMessage(f"message head is larger than {limit} bytes")
+                raise MalformedMessageError(f"message head is larger than {limit} bytes")
             if not await self.fill():
                 if not self.buffer:
                     return None
-                raise MalformedMessage("message head is truncated")
+                raise MalformedMessageError("message head is truncated")
         head = bytes(self.buffer[:end])
         del self.buffer[:end]
         return head
@@ -77,7 +77,7 @@ class BufferedReader:
 async def copy(reader: BufferedReader, target: Stream, parser: BodyParser | None = None) -> bool:
     """Copy one body, or without a parser everything; returns False if the stream ends before the body.
 
-    Bytes after the body stay in the reader. Raises MalformedMessage, and OSError if a connection breaks.
+    Bytes after the body stay in the reader. Raises MalformedMessageError, and OSError if a connection breaks.
     """
     chunks = 0
     while parser is None or not parser.is_complete:

@@ -12,12 +12,18 @@ from http import HTTPStatus
 from typing import Final
 
 from weave_cli.daemon.tasks import cancel
-from weave_cli.proxy.http.exchange import MAX_BODY_SIZE, Exchange, RequestRejected, Response, error_response
+from weave_cli.proxy.http.exchange import (
+    MAX_BODY_SIZE,
+    Exchange,
+    RequestRejectedError,
+    Response,
+    error_response,
+)
 from weave_cli.proxy.http.http1 import (
     MAX_HEAD_SIZE,
     Body,
     BodyParser,
-    MalformedMessage,
+    MalformedMessageError,
     RequestHead,
     ResponseHead,
     parse_response,
@@ -32,7 +38,7 @@ log = logging.getLogger(__name__)
 _MAX_READ_AHEAD: Final = 65536
 
 
-class ConnectionAborted(Exception):
+class RelayAbortedError(Exception):
     """The connection must be closed; the message is logged."""
 
 
@@ -60,7 +66,7 @@ class Relay:
     async def run(self) -> bool:
         """Relay until the response ends; returns False if no other request can follow.
 
-        Raises ConnectionAborted, and OSError if the client's connection breaks.
+        Raises RelayAbortedError, and OSError if the client's connection breaks.
         """
         upload = self._upload = asyncio.create_task(self._send_request())
         download = asyncio.create_task(self._relay_response())
@@ -88,8 +94,8 @@ class Relay:
                     if not self._client.buffer:
                         await self._docker.stream.end()
                     return
-        except MalformedMessage as error:
-            raise ConnectionAborted(f"invalid request body: {error.message}") from error
+        except MalformedMessageError as error:
+            raise RelayAbortedError(f"invalid request body: {error.message}") from error
         except OSError:
             # Either side may be gone. Docker may have responded already, so only end the request.
             await self._docker.stream.end()
@@ -102,7 +108,7 @@ class Relay:
             body = (
                 await self._read_response_body(head) if exchange and head and self._can_buffer(head) else None
             )
-        except (MalformedMessage, OSError) as error:
+        except (MalformedMessageError, OSError) as error:
             return await self._fail(f"invalid response from Docker: {error}")
         if head is None:
             return await self._fail("Docker closed the connection without a response")
@@ -140,8 +146,8 @@ class Relay:
                 await self._client.stream.send(data + view[:consumed])
             del self._docker.buffer[:consumed]
             return await copy(self._docker, self._client.stream, body)
-        except MalformedMessage as error:
-            raise ConnectionAborted(f"invalid response from Docker: {error.message}") from error
+        except MalformedMessageError as error:
+            raise RelayAbortedError(f"invalid response from Docker: {error.message}") from error
 
     def _can_buffer(self, head: ResponseHead) -> bool:
         """Whether the response is not a stream. In HTTP/1.0, any response may end at connection close."""
@@ -157,7 +163,7 @@ class Relay:
             self._docker.buffer[:0] = encoded
             return None
         if not parser.is_complete and not head.framing.is_until_close:
-            raise MalformedMessage("the body is truncated")
+            raise MalformedMessageError("the body is truncated")
         body = Body()
         with memoryview(encoded) as view:
             BodyParser(head.framing, sink=body.add).feed(view)
@@ -168,7 +174,7 @@ class Relay:
         response = Response(status=head.status, reason=head.reason, headers=head.headers, body=body)
         try:
             response = await exchange.finish(response)
-        except RequestRejected as error:
+        except RequestRejectedError as error:
             response = error_response(error.status, str(error))
         except Exception as error:
             log.exception("%s %s: unexpected error", self._request.method, self._request.target)

@@ -16,7 +16,7 @@ from weave_cli.daemon.tasks import cancel
 from weave_cli.proxy.http.connection import ClientConnection, ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
 from weave_cli.proxy.http.listening import Listener
-from weave_cli.proxy.http.relay import ConnectionAborted
+from weave_cli.proxy.http.relay import RelayAbortedError
 from weave_cli.proxy.http.streams import Stream, TlsStream
 from weave_cli.proxy.options import TlsOptions
 
@@ -120,7 +120,7 @@ class ProxyServer:
         self._connections[task] = connection
         try:
             await connection.serve()
-        except ConnectionAborted as error:
+        except RelayAbortedError as error:
             log.info("closed the connection of %s: %s", client_name, error)
         except OSError as error:
             log.debug("%s: connection lost: %s", client_name, _reason_of(error))

@@ -25,8 +25,8 @@ from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
-from weave_cli.daemon.tasks import cancel, in_thread
-from weave_cli.daemon.timeouts import wait_for_event
+from weave_cli.daemon.proxy_options import RewritingOptions
+from weave_cli.daemon.tasks import cancel, in_thread, wait_for_event
 from weave_cli.deploy.own_containers import kill_container
 from weave_cli.deploy.router_call import explain_unreachable
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -35,7 +35,6 @@ from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypo
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.net.addresses import Fixed
 from weave_cli.proxy.http.exchange import describe_with_hint
-from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.proxied import (
     Attachment,
@@ -45,9 +44,9 @@ from weave_cli.proxy.rewriting.proxied import (
     read_extra_hosts,
 )
 from weave_cli.proxy.rewriting.queries import Queries
-from weave_cli.router_api.aio import ABSENT, AsyncRouterClient
+from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
-from weave_cli.router_api.sync import RouterUnreachable
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -68,7 +67,7 @@ _DIED: Final = frozenset({Code.CONTAINER_DIED, Code.CONTAINER_NOT_RUNNING, Code.
 _ADDRESS_TIMEOUT_S: Final = 10.0
 
 
-class AttachFailed(Exception):
+class AttachError(Exception):
     """A container could not be attached. `is_exec_error`: its program could not be executed."""
 
     def __init__(self, reason: str, *, is_exec_error: bool = False) -> None:
@@ -140,7 +139,7 @@ class Attacher:
         return self._jobs[container_id].last_error if container_id in self._jobs else None
 
     async def wait_attached(self, container_id: str, before: int | None = None) -> None:
-        """Wait until the container is attached, if it should be. Raises AttachFailed.
+        """Wait until the container is attached, if it should be. Raises AttachError.
 
         before: from `client_start`. Any success since then counts, even if the container has exited.
         """
@@ -197,7 +196,7 @@ class Attacher:
         job = self._jobs.pop(container_id)
         if job.task.cancelled() or (error := job.task.exception()) is None:
             return
-        if not isinstance(error, AttachFailed):
+        if not isinstance(error, AttachError):
             log.error("attaching %s failed: unexpected error", container_id[:12], exc_info=error)
         if job.is_restarted:
             # The job may have failed for the earlier start, so the new one needs its own.
@@ -228,12 +227,12 @@ class Attacher:
                     continue
                 reason = describe_with_hint(error)
                 # If Docker did not respond, there is no PID to kill.
-                is_transient = isinstance(error, RouterUnreachable) or (
+                is_transient = isinstance(error, RouterUnreachableError) or (
                     container is None and isinstance(error, DockerError)
                 )
                 if self.is_awaited(container_id) or (is_new and not is_transient):
                     await self._give_up(container_id, container, reason)
-                    raise AttachFailed(reason) from None
+                    raise AttachError(reason) from None
                 log.warning("cannot attach %s yet: %s", container_id[:12], reason)
                 job.last_error = reason
             await wait_for_event(job.retry, delay_s)
@@ -270,11 +269,11 @@ class Attacher:
         """Handle a container that exited before it was attached.
 
         Returns normally if it was stopped or restarted while a client was waiting, because the start itself
-        succeeded. Otherwise raises AttachFailed.
+        succeeded. Otherwise raises AttachError.
         """
         starts = self._client_starts.get(container_id)
         if not starts:
-            raise AttachFailed(error.message)
+            raise AttachError(error.message)
         start, job = starts[-1], self._jobs[container_id]
         with suppress(TimeoutError):
             async with asyncio.timeout(_EVENT_TIMEOUT_S):
@@ -285,11 +284,11 @@ class Attacher:
         if reason is None:
             if container_id in self._exit_statuses or job.is_restarted:
                 return
-            raise AttachFailed(error.message)
+            raise AttachError(error.message)
         # Stop restarts: Docker itself would not have started the container.
         with suppress(DockerError):
             await self._queries.stop(container_id)
-        raise AttachFailed(reason, is_exec_error=True)
+        raise AttachError(reason, is_exec_error=True)
 
     async def _give_up(self, container_id: str, container: ProxiedContainer | None, reason: str) -> None:
         log.warning("cannot attach %s, killing it: %s", container_id[:12], reason)
@@ -322,13 +321,15 @@ async def obtain_addresses(
                     await _claim(router, owner, spec)
                 else:
                     await router.allocate(spec.subnet, ident=owner)
-    except RouterUnreachable as error:
+    except RouterUnreachableError as error:
         explained = await in_thread(partial(explain_unreachable, error, settings), "docker")
         if explained.code is not Code.ROUTER_ABSENT:
-            raise RouterUnreachable(explained.message, hint=explained.hint, code=explained.code) from None
+            raise RouterUnreachableError(
+                explained.message, hint=explained.hint, code=explained.code
+            ) from None
         # Fixed addresses are claimed by the next launch, as after 'weave attach'.
         if not all(isinstance(requested, Fixed) for requested in attachment.specs):
-            raise RouterUnreachable(ABSENT, code=explained.code) from None
+            raise RouterUnreachableError(ROUTER_NOT_RUNNING, code=explained.code) from None
     except TimeoutError:
         raise RouterError(await _explain_timeout(router), hint="See 'weave status ipam'.") from None
 
@@ -337,7 +338,7 @@ async def _claim(router: AsyncRouterClient, owner: str, spec: Fixed) -> None:
     """Fail only if the router is unreachable; the attach step reports an address conflict."""
     try:
         await router.claim(spec.cidr, ident=owner)
-    except RouterUnreachable:
+    except RouterUnreachableError:
         raise
     except RouterError as error:
         log.debug("%s", error)

@@ -15,17 +15,17 @@ T = TypeVar("T")
 Document = dict[str, Any]
 
 
-class InvalidDocument(ValueError):
+class InvalidDocumentError(ValueError):
     """Docker would reject this body. It is forwarded unchanged, so that Docker reports the error."""
 
 
 def read_document(body: bytes) -> Document:
-    """Parse a JSON object; raises InvalidDocument."""
+    """Parse a JSON object; raises InvalidDocumentError."""
     return _parse(body, dict)
 
 
 def read_rows(body: bytes) -> list[Document]:
-    """Parse a list of JSON objects; raises InvalidDocument."""
+    """Parse a list of JSON objects; raises InvalidDocumentError."""
     return [_require_type(item, dict, "a row") for item in _parse(body, list)]
 
 
@@ -33,7 +33,7 @@ def _parse(body: bytes, kind: type[T]) -> T:
     try:
         value = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError) as error:
-        raise InvalidDocument(f"invalid JSON: {error}") from None
+        raise InvalidDocumentError(f"invalid JSON: {error}") from None
     return _require_type(value, kind, "the body")
 
 
@@ -56,7 +56,7 @@ def set_field(document: Document, name: str, value: Any) -> None:
 
 
 def get_text(document: Document, name: str) -> str:
-    """A string, empty if absent or null; raises InvalidDocument for other types."""
+    """A string, empty if absent or null; raises InvalidDocumentError for other types."""
     value = get_field(document, name)
     return "" if value is None else str(_require_type(value, str, name))
 
@@ -78,7 +78,7 @@ def get_texts(document: Document, name: str) -> list[str] | None:
 
 
 def get_rows(document: Document, name: str) -> list[Document]:
-    """A list of objects, empty if absent or null; raises InvalidDocument for other types."""
+    """A list of objects, empty if absent or null; raises InvalidDocumentError for other types."""
     value = get_field(document, name)
     return (
         []
@@ -95,5 +95,5 @@ def find_variable(environment: Sequence[str], name: str) -> str | None:
 
 def _require_type(value: Any, kind: type[T], name: str) -> T:
     if not isinstance(value, kind):
-        raise InvalidDocument(f"{name} is {type(value).__name__}")
+        raise InvalidDocumentError(f"{name} is {type(value).__name__}")
     return value

@@ -13,13 +13,19 @@ from urllib.parse import unquote
 from weave_cli.base.errors import DockerError, UsageError, WeaveError
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
 from weave_cli.base.settings import DOCKER_SOCKET
+from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.netlink.netns import is_in_our_namespace, read_interfaces
 from weave_cli.net.addresses import format_address
-from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejected, Response, describe_with_hint
-from weave_cli.proxy.options import RewritingOptions
+from weave_cli.proxy.http.exchange import (
+    Exchange,
+    Request,
+    RequestRejectedError,
+    Response,
+    describe_with_hint,
+)
 from weave_cli.proxy.rewriting import documents
-from weave_cli.proxy.rewriting.attacher import Attacher, AttachFailed
+from weave_cli.proxy.rewriting.attacher import Attacher, AttachError
 from weave_cli.proxy.rewriting.creation import (
     Creation,
     Naming,
@@ -71,13 +77,13 @@ class Create(Exchange):
     async def prepare(self, request: Request) -> Request:
         try:
             return await self._rewrite(request)
-        except documents.InvalidDocument as error:
+        except documents.InvalidDocumentError as error:
             log.info("forwarding a create request unchanged: %s", error)
             return request
         except UsageError as error:
-            raise RequestRejected(describe_with_hint(error), status=HTTPStatus.BAD_REQUEST) from None
+            raise RequestRejectedError(describe_with_hint(error), status=HTTPStatus.BAD_REQUEST) from None
         except WeaveError as error:
-            raise RequestRejected(describe_with_hint(error)) from None
+            raise RequestRejectedError(describe_with_hint(error)) from None
 
     async def _rewrite(self, request: Request) -> Request:
         document = documents.read_document(request.body)
@@ -152,7 +158,7 @@ class Create(Exchange):
             return response
         try:
             document = documents.read_document(response.body)
-        except documents.InvalidDocument:
+        except documents.InvalidDocumentError:
             return response
         add_warnings(document, self._warnings)
         return replace(response, body=documents.write_document(document) + b"\n")
@@ -173,11 +179,11 @@ class Commit(Exchange):
             document = make_commit_config(
                 None if is_empty else documents.read_document(request.body), details
             )
-        except documents.InvalidDocument as error:
+        except documents.InvalidDocumentError as error:
             log.info("forwarding a commit request unchanged: %s", error)
             return request
         except WeaveError as error:
-            raise RequestRejected(describe_with_hint(error)) from None
+            raise RequestRejectedError(describe_with_hint(error)) from None
         headers = request.headers.with_header("Content-Type", "application/json")
         return replace(request, headers=headers, body=documents.write_document(document))
 
@@ -209,7 +215,7 @@ class Start(Exchange):
 
     async def _restore(self, request: Request) -> Request:
         """Keep our changes if an old client sends a new configuration with the start."""
-        with suppress(documents.InvalidDocument):
+        with suppress(documents.InvalidDocumentError):
             document = documents.read_document(request.body)
             resolver = await self._queries.find_resolver() if self._options.wants_dns else None
             assert self._container is not None
@@ -224,10 +230,10 @@ class Start(Exchange):
             return response
         try:
             await self._attacher.wait_attached(self._container.id, self._before)
-        except AttachFailed as error:
+        except AttachError as error:
             if self._uses_other_namespace and not error.is_exec_error:
                 return response  # it did not have to wait, and has already exited
-            raise RequestRejected(
+            raise RequestRejectedError(
                 str(error), status=HTTPStatus.BAD_REQUEST if error.is_exec_error else 500
             ) from None
         return response
@@ -254,10 +260,10 @@ class Exec(Exchange):
                 container = await self._queries.find_proxied(self._name)
                 if container is not None and container.pid:
                     await self._attacher.wait_attached(container.id)
-        except (WeaveError, AttachFailed):
+        except (WeaveError, AttachError):
             pass  # Docker reports that the container is not running
         except TimeoutError:
-            raise RequestRejected(self._explain_timeout(container), status=HTTPStatus.CONFLICT) from None
+            raise RequestRejectedError(self._explain_timeout(container), status=HTTPStatus.CONFLICT) from None
         return request
 
     def _explain_timeout(self, container: ProxiedContainer | None) -> str:
@@ -285,13 +291,13 @@ class Inspect(Exchange):
             document = documents.read_document(response.body)
             container_id = documents.get_text(document, "Id")
             if self._attacher.is_awaited(container_id):
-                with suppress(AttachFailed):
+                with suppress(AttachError):
                     await self._attacher.wait_attached(container_id)
             pid = documents.get_object(document, "State").get("Pid") or 0
             if pid:
                 await in_thread(lambda: _show_interface(document, int(pid)), "namespace")
             hide_wrapper(document)
-        except (documents.InvalidDocument, WeaveError) as error:
+        except (documents.InvalidDocumentError, WeaveError) as error:
             log.warning("cannot rewrite an inspect response: %s", error)
             return response
         return replace(response, body=documents.write_document(document) + b"\n")
@@ -311,7 +317,7 @@ class List(Exchange):
             rows = documents.read_rows(response.body)
             for row in rows:
                 hide_wrapper_in_row(row)
-        except documents.InvalidDocument as error:
+        except documents.InvalidDocumentError as error:
             log.warning("cannot rewrite a container list: %s", error)
             return response
         return replace(response, body=documents.write_document(rows) + b"\n")

@@ -10,12 +10,12 @@ from typing import Final
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import Settings
+from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent, Event
-from weave_cli.host.netlink.messages import open_netlink
+from weave_cli.host.netlink.links import open_netlink
 from weave_cli.proxy.http.exchange import Exchange, Rewriter, Target
-from weave_cli.proxy.options import RewritingOptions
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attacher import Attacher
 from weave_cli.proxy.rewriting.creation import Naming

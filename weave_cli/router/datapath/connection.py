@@ -23,7 +23,7 @@ from weave_cli.router.datapath.overlay.interface import (
     remote_port,
 )
 from weave_cli.router.datapath.overlay.switch import OverlaySwitch
-from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
 from weave_cli.router.datapath.vxlan.reasons import Obstacle, find_obstacle
 from weave_cli.router.datapath.vxlan.wireguard import (
@@ -49,7 +49,7 @@ class Connection:
 
     def __init__(
         self,
-        settings: DataPlaneSettings,
+        settings: DataPathSettings,
         features: Features,
         *,
         conn_id: int,
@@ -123,7 +123,7 @@ class TunnelKeys:
     """
 
     def __init__(
-        self, settings: DataPlaneSettings, kernel: VxlanFdb, send: Callable[[int, str, ControlReady], None]
+        self, settings: DataPathSettings, kernel: VxlanFdb, send: Callable[[int, str, ControlReady], None]
     ) -> None:
         """`send(conn_id, overlay, message)` sends a control message."""
         self._settings = settings

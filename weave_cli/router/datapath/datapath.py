@@ -19,7 +19,7 @@ from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.port_upkeep import keep_ports_guarded
-from weave_cli.router.datapath.settings import DataPlaneSettings, make_network_config
+from weave_cli.router.datapath.settings import DataPathSettings, make_network_config
 from weave_cli.router.datapath.sleeve.connection import sleeve_features
 from weave_cli.router.datapath.vxlan.reasons import Obstacle
 from weave_cli.router_api.report.reports import FallbackCode
@@ -27,13 +27,13 @@ from weave_cli.router_api.report.reports import FallbackCode
 log = logging.getLogger(__name__)
 
 
-class DataPlane:
+class DataPath:
     """Owns the host's devices and the overlays. The mesh uses it through `connections`."""
 
     #: Set by `report_isolated_networks_to`. There is no default, so that missing wiring fails.
     _on_isolated_networks: Callable[[frozenset[int]], None]
 
-    def __init__(self, settings: DataPlaneSettings, *, rng: random.Random) -> None:
+    def __init__(self, settings: DataPathSettings, *, rng: random.Random) -> None:
         self._settings = settings
         config = make_network_config(settings)
         self.upkeep = HostUpkeep(config)
@@ -51,7 +51,7 @@ class DataPlane:
             source=config.source,
         )
         #: Why this host must not use IPv6; empty if it may.
-        self.ipv6_problem = ""
+        self.ipv6_error = ""
         self._repair_tasks: tuple[asyncio.Task[None], ...] = ()
 
     def report_isolated_networks_to(self, on_isolated_networks: Callable[[frozenset[int]], None]) -> None:
@@ -90,16 +90,14 @@ class DataPlane:
         await self.connections.sleeve.prepare()
         await asyncio.to_thread(release_ports, make_network_config(self._settings))
         network = await self.upkeep.prepare()
-        self.ipv6_problem = network.ipv6_problem
-        if network.ipv6_problem:
+        self.ipv6_error = network.ipv6_error
+        if network.ipv6_error:
             self.connections.sleeve.restrict_to_ipv4()
         obstacle = None
-        if network.tunnel_problem:
+        if network.tunnel_error:
             code = FallbackCode.NO_WIREGUARD if network.lacks_wireguard else FallbackCode.OTHER
-            obstacle = Obstacle(network.tunnel_problem, code)
-            log.warning(
-                "WireGuard is unavailable, using slower sleeve encryption: %s", network.tunnel_problem
-            )
+            obstacle = Obstacle(network.tunnel_error, code)
+            log.warning("WireGuard is unavailable, using slower sleeve encryption: %s", network.tunnel_error)
         self.connections.use_tunnel(network.tunnel, obstacle)
         return network
 

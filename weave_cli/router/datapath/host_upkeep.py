@@ -68,7 +68,7 @@ class HostUpkeep:
         assert self._network is not None, "prepare() must be called first"
         return self._network
 
-    async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:
+    async def set_exposures(self, exposures: tuple[Exposure, ...]) -> None:
         """Set the exposed addresses. They are applied immediately, or by `prepare` if that has not run yet.
 
         On failure, raises HostError and keeps the previous configuration.
@@ -81,7 +81,9 @@ class HostUpkeep:
         The rule that blocks queries from other hosts is added within 1 s, so that launch need not wait.
         """
         async with self._changing:
-            self._config = replace(self._config, firewall=replace(self._config.firewall, dns_listens=address))
+            self._config = replace(
+                self._config, firewall=replace(self._config.firewall, dns_listen_address=address)
+            )
         if former or self._config.firewall.dns_address:
             wanted = replace(self._config.firewall, dns_address=address, former_dns_addresses=former)
             await self._set_firewall(wanted)
@@ -118,12 +120,12 @@ class HostUpkeep:
             self._config = replace(self._config, mtu=network.mtu, makes_tunnel=network.tunnel is not None)
             self._applied = self._config
         self._warn_if_mtu_too_large(network)
-        if network.refused_sysctls:
-            log.warning("cannot set sysctls: %s", ", ".join(network.refused_sysctls))
-        if network.ipv6_problem and has_ipv6():
-            log.warning("this host does not use IPv6: %s", network.ipv6_problem)
-        if network.guard_problem:
-            log.warning("only the firewall blocks unencrypted frames: %s", network.guard_problem)
+        if network.failed_sysctls:
+            log.warning("cannot set sysctls: %s", ", ".join(network.failed_sysctls))
+        if network.ipv6_error and has_ipv6():
+            log.warning("this host does not use IPv6: %s", network.ipv6_error)
+        if network.guard_error:
+            log.warning("only the firewall blocks unencrypted frames: %s", network.guard_error)
         return network
 
     def _warn_if_mtu_too_large(self, network: HostNetwork) -> None:

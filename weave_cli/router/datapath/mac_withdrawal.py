@@ -18,7 +18,7 @@ from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.changes import receive_event
 from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed
 from weave_cli.host.netlink.interfaces import is_running
-from weave_cli.host.netlink.netlink_socket import LARGEST_DATAGRAM
+from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE
 from weave_cli.net.networks import find_network
 from weave_cli.router.datapath.withdrawals import MacsByVni, WithdrawalChannel
 
@@ -68,7 +68,7 @@ def _receive_pending(events: socket.socket) -> list[RemovedEntry]:
     removed: list[RemovedEntry] = []
     for _ in range(_MAX_EVENTS):
         try:
-            removed += read_removed(events.recv(LARGEST_DATAGRAM))
+            removed += read_removed(events.recv(MAX_DATAGRAM_SIZE))
         except BlockingIOError:
             break
         except OSError as error:

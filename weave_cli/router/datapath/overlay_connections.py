@@ -35,7 +35,7 @@ from weave_cli.router.datapath.overlay.interface import (
     VxlanMode,
 )
 from weave_cli.router.datapath.overlay.switch import BestChanged, NoneWorks, OverlaySwitch, SwitchEvent
-from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.sleeve.paths import BroadcastRoutes, SleevePaths
 from weave_cli.router.datapath.vxlan.fdb import VxlanFdb
@@ -61,7 +61,7 @@ class OverlayConnections:
     _send_control: Callable[[int, int, bytes], None]
 
     def __init__(
-        self, settings: DataPlaneSettings, *, rng: random.Random, mtu: Callable[[], int], tasks: Tasks
+        self, settings: DataPathSettings, *, rng: random.Random, mtu: Callable[[], int], tasks: Tasks
     ) -> None:
         """`mtu` returns the MTU of the bridge and containers, once the host's network is set up."""
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
-from weave_cli.daemon.timeouts import align_timer
+from weave_cli.daemon.tasks import align_timer
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.datapath.vxlan.connection import VxlanConnection

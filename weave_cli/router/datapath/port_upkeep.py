@@ -11,8 +11,8 @@ from collections.abc import Collection
 from typing import Final
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, OTHER_JOINT_PREFIX
-from weave_cli.host.changes import receive_event, receive_waiting
+from weave_cli.base.names import BRIDGE_VETH_PEER_PREFIX, DOCKER_GATEWAY_BRIDGE
+from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events
 from weave_cli.host.devices.port_guard import (
     DOCKER_BRIDGES,
@@ -23,7 +23,7 @@ from weave_cli.host.devices.port_guard import (
     has_flag,
     set_flag,
 )
-from weave_cli.host.netlink.messages import Link, find_link, list_links, parse_link
+from weave_cli.host.netlink.links import Link, find_link, list_links, parse_link
 from weave_cli.host.netlink.netlink_socket import split_messages
 from weave_cli.net.networks import find_network
 
@@ -46,9 +46,9 @@ async def keep_ports_guarded() -> None:
             except HostError as error:
                 log.error("%s", error)
                 await asyncio.sleep(_RETRY_S)
-                datagrams = [b"", *receive_waiting(events)]
+                datagrams = [b"", *receive_pending(events)]
             else:
-                datagrams = [await receive_event(events), *receive_waiting(events)]
+                datagrams = [await receive_event(events), *receive_pending(events)]
 
 
 class _Ports:
@@ -82,7 +82,7 @@ class _Ports:
                     log.error('Hairpin mode enabled on "%s": turning it off', port.name)
                     set_flag(port, HAIRPIN, False)
             elif port.kind == "veth" and (
-                bridge in DOCKER_BRIDGES or port.name.startswith(OTHER_JOINT_PREFIX)
+                bridge in DOCKER_BRIDGES or port.name.startswith(BRIDGE_VETH_PEER_PREFIX)
             ):
                 guard_foreign_port(port)
         self._isolate({port.namespace for port in changed if port.namespace is not None})

@@ -10,7 +10,7 @@ from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig
 from weave_cli.net.addresses import Cidr, is_in_subnets
-from weave_cli.net.kernel_ports import choose_ports
+from weave_cli.net.overlays import choose_ports
 from weave_cli.router.datapath.overlay.device_macs import bridge_mac, overlay_mac
 from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address, tunnel_address
 
@@ -20,7 +20,7 @@ LINGER_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DataPlaneSettings:
+class DataPathSettings:
     """`mesh_port`: for TCP and sleeve. `mtu`: WEAVE_MTU, or None for the underlay's MTU minus 50.
 
     `clear_sources`: the `--trusted-subnets`, whose hosts may exchange unencrypted frames. Empty if all frames
@@ -59,10 +59,10 @@ class DataPlaneSettings:
         if udp_port is None or not self.wants_vxlan:
             return None
         address = tunnel_address(self.name)
-        return TunnelSettings(address=address, udp_port=udp_port, is_sole_way=not self.clear_sources)
+        return TunnelSettings(address=address, udp_port=udp_port, is_exclusive=not self.clear_sources)
 
 
-def make_network_config(settings: DataPlaneSettings) -> HostNetworkConfig:
+def make_network_config(settings: DataPathSettings) -> HostNetworkConfig:
     return HostNetworkConfig(
         bridge_mac=bridge_mac(settings.name),
         vxlan_mac=overlay_mac(settings.name),

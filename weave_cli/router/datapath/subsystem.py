@@ -5,14 +5,14 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from weave_cli.host.system.own_addresses import list_outer_addresses
+from weave_cli.host.system.own_addresses import list_external_addresses
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.context import RouterContext
-from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.datapath.mac_withdrawal import MacWithdrawal
-from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
 
 #: Stored, so that containers start with the right MTU after a reboot.
@@ -26,7 +26,7 @@ class DataPathSubsystem:
         options, pump = context.options, context.pump
         self._store = context.store
         self.ipv6 = Ipv6Notice(is_in_use=self._detect_ipv6(context), on_first_use=self._use_ipv6)
-        settings = DataPlaneSettings(
+        settings = DataPathSettings(
             name=context.name,
             mesh_port=options.port,
             host=options.host,
@@ -37,10 +37,10 @@ class DataPathSubsystem:
             clear_sources=None if options.password_file is None else options.trusted_subnets,
             uses_ipv6=self.ipv6.is_in_use,
         )
-        self.core = DataPlane(settings, rng=random.Random(context.uid + 1))
+        self.core = DataPath(settings, rng=random.Random(context.uid + 1))
         self.mac_withdrawal = MacWithdrawal(context.name, self.core.forget_macs, pump.run)
         self.exposures = ExposureManager(
-            context.store, self.core.upkeep.want_exposures, pump.run_for_caller, ipv6_subnets
+            context.store, self.core.upkeep.set_exposures, pump.run_for_caller, ipv6_subnets
         )
 
     async def start(self) -> None:
@@ -65,7 +65,7 @@ class DataPathSubsystem:
         if context.resumes:
             return False
         host = context.options.host
-        addresses = list_outer_addresses() if host in (None, "::") else [host or ""]
+        addresses = list_external_addresses() if host in (None, "::") else [host or ""]
         if is_in_use := any(map(is_ipv6, addresses)):
             self._store.save_text(_USES_IPV6_KEY, "yes")
         return is_in_use

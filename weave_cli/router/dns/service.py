@@ -11,7 +11,7 @@ from weave_cli.host.devices.container_links import map_container_addresses
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.router.dns.registry.entries import Entry, is_in_domain
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.registry.stored_names import KeptName, KeptNames
+from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
 from weave_cli.router.dns.server.address import DnsAddressFollower
 from weave_cli.router.dns.server.server import DnsServer
 
@@ -27,7 +27,7 @@ class NameRecordService:
         server: DnsServer,
         clock: Callable[[], float],
         pump: Callable[[], None],
-        kept: KeptNames,
+        kept: PersistentNames,
         follower: DnsAddressFollower | None,
         save_names: Callable[[Iterable[Entry]], None],
         remove_former: Callable[[str | None, str | None, int | None], None],
@@ -85,7 +85,7 @@ class NameRecordService:
             self._persistent.make_local(container, address, local_subnet)
         self._pump()
 
-    async def add_kept(self, hostname: str, owner: str, address: Address) -> None:
+    async def add_persistent(self, hostname: str, owner: str, address: Address) -> None:
         """Register a name that survives router restarts for as long as its owner has the address."""
         link = 0
         if owner not in (EXTERN_OWNER, EXPOSE_OWNER):
@@ -98,7 +98,7 @@ class NameRecordService:
             subnet = self._registry.find_local_subnet(owner, address)
             local_subnet = "" if subnet is None else str(subnet)
             self._persistent.add(
-                KeptName(
+                PersistentName(
                     hostname=hostname, owner=owner, address=address, link=link, local_subnet=local_subnet
                 )
             )

@@ -7,12 +7,11 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from weave_cli.router.context import RouterContext
-from weave_cli.router.dns.registry.former_names import save_former_names, take_former_names
-from weave_cli.router.dns.registry.kept_names import KeptNames
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
 from weave_cli.router.dns.server.address import DnsAddressFollower
-from weave_cli.router.dns.server.recursion import RecursionPolicy
+from weave_cli.router.dns.server.clients import RecursionPolicy
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.dns.service import NameRecordService
 
@@ -35,7 +34,7 @@ class DnsSubsystem:
             directory=context.node,
             default_subnet=options.default_subnet,
         )
-        names = RecoveringNames(self.registry, take_former_names(store, clock()), time.monotonic)
+        names = RecoveringNames(self.registry, take_name_snapshot(store, clock()), time.monotonic)
         follows_bridge = options.dns_follows_bridge
         recursion = RecursionPolicy(options.dns_allow_recursion, options.docker_bridge)
         self.server = DnsServer(
@@ -46,7 +45,7 @@ class DnsSubsystem:
             ttl=options.dns_ttl,
             resolv_conf=Path(options.resolv_conf),
             # The router must keep running if Docker has no bridge.
-            address_may_come=follows_bridge,
+            freebind=follows_bridge,
             is_complete=names.is_complete,
             # On Docker's bridge, the firewall blocks other machines.
             may_recurse=(lambda client: True) if follows_bridge else recursion.allows,
@@ -56,11 +55,11 @@ class DnsSubsystem:
             self.server,
             clock,
             context.pump.run,
-            KeptNames(store),
+            PersistentNames(store),
             DnsAddressFollower(self.server, options.docker_bridge, store, redirect=redirect)
             if follows_bridge
             else None,
-            lambda entries: save_former_names(
+            lambda entries: save_name_snapshot(
                 store, entries, clock(), () if names.is_complete() else names.list_missing()
             ),
             names.remove,

@@ -13,7 +13,7 @@ from typing import Final
 
 from weave_cli.base.names import TEST_GROUP, TEST_PORT
 from weave_cli.net.addresses import format_address
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 
 _ETHERNET: Final = struct.Struct(">6s6sH")
 _ARP: Final = struct.Struct(">HHBBH6sI6sI")

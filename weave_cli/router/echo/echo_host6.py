@@ -5,12 +5,12 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from weave_cli.net.checksum import internet_checksum
-from weave_cli.net.icmpv6 import (
+from weave_cli.net.packets import (
     ALL_NODES,
     ETHERTYPE_IPV6,
     ICMPV6,
     advertise_neighbour,
+    internet_checksum,
     pseudo_header,
     wrap_icmpv6,
     wrap_ipv6,

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.errors import HostError, RouterError, WeaveError
 from weave_cli.base.names import TEST_DEVICE, TEST_OWNER, PeerName, format_peer_name
-from weave_cli.host.devices.bridge import absence, read_bridge
+from weave_cli.host.devices.bridge import bridge_not_found, read_bridge
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
@@ -161,7 +161,7 @@ def _make_port(cidrs: Sequence[Cidr]) -> tuple[list[EchoHost], Tap]:
 
     bridge = read_bridge()
     if bridge is None:
-        raise absence("weave")
+        raise bridge_not_found("weave")
     descriptor = open_tap(name=TEST_DEVICE)
     try:
         tap = Tap(descriptor)

@@ -13,8 +13,8 @@ from multidict import MultiMapping
 from weave_cli.base.escaping import escape_line
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.http.parameters import list_values, read_form, text_response
-from weave_cli.router_api.report.refusals import RefusedProgram, explain_ways_out
-from weave_cli.router_api.report.reports import Plugin, Proxy, Report
+from weave_cli.router_api.report.advice import advise_on_refused_change
+from weave_cli.router_api.report.reports import Plugin, Proxy, RefusedProgram, Report
 
 log = logging.getLogger(__name__)
 
@@ -132,7 +132,7 @@ class RefusalLog:
                 request_line,
                 program or "an unnamed program",
                 address,
-                explain_ways_out(user, root_socket),
+                advise_on_refused_change(user, root_socket),
             )
 
     def list_programs(self) -> list[RefusedProgram]:

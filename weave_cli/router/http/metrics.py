@@ -16,7 +16,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from weave_cli.router_api.report.host_states import HostState, list_hosts
-from weave_cli.router_api.report.report_states import list_owners, living_names
+from weave_cli.router_api.report.report_states import list_live_names, list_owners
 from weave_cli.router_api.report.reports import Dns, Ipam, Report, Router
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -117,5 +117,5 @@ def _address_metrics(ipam: Ipam, own_name: str) -> Iterator[Metric]:
 
 
 def _dns_metric(dns: Dns, own_name: str) -> Metric:
-    count = sum(1 for entry in living_names(dns) if entry["Origin"] == own_name)
+    count = sum(1 for entry in list_live_names(dns) if entry["Origin"] == own_name)
     return GaugeMetricFamily("weave_dns_entries", "Number of DNS names registered by this host.", value=count)

@@ -63,7 +63,7 @@ class NameRoutes:
             raise UsageError("no name given: the parameter fqdn is missing")
         owner = request.match_info["container"]
         if owner in (EXTERN_OWNER, EXPOSE_OWNER) or read_flag(form, "keep"):
-            await self._names.add_kept(_absolute(fqdn), owner, address)
+            await self._names.add_persistent(_absolute(fqdn), owner, address)
             return web.Response(status=204)
         self._names.add(
             _absolute(fqdn),

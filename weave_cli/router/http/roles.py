@@ -12,7 +12,7 @@ from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.responses import Rejoined
+from weave_cli.router_api.responses import RejoinResult
 
 
 class RouterService(Protocol):
@@ -45,7 +45,7 @@ class RouterService(Protocol):
         Returns `name`, `nickname` and `content` of each; no content from Go routers, which do not respond.
         """
 
-    async def rejoin(self) -> Rejoined:
+    async def rejoin(self) -> RejoinResult:
         """Resolve the conflict that keeps this host out of the mesh."""
 
     async def leave(self) -> None:

@@ -114,7 +114,7 @@ class RouterRoutes:
     async def status(self, request: web.Request) -> web.Response:
         try:
             text = STATUS_PAGES[request.path](self._router.report())
-        except status_text.NoSuchPage:
+        except status_text.NoSuchPageError:
             return error_response(_TEMPLATE_ERROR, 500, Reason.TEMPLATE_FAILED)
         ready = request.path != "/status" or self._router.is_ready
         return text_response(text, status=200 if ready else 503)

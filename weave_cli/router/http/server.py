@@ -19,8 +19,8 @@ from aiohttp.typedefs import Middleware
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.host_port import host_of, parse_host_port
-from weave_cli.daemon.socket_keeper import keep_socket
 from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.unix_sockets import keep_socket
 from weave_cli.host.system.listeners import find_listener
 from weave_cli.net.addresses import is_loopback
 from weave_cli.router.http.access import (
@@ -44,7 +44,7 @@ from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
-from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, RequestRefused, format_error_header
+from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, RequestRefusedError, format_error_header
 
 log = logging.getLogger(__name__)
 
@@ -104,7 +104,7 @@ async def _map_errors(request: web.Request, handler: Handler) -> web.StreamRespo
         response = text_response("404 page not found\n", status=404)
     except web.HTTPMethodNotAllowed:
         response = web.Response(status=405)
-    except RequestRefused as error:
+    except RequestRefusedError as error:
         response = error_response(f"{error.message}\n", 400, error.reason, error.owner)
     except WeaveError as error:
         response = text_response(f"{error.message}\n", status=400)

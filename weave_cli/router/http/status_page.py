@@ -26,7 +26,7 @@ from weave_cli.net.addresses import (
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router_api.report.host_states import Host, list_hosts, list_local_problems, summarize
 from weave_cli.router_api.report.mesh_lines import choose_lines
-from weave_cli.router_api.report.report_states import living_names
+from weave_cli.router_api.report.report_states import list_live_names
 from weave_cli.router_api.report.reports import Report
 
 
@@ -145,7 +145,7 @@ def _list_containers(
 ) -> defaultdict[str, list[dict[str, Any]]]:
     """By host, one entry per address. Routers know remote containers only through their DNS names."""
     names = defaultdict(list)
-    for entry in living_names(report["DNS"]) if "DNS" in report else ():
+    for entry in list_live_names(report["DNS"]) if "DNS" in report else ():
         names[entry["Origin"], entry["ContainerID"], entry["Address"]].append(entry["Hostname"].rstrip("."))
     containers = defaultdict(list)
     for (host, container, address), hostnames in names.items():

@@ -12,15 +12,15 @@ from weave_cli.router_api.report.report_states import (
     CONNECTION_STATES,
     RingState,
     describe_conflict,
+    describe_storage,
     find_ring_state,
+    list_live_names,
     list_owners,
-    living_names,
 )
 from weave_cli.router_api.report.reports import ROUND_TRIP, Dns, Ipam, LocalConnection, Report, Router
-from weave_cli.router_api.report.storage import describe_storage
 
 
-class NoSuchPage(Exception):
+class NoSuchPageError(Exception):
     """The page's component is disabled."""
 
 
@@ -45,7 +45,7 @@ def overview(report: Report) -> str:
                 ("Domain", dns["Domain"]),
                 ("Upstream", ", ".join(dns["Upstream"]) or "none"),
                 ("TTL", dns["TTL"]),
-                ("Entries", sum(1 for _ in living_names(dns))),
+                ("Entries", sum(1 for _ in list_live_names(dns))),
             )
         )
     return "\n".join(blocks)
@@ -82,14 +82,14 @@ def dns(report: Report) -> str:
     return "".join(
         f"{entry['Hostname'].removesuffix(suffix):<12} {entry['Address']:<15} "
         f"{entry['ContainerID'][:12]:>12} {entry['Origin']}\n"
-        for entry in living_names(section)
+        for entry in list_live_names(section)
     )
 
 
 def ipam(report: Report) -> str:
     """`/status/ipam`: how much of the range each peer owns, ourselves first; empty without a ring."""
     if "IPAM" not in report:
-        raise NoSuchPage("ipam")
+        raise NoSuchPageError("ipam")
     section = report["IPAM"]
     own_name = report["Router"]["Name"]
     lines = []
@@ -182,5 +182,5 @@ def _lines(*pairs: tuple[str, object]) -> str:
 
 def _dns(report: Report) -> Dns:
     if "DNS" not in report:
-        raise NoSuchPage("dns")
+        raise NoSuchPageError("dns")
     return report["DNS"]

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from weave_cli.base.control_socket import RUN_DIRECTORY, TcpChanges, control_socket
+from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router.options import Options
 
 
 class ApiSubsystem:
     """The control sockets start first, so a client that finds the TCP port open can use them too."""
 
-    def __init__(self, options: Options, router: RouterService) -> None:
+    def __init__(self, options: RouterOptions, router: RouterService) -> None:
         changes = options.http_changes or (TcpChanges.NOBODY if options.control_sockets else TcpChanges.ROOT)
         is_on_host = any(path.startswith(RUN_DIRECTORY) for path in options.control_sockets)
         root_socket = control_socket(options.http_address) if is_on_host else None

@@ -13,9 +13,7 @@ from dataclasses import dataclass
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
-from weave_cli.router.ipam.address_pool import SavedState as SavedState
 from weave_cli.router.ipam.address_pool import owner_name
-from weave_cli.router.ipam.election import InitialRing as InitialRing
 from weave_cli.router.ipam.operations import Outcome, PendingAllocation, PendingClaim
 from weave_cli.router.ipam.ring_peer import RingPeer
 
@@ -154,7 +152,7 @@ class Allocator(RingPeer):
 
         Nothing is handed over after a takeover, or if this host is a copy: the ranges belong to others.
         """
-        may_hand_over = self.why_not() is None
+        may_hand_over = self.blocked_reason() is None
         self._has_left = True
         self._operations.cancel_all()
         self._election.end()
@@ -231,7 +229,7 @@ class Allocator(RingPeer):
 
     def _admit(self, request: int, is_new: bool) -> bool:
         """Refuse a request for a new address and return False while allocation is blocked."""
-        reason = self.why_not() if is_new else None
+        reason = self.blocked_reason() if is_new else None
         if reason is not None:
             self._operations.refuse(request, reason)
         return reason is None

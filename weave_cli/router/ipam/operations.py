@@ -29,7 +29,7 @@ MAX_CLAIM_ATTEMPTS: Final = 6
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
+class Succeeded:
     """Success. cidr is the allocated or claimed address; None after a wait for the ring."""
 
     request: int
@@ -53,7 +53,7 @@ class Cancelled:
     request: int
 
 
-Outcome = Answered | Refused | Cancelled
+Outcome = Succeeded | Refused | Cancelled
 
 
 @dataclass(slots=True, eq=False)
@@ -234,14 +234,14 @@ class Operations:
 
     def _finish_ring_waits(self) -> None:
         if self._pool.has_ring:
-            self._events.extend(Answered(request, None) for request in self._ring_waits)
+            self._events.extend(Succeeded(request, None) for request in self._ring_waits)
             self._ring_waits = []
 
     def _try_allocation(self, pending: PendingAllocation, now: float) -> bool:
         """Return True if the allocation is finished."""
         existing = self._pool.allocations.find(pending.ident, pending.subnet.network)
         if existing:
-            self._events.append(Answered(pending.request, existing[0]))
+            self._events.append(Succeeded(pending.request, existing[0]))
             return True
         if not self._has_ring(now) or self.is_paused:
             return False
@@ -261,7 +261,7 @@ class Operations:
         )
         if cidr is not None:
             self._spare.discard(cidr.address)
-            self._events.append(Answered(pending.request, cidr))
+            self._events.append(Succeeded(pending.request, cidr))
         return cidr is not None
 
     def _has_ring(self, now: float) -> bool:
@@ -325,7 +325,7 @@ class Operations:
     def _succeed_early(self, pending: PendingClaim) -> bool:
         """Report success now to a caller that does not want to wait, and keep trying."""
         if pending.no_error_on_unknown and pending.request is not None:
-            self._events.append(Answered(pending.request, pending.cidr))
+            self._events.append(Succeeded(pending.request, pending.cidr))
             pending.request = None
         return False
 
@@ -335,7 +335,7 @@ class Operations:
         else:  # it may have been released since it was spare
             self._spare.discard(pending.cidr.address)
         if pending.request is not None:
-            self._events.append(Answered(pending.request, pending.cidr))
+            self._events.append(Succeeded(pending.request, pending.cidr))
         return True
 
     # The next three methods use the error texts of Go routers, which scripts may match.

@@ -76,7 +76,7 @@ class RingPeer(Gossiper):
         if setup.seeds and not self._pool.has_ring:
             self._pool.divide(setup.seeds)
 
-    def why_not(self) -> str | None:
+    def blocked_reason(self) -> str | None:
         """Why allocation is blocked on this host; None if it is not."""
         takeover = self._pool.takeover
         if (refusal := self._refusal()) is not None or takeover is None:
@@ -176,7 +176,7 @@ class RingPeer(Gossiper):
         return self._nicknames.label(peer)
 
     def _refuse_pending_if_blocked(self) -> None:
-        if (reason := self.why_not()) is not None:
+        if (reason := self.blocked_reason()) is not None:
             self._operations.refuse_allocations(reason)
 
     def _handle_state(self, state: State, sender: PeerName | None, now: float) -> None:
@@ -204,11 +204,11 @@ class RingPeer(Gossiper):
 
     def _merge(self, state: State, now: float) -> None:
         assert state.ring is not None
-        was_allocating = self.why_not() is None
+        was_allocating = self.blocked_reason() is None
         try:
             change = self._pool.merge(state.ring)
         finally:
-            if was_allocating and (reason := self.why_not()) is not None:
+            if was_allocating and (reason := self.blocked_reason()) is not None:
                 log.warning("address allocation is blocked: %s", reason)
         if change.updated:
             self._election.end()

@@ -19,10 +19,10 @@ from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_
 from weave_cli.router.ipam.address_pool import owner_name
 from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.operations import Answered, Cancelled, Refused, is_anonymous_owner
+from weave_cli.router.ipam.operations import Cancelled, Refused, Succeeded, is_anonymous_owner
 from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.networks.placement import SubnetOffsets, shift
-from weave_cli.router_api.error_reasons import RequestRefused
+from weave_cli.router_api.error_reasons import RequestRefusedError
 
 log = logging.getLogger(__name__)
 
@@ -48,7 +48,7 @@ class AllocatorService:
         self._pump = pump
         self.recovery = AddressRecovery(allocator, clock, pump)
         self._request_numbers = itertools.count(1)
-        self._waiting: dict[int, asyncio.Future[Answered | Cancelled]] = {}
+        self._waiting: dict[int, asyncio.Future[Succeeded | Cancelled]] = {}
         self._late_claims: dict[int, str] = {}
         """Owners of addresses that were already in use when they were claimed, by request number."""
         self._read_networks()
@@ -70,7 +70,7 @@ class AllocatorService:
                 offset=offset,
             )
         )
-        return shift(outcome.cidr, offset) if isinstance(outcome, Answered) and outcome.cidr else None
+        return shift(outcome.cidr, offset) if isinstance(outcome, Succeeded) and outcome.cidr else None
 
     async def claim(
         self,
@@ -97,17 +97,17 @@ class AllocatorService:
                     now=self._clock(),
                 )
             )
-        except RequestRefused as error:
+        except RequestRefusedError as error:
             if not offset:
                 raise
             text = error.message.replace(str(allocated), str(cidr))
             text += f" (allocated as {format_address(allocated.address)})"
-            raise RequestRefused(text, error.reason, owner=error.owner) from error
-        return isinstance(outcome, Answered)
+            raise RequestRefusedError(text, error.reason, owner=error.owner) from error
+        return isinstance(outcome, Succeeded)
 
     async def wait_for_ring(self) -> bool:
         outcome = await self._submit(lambda request: self._allocator.wait_for_ring(request, self._clock()))
-        return isinstance(outcome, Answered)
+        return isinstance(outcome, Succeeded)
 
     def lookup(self, ident: str, subnet: Cidr) -> Sequence[Cidr]:
         offset = self._find_offset(ident, subnet.network)
@@ -173,10 +173,10 @@ class AllocatorService:
             if future is None or future.done():
                 continue
             match event:
-                case Answered() | Cancelled():
+                case Succeeded() | Cancelled():
                     future.set_result(event)
                 case Refused(reason=reason, code=code, owner=owner):
-                    future.set_exception(RequestRefused(reason, code, owner=owner))
+                    future.set_exception(RequestRefusedError(reason, code, owner=owner))
 
     def cancel_all(self) -> None:
         """Cancel all pending requests because the router is stopping."""
@@ -206,9 +206,9 @@ class AllocatorService:
         """Container address minus allocated address, for these container addresses."""
         return self._offsets.find(part) if ident == ANONYMOUS_OWNER or is_anonymous_owner(ident) else 0
 
-    async def _submit(self, start_operation: Callable[[int], None]) -> Answered | Cancelled:
+    async def _submit(self, start_operation: Callable[[int], None]) -> Succeeded | Cancelled:
         request = next(self._request_numbers)
-        future: asyncio.Future[Answered | Cancelled] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[Succeeded | Cancelled] = asyncio.get_running_loop().create_future()
         self._waiting[request] = future
         try:
             start_operation(request)

@@ -138,7 +138,7 @@ class NameConflicts(Gossiper):
                 self._ended[conflict] = now
                 del self._seen[conflict]
 
-    def against_us(self, now: float) -> NameConflict | None:
+    def find_own_conflict(self, now: float) -> NameConflict | None:
         """The conflict in which this host is the copy."""
         ours = (conflict for conflict in self.current(now) if conflict.name == self._us)
         # Both have the same `since` if the copy has the same address behind another NAT.

@@ -14,7 +14,7 @@ from typing import Final
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, merge_definitions, next_version
-from weave_cli.router.networks.news import NetworkNews, Presence, decode_news
+from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 log = logging.getLogger(__name__)
 
@@ -29,9 +29,9 @@ class NetworkChannel(Gossiper):
         us: PeerName,
         directory: PeerDirectory,
         *,
-        on_change: Callable[[], None] = lambda: None,
-        on_defined: Callable[[], None] = lambda: None,
-        is_owner_away: Callable[[], bool] = lambda: False,
+        on_change: Callable[[], None],
+        on_defined: Callable[[], None],
+        is_owner_away: Callable[[], bool],
     ) -> None:
         """on_change: another peer's isolated networks changed. on_defined: a definition changed, here or
         elsewhere. is_owner_away: whether a peer that owns addresses is unreachable; it may return with
@@ -95,7 +95,7 @@ class NetworkChannel(Gossiper):
         version = next_version(now, -1 if before is None else before.version)
         self._networks[name] = replace(definition, version=version)
         self._on_defined()
-        self.channel.broadcast(NetworkNews({}, {name: self._networks[name]}))
+        self.channel.broadcast(NetworkUpdate({}, {name: self._networks[name]}))
 
     def peers_forgotten(self, names: Iterable[PeerName]) -> None:
         removed = [name for name in names if self._presences.pop(name, None) is not None]
@@ -107,21 +107,21 @@ class NetworkChannel(Gossiper):
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         self._merge(data, now)
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> NetworkNews | None:
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> NetworkUpdate | None:
         return self._merge(data, now)
 
-    def on_gossip(self, data: bytes, now: float) -> NetworkNews | None:
+    def on_gossip(self, data: bytes, now: float) -> NetworkUpdate | None:
         return self._merge(data, now)
 
-    def complete_state(self, now: float) -> NetworkNews | None:
+    def complete_state(self, now: float) -> NetworkUpdate | None:
         self._expire(now)
         if not self._presences and not self._networks:
             return None
-        return NetworkNews(dict(self._presences), dict(self._networks))
+        return NetworkUpdate(dict(self._presences), dict(self._networks))
 
-    def _merge(self, data: bytes, now: float) -> NetworkNews | None:
+    def _merge(self, data: bytes, now: float) -> NetworkUpdate | None:
         """Merge a received update; returns the part that was new."""
-        received = decode_news(data)
+        received = decode_update(data)
         changed: dict[PeerName, Presence] = {}
         for name, presence in received.peers.items():
             known = self._presences.get(name)
@@ -135,7 +135,7 @@ class NetworkChannel(Gossiper):
         if changed:
             self._on_change()
         defined = self._merge_definitions(received.networks, now)
-        return NetworkNews(changed, defined) if changed or defined else None
+        return NetworkUpdate(changed, defined) if changed or defined else None
 
     def _merge_definitions(self, received: Mapping[str, Definition], now: float) -> dict[str, Definition]:
         for name in [name for name, definition in received.items() if definition.is_from_the_future(now)]:
@@ -169,4 +169,4 @@ class NetworkChannel(Gossiper):
         before = self._presences.get(self._us)
         version = next_version(now, above if before is None else max(above, before.version))
         presence = self._presences[self._us] = Presence(version, vnis)
-        self.channel.broadcast(NetworkNews({self._us: presence}))
+        self.channel.broadcast(NetworkUpdate({self._us: presence}))

@@ -23,7 +23,7 @@ from typing import Any, Final
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_subnet
 
-LARGEST_VERSION: Final = (1 << 63) - 1
+MAX_VERSION: Final = (1 << 63) - 1
 #: Limit for known names and for names in a message, including tombstones. weave 0.2.0 and earlier close the
 #: connection if a message has more.
 MAX_NETWORKS: Final = 1024
@@ -83,7 +83,7 @@ def next_version(now: float, above: int) -> int:
 
     `now` is in Unix seconds. Versions are Unix milliseconds as long as clocks are correct.
     """
-    return min(max(int(now * 1000), above + 1), LARGEST_VERSION)
+    return min(max(int(now * 1000), above + 1), MAX_VERSION)
 
 
 def check_name(name: str) -> None:
@@ -159,7 +159,7 @@ def _decode_definition(row: Any) -> Definition:
             "options": dict(options),
             "internal": bool(is_internal),
             "removed": bool(is_removed),
-        } if type(version) is int and 0 <= version <= LARGEST_VERSION and _are_valid_options(options):
+        } if type(version) is int and 0 <= version <= MAX_VERSION and _are_valid_options(options):
             return Definition(
                 version=version,
                 subnet=str(parse_subnet(subnet)),

@@ -37,7 +37,7 @@ from weave_cli.router.networks.placement import (
     place_outside,
 )
 from weave_cli.router.store.database import Store
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 log = logging.getLogger(__name__)
 
@@ -180,7 +180,7 @@ class NetworkDirectory:
             raise UsageError(f"there is no network {name}", hint="List networks with 'weave network ls'.")
         if hosts := self._hosts(name):
             # Clients of weave 0.2.0 and earlier match " has containers on ".
-            raise RequestRefused(
+            raise RequestRefusedError(
                 f"network {name} has containers on {', '.join(hosts)}",
                 Reason.NETWORK_IN_USE,
             )

@@ -10,7 +10,7 @@ from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.context import RouterContext
-from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
@@ -27,7 +27,7 @@ class NetworksSubsystem:
     def __init__(
         self,
         context: RouterContext,
-        datapath: DataPlane,
+        datapath: DataPath,
         registry: NameRegistry | None,
         *,
         survey: Callable[[], Awaitable[SubnetSurvey]],

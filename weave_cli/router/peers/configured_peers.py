@@ -20,7 +20,7 @@ from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
-from weave_cli.net.peer_targets import split_target
+from weave_cli.net.addresses import split_target
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.store.database import Store

@@ -16,11 +16,16 @@ from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses
-from weave_cli.host.netlink.messages import explained
+from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.gossip import Gossiper
-from weave_cli.router.peers.inquiry_messages import Answer, Question, decode_message, encode_message
+from weave_cli.router.peers.inquiry_messages import (
+    InquiryRequest,
+    InquiryResponse,
+    decode_message,
+    encode_message,
+)
 from weave_cli.router_api.report.duplicate_addresses import make_key
 
 log = logging.getLogger(__name__)
@@ -78,7 +83,7 @@ class InquiryService(Gossiper):
         if want not in self._handlers and want not in self._lookups:
             raise UsageError(f"unknown inquiry {want!r}")
         number = self._rng.randrange(1 << 52)
-        data = encode_message(Question(number=number, want=want, about=tuple(about)))
+        data = encode_message(InquiryRequest(number=number, want=want, about=tuple(about)))
         peers = list(self._list_peers())
         reached = {peer for peer in peers if self.channel.unicast(peer, data)}
         inquiry = _Inquiry(reached, self._clock())
@@ -105,7 +110,7 @@ class InquiryService(Gossiper):
 
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
-        if isinstance(message, Answer):
+        if isinstance(message, InquiryResponse):
             self._on_response(source, message, now)
         elif self._active_requests >= _MAX_CONCURRENT_REQUESTS:
             log.info("too many concurrent inquiries: ignoring one from %s", format_peer_name(source))
@@ -113,7 +118,7 @@ class InquiryService(Gossiper):
             self._active_requests += 1
             self._tasks.begin(self._handle_request(source, message))
 
-    def _on_response(self, source: PeerName, response: Answer, now: float) -> None:
+    def _on_response(self, source: PeerName, response: InquiryResponse, now: float) -> None:
         inquiry = self._inquiries.get(response.number)
         if inquiry is None or source not in inquiry.pending:
             return
@@ -128,18 +133,18 @@ class InquiryService(Gossiper):
         if not inquiry.pending:
             inquiry.done.set()
 
-    async def _handle_request(self, source: PeerName, request: Question) -> None:
+    async def _handle_request(self, source: PeerName, request: InquiryRequest) -> None:
         try:
             content = {**await self.respond(request.want, request.about), "time": self._clock()}
         finally:
             self._active_requests -= 1
-        self.channel.unicast(source, encode_message(Answer(number=request.number, content=content)))
+        self.channel.unicast(source, encode_message(InquiryResponse(number=request.number, content=content)))
         self._pump()
 
 
 async def report_in_use(keys: Sequence[str]) -> dict[str, Any]:
     """Which of these addresses are in use on this host. Raises HostError."""
-    with explained("list the addresses of containers"):
+    with kernel_errors("list the addresses of containers"):
         entries = await asyncio.to_thread(list_bridge_addresses)
     in_use = {make_key(entry.bridge, entry.cidr.address) for entry in entries}
     return {"inUse": sorted(in_use.intersection(keys))}

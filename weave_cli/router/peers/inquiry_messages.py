@@ -26,7 +26,7 @@ _NUMBER_LIMIT: Final = 1 << 53
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Question:
+class InquiryRequest:
     """A request. The sender chooses `number`, and the response repeats it."""
 
     number: int
@@ -36,15 +36,15 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class InquiryResponse:
     """A response. `content` comes from another host: validate it before use."""
 
     number: int
     content: Mapping[str, Any] = field(default_factory=dict)
 
 
-def encode_message(message: Question | Answer) -> bytes:
-    if isinstance(message, Question):
+def encode_message(message: InquiryRequest | InquiryResponse) -> bytes:
+    if isinstance(message, InquiryRequest):
         about = {"about": message.about} if message.about else {}
         return _encode({"ask": message.number, "want": message.want, **about})
     data = _encode({"answer": message.number, "content": dict(message.content)})
@@ -53,7 +53,7 @@ def encode_message(message: Question | Answer) -> bytes:
     return _encode({"answer": message.number, "content": {"problem": "the response is too large"}})
 
 
-def decode_message(data: bytes) -> Question | Answer:
+def decode_message(data: bytes) -> InquiryRequest | InquiryResponse:
     """Raises RemoteProtocolError for a malformed message. A request with an unknown topic is valid."""
     if len(data) > _MAX_BYTES:
         raise RemoteProtocolError(f"inquiry is too large: {len(data)} bytes")
@@ -65,9 +65,9 @@ def decode_message(data: bytes) -> Question | Answer:
         case {"ask": int(number), "want": str(want)} if 0 <= number < _NUMBER_LIMIT:
             about = message.get("about", [])
             if isinstance(about, list) and all(isinstance(argument, str) for argument in about):
-                return Question(number=number, want=want, about=tuple(about))
+                return InquiryRequest(number=number, want=want, about=tuple(about))
         case {"answer": int(number), "content": dict(content)} if 0 <= number < _NUMBER_LIMIT:
-            return Answer(number=number, content=content)
+            return InquiryResponse(number=number, content=content)
     raise RemoteProtocolError("inquiry is neither a request nor a response")
 
 

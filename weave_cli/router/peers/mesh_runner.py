@@ -14,10 +14,10 @@ from typing import Final
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.daemon.rate_limited_log import RateLimitedLog, kind_of
+from weave_cli.daemon.rate_limited_log import RateLimitedLog, message_kind
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.datapath.control_messages import CONTROL_TAGS
-from weave_cli.router.datapath.overlay.trusted_subnets import choose_frame_key
+from weave_cli.router.datapath.overlay.interface import choose_frame_key
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.failure_detector import choose_idle_s, is_silent
@@ -215,7 +215,7 @@ class MeshRunner:
                 log.info("%s", message)
                 self._node.dial_failed(link.address, failure, self._clock())
             else:
-                self._refusals.tell(kind_of(link.remote_ip, failure.message), message)
+                self._refusals.tell(message_kind(link.remote_ip, failure.message), message)
         self._pump()
 
     def is_encrypted(self, conn_id: int) -> bool:

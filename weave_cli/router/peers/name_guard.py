@@ -18,7 +18,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
-from weave_cli.host.system.own_addresses import find_source, is_own_address, list_outer_addresses
+from weave_cli.host.system.own_addresses import find_source, is_own_address, list_external_addresses
 from weave_cli.router.mesh.name_conflicts import (
     DuplicateNameDetector,
     EarlierConnection,
@@ -48,7 +48,7 @@ class NameGuard:
         self._name = name
         self._uid = uid
         self._clock = clock
-        self._history = NameHistory(store, list_outer_addresses(), clock())
+        self._history = NameHistory(store, list_external_addresses(), clock())
         self.conflicts = NameConflicts(name, uid, self._history.since)
         self._duplicates = DuplicateNameDetector()
         #: `ip:port` of hosts that may know whether the original still runs.
@@ -64,12 +64,12 @@ class NameGuard:
 
     def refusal(self) -> str | None:
         """Why this host must not take part in the mesh; None if it may."""
-        conflict = self.conflicts.against_us(self._clock())
+        conflict = self.conflicts.find_own_conflict(self._clock())
         return None if conflict is None else _describe_to_copy(conflict)
 
     def find_original(self) -> str | None:
         """The address of the host that this one is a copy of; None if it is not a copy."""
-        conflict = self.conflicts.against_us(self._clock())
+        conflict = self.conflicts.find_own_conflict(self._clock())
         return None if conflict is None else conflict.original
 
     async def start(self, dial: Dial, port: int) -> None:

@@ -15,7 +15,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import UNKNOWN_PEER
-from weave_cli.daemon.timeouts import align_timer
+from weave_cli.daemon.tasks import align_timer
 from weave_cli.host.netlink.ip_sockets import read_ip
 from weave_cli.host.system.own_addresses import has_moved, is_own_address
 from weave_cli.host.system.tcp_info import (
@@ -27,7 +27,7 @@ from weave_cli.host.system.tcp_info import (
 )
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.wire.connection import Closed, Introduced, Received, WireConnection
-from weave_cli.router.wire.intro import LOWEST_VERSION, Features
+from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, Features
 
 if TYPE_CHECKING:
     from weave_cli.router.peers.mesh_runner import MeshRunner
@@ -56,7 +56,7 @@ class Introduction:
     host: str | None = None
     make_secret: Callable[[], Secret] | None = None
     has_old_password: bool = False
-    lowest_version: int = LOWEST_VERSION
+    lowest_version: int = MIN_PROTOCOL_VERSION
 
 
 class PeerLink(asyncio.Protocol):

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterable, Mapping
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
 from weave_cli.base.password_file import read_password_file, split_passwords
-from weave_cli.daemon.tasks import unless
-from weave_cli.host.system.host_names import renew_copies
+from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.daemon.tasks import run_until
+from weave_cli.host.system.host_names import refresh_copies
 from weave_cli.host.system.own_addresses import find_default_source
 from weave_cli.net.addresses import is_in_subnets, is_ipv6
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE
-from weave_cli.router.options import Options
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard
@@ -28,7 +28,7 @@ from weave_cli.router.peers.peer_link import Introduction
 from weave_cli.router.wire.intro import Features
 
 
-def make_introduction(options: Options, features: Callable[[str], Features]) -> Introduction:
+def make_introduction(options: RouterOptions, features: Callable[[str], Features]) -> Introduction:
     """With a password, each connection gets its own key pair. Raises UsageError for a bad password file."""
     lowest = options.lowest_protocol_version
     if options.password_file is None:
@@ -75,7 +75,7 @@ class PeersSubsystem:
             store,
             clock,
             context.pump.run,
-            refresh_resolver=renew_copies if options.follows_host_names else None,
+            refresh_resolver=refresh_copies if options.follows_host_names else None,
         )
         self.runner = MeshRunner(
             node,
@@ -111,18 +111,18 @@ class PeersSubsystem:
             self.targets.restore(options.peers)
         else:
             self.targets.expect(options.peers)
-        await unless(stopping, self.guard.start(self.runner.transport.dial, options.port))
+        await run_until(stopping, self.guard.start(self.runner.transport.dial, options.port))
 
     async def resolve_targets(self, stopping: asyncio.Event) -> None:
         """For a first launch. Raises UsageError if a peer's name does not resolve."""
-        await unless(stopping, self.targets.start(self._context.options.peers))
+        await run_until(stopping, self.targets.start(self._context.options.peers))
 
     async def start(self, stopping: asyncio.Event) -> None:
         """Accept and dial peers. Requires a running data path."""
-        await self.runner.transport.listen(self._datapath.core.ipv6_problem)
+        await self.runner.transport.listen(self._datapath.core.ipv6_error)
         self._is_listening = True
         if self._context.resumes:
-            await unless(stopping, self.targets.resume())
+            await run_until(stopping, self.targets.resume())
 
     def stop_timers(self) -> None:
         self.targets.stop()

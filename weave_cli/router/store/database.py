@@ -147,7 +147,7 @@ class Store:
 
     def find_warning(self) -> Storage | None:
         """Why writes fail or will soon fail; None if the storage is healthy."""
-        return find_storage_problem(self.path, self._write_error)
+        return find_storage_warning(self.path, self._write_error)
 
     def close(self) -> None:
         try:
@@ -200,7 +200,7 @@ class Store:
         )
 
 
-def find_storage_problem(file: Path, error: str) -> Storage | None:
+def find_storage_warning(file: Path, error: str) -> Storage | None:
     """None if the database is writable and has space. error: from the last write, or empty."""
     try:
         disk = os.statvfs(file.parent)

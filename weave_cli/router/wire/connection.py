@@ -24,8 +24,8 @@ from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BYTES
 from weave_cli.router.wire.intro import (
     HEADER_SIZE,
-    HIGHEST_VERSION,
-    LOWEST_VERSION,
+    MAX_PROTOCOL_VERSION,
+    MIN_PROTOCOL_VERSION,
     NO_PASSWORD,
     PROTOCOL_MAGIC,
     PUBLIC_KEY_SIZE,
@@ -110,14 +110,14 @@ class WireConnection:
         features: Features,
         now: float,
         secret: Secret | None = None,
-        lowest_version: int = LOWEST_VERSION,
+        lowest_version: int = MIN_PROTOCOL_VERSION,
     ) -> None:
         """`initiator` is True if we dialled; `features` is our introduction; `secret` holds the password."""
         self.initiator = initiator
         self._features = features
         self._secret = secret
         self._lowest_version = lowest_version
-        self._version = HIGHEST_VERSION
+        self._version = MAX_PROTOCOL_VERSION
         self._cipher: ConnectionCipher | None = None
         self._peer_has_two_passwords = False
         #: Our first encrypted message, held until the peer's arrives.
@@ -130,7 +130,7 @@ class WireConnection:
         self._events: deque[WireEvent] = deque()
         self._read_deadline = now + HEADER_TIMEOUT_S
         self._heartbeat_at: float | None = None
-        highest = HIGHEST_VERSION
+        highest = MAX_PROTOCOL_VERSION
         if secret is not None and secret.old_password is not None:
             highest |= TWO_PASSWORDS
         self._outgoing = bytearray(PROTOCOL_MAGIC + bytes((lowest_version, highest)))

@@ -16,8 +16,8 @@ from weave_cli.router.wire.gob_types import STRING, MapOf
 
 #: Starts every connection, followed by the lowest and highest supported version.
 PROTOCOL_MAGIC: Final = b"weave"
-LOWEST_VERSION: Final = 1
-HIGHEST_VERSION: Final = 2
+MIN_PROTOCOL_VERSION: Final = 1
+MAX_PROTOCOL_VERSION: Final = 2
 HEADER_SIZE: Final = 7
 #: Flag that a router with two passwords sets in its highest version; other routers use their own highest.
 TWO_PASSWORDS: Final = 0x80
@@ -120,7 +120,7 @@ class Features:
         )
 
 
-def negotiate_version(header: bytes, *, lowest: int = LOWEST_VERSION) -> int:
+def negotiate_version(header: bytes, *, lowest: int = MIN_PROTOCOL_VERSION) -> int:
     """Return the connection's version, given the peer's header. Raises RemoteProtocolError.
 
     `lowest` is the lowest version that we offer.
@@ -128,10 +128,10 @@ def negotiate_version(header: bytes, *, lowest: int = LOWEST_VERSION) -> int:
     if header[:5] != PROTOCOL_MAGIC:
         raise RemoteProtocolError(f"not the weave protocol: {header[:5]!r}")
     low, high = header[5], header[6] & ~TWO_PASSWORDS
-    version = min(high, HIGHEST_VERSION)
+    version = min(high, MAX_PROTOCOL_VERSION)
     if version < max(low, lowest):
         raise RemoteProtocolError(
-            f"no common protocol version (ours: {lowest}..{HIGHEST_VERSION}, theirs: {low}..{high})"
+            f"no common protocol version (ours: {lowest}..{MAX_PROTOCOL_VERSION}, theirs: {low}..{high})"
         )
     return version
 

@@ -17,7 +17,7 @@ from weave_cli.router_api.report.reports import Ipam, RingEntry
 RECOVERED_OWNER: Final = "weave:recovered"
 
 
-class GivenBy(Enum):
+class AddressSource(Enum):
     """What assigned the address, which determines how to replace it."""
 
     DOCKER = auto()
@@ -36,7 +36,7 @@ class UsedAddress:
     """The ID under which the router records the address."""
     container: str
     """The container's name; empty for the host."""
-    given_by: GivenBy
+    assigned_by: AddressSource
     network: str = ""
     """The Docker network that assigned the address."""
     is_fixed: bool = False
@@ -53,10 +53,10 @@ class UsedAddress:
     @property
     def replacement(self) -> str:
         """The commands that replace the address with another one."""
-        match self.given_by:
-            case GivenBy.ATTACH:
+        match self.assigned_by:
+            case AddressSource.ATTACH:
                 return f"weave detach {self.cidr} {self.container} && weave attach {self.container}"
-            case GivenBy.EXPOSE:
+            case AddressSource.EXPOSE:
                 return f"weave hide {self.cidr} && weave expose"
         if self.is_fixed:
             names = f"{self.network} {self.container}"
@@ -66,10 +66,10 @@ class UsedAddress:
     @property
     def registration(self) -> str:
         """The command that registers the address with the router."""
-        match self.given_by:
-            case GivenBy.ATTACH:
+        match self.assigned_by:
+            case AddressSource.ATTACH:
                 return f"weave attach {self.cidr} {self.container}"
-            case GivenBy.EXPOSE:
+            case AddressSource.EXPOSE:
                 return f"weave expose {self.cidr}"
         return f"docker restart {self.container}"
 

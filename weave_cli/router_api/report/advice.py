@@ -135,7 +135,7 @@ def advise_on_slowdown(fallback: OverlayFallback, data_port: int) -> str:
     return f"open UDP port {fallback.get('Port', data_port)} on both hosts ({_SEE_DOCTOR})"
 
 
-def explain_ways_out(user: int | None, socket: str | None) -> str:
+def advise_on_refused_change(user: int | None, socket: str | None) -> str:
     """Say how to let a refused client change the router. `socket` is the control socket on the host."""
     allowed = TcpChanges.ANYONE if user else TcpChanges.ROOT
     launch = f"launch the router with WEAVE_HTTP_CHANGES={allowed}"

@@ -95,6 +95,6 @@ def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
     ]
 
 
-def living_names(dns: Dns) -> Iterator[DnsEntry]:
+def list_live_names(dns: Dns) -> Iterator[DnsEntry]:
     """Yield the DNS entries that are not tombstones."""
     return (entry for entry in dns["Entries"] or () if not entry["Tombstone"])

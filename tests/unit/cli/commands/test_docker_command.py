@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_client import FakeEngine
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base import interrupts
 from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import Interrupted
 from weave_cli.cli.commands.docker_command import (
-    DockerCommandFailed,
+    DockerCommandError,
     new_run_label,
     removed_on_interrupt,
     run_detached,
@@ -44,7 +44,7 @@ def test_docker_run_puts_our_options_first_and_returns_the_id(
 
 def test_exit_status_is_passed_on(docker: Path) -> None:
     docker.write_text("#!/bin/sh\nexit 125\n")
-    with pytest.raises(DockerCommandFailed) as caught:
+    with pytest.raises(DockerCommandError) as caught:
         run_detached(["busybox"], label="works.weave.run=1")
     assert caught.value.exit_status == 125
 

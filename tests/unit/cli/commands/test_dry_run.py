@@ -6,7 +6,7 @@ import pytest
 
 from tests.documents import read_document
 from tests.fakes.mesh_reports import mesh_report, name_of
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
@@ -25,13 +25,13 @@ def _report() -> Report:
 
 
 @pytest.fixture
-def api(api: FakeRouterApi) -> FakeRouterApi:
+def api(api: CannedRouterApi) -> CannedRouterApi:
     api.answers["GET /report"] = (200, json.dumps(_report()))
     return api
 
 
 @pytest.fixture
-def settings(api: FakeRouterApi) -> Settings:
+def settings(api: CannedRouterApi) -> Settings:
     return read_settings({"WEAVE_HTTP_ADDR": api.address})
 
 
@@ -49,7 +49,9 @@ def test_rmpeer_refuses_reachable_peers(peer: str, settings: Settings) -> None:
         list(plan_takeover(settings, [peer], print))
 
 
-def test_rmpeer_refuses_a_peer_that_only_has_another_password(api: FakeRouterApi, settings: Settings) -> None:
+def test_rmpeer_refuses_a_peer_that_only_has_another_password(
+    api: CannedRouterApi, settings: Settings
+) -> None:
     report = _report()
     report["Router"]["UnreachablePeers"] = [
         {

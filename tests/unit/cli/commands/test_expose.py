@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.attach import address_claims
 from weave_cli.base import lock
 from weave_cli.base.errors import RouterError, UsageError
@@ -63,7 +63,7 @@ def bridge(monkeypatch: pytest.MonkeyPatch) -> Bridge:
 
 
 @pytest.fixture
-def api(api: FakeRouterApi) -> FakeRouterApi:
+def api(api: CannedRouterApi) -> CannedRouterApi:
     api.answers = {
         "POST /ip/weave:expose": (200, "10.32.0.1/12"),
         "GET /ip/weave:expose": (200, "10.32.0.1/12"),
@@ -99,11 +99,11 @@ def hide(address: str, arguments: str = "", reporter: FakeReporter | None = None
     return list(map(str, command.remove_addresses(settings, specs, reporter or FakeReporter())))
 
 
-def list_requests(api: FakeRouterApi) -> list[str]:
+def list_requests(api: CannedRouterApi) -> list[str]:
     return [f"{request} {body}".strip() for request, body in api.asked]
 
 
-def test_expose_asks_the_router_to_add_addresses_and_names(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_expose_asks_the_router_to_add_addresses_and_names(bridge: Bridge, api: CannedRouterApi) -> None:
     assert expose(api.address, "10.2.1.1/24 net:default", "gate.weave.local") == [
         "10.2.1.1/24",
         "10.32.0.1/12",
@@ -121,12 +121,12 @@ def test_expose_asks_the_router_to_add_addresses_and_names(bridge: Bridge, api: 
     assert bridge.cidrs == [], "the router configures the bridge"
 
 
-def test_without_masquerade_is_passed_to_the_router(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_without_masquerade_is_passed_to_the_router(bridge: Bridge, api: CannedRouterApi) -> None:
     expose(api.address, masquerades=False)
     assert ("POST /expose/10.32.0.1/12", "skipNAT=true") in api.asked
 
 
-def test_hide_removes_names_and_releases_addresses(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_hide_removes_names_and_releases_addresses(bridge: Bridge, api: CannedRouterApi) -> None:
     assert hide(api.address, "10.2.1.1/24 net:default") == ["10.2.1.1/24", "10.32.0.1/12"]
     assert list_requests(api) == [
         "GET /ip/weave:expose",
@@ -139,7 +139,7 @@ def test_hide_removes_names_and_releases_addresses(bridge: Bridge, api: FakeRout
     ]
 
 
-def test_hide_without_addresses_succeeds(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_hide_without_addresses_succeeds(bridge: Bridge, api: CannedRouterApi) -> None:
     api.answers["GET /ip/weave:expose"] = (200, "")
     assert hide(api.address) == []
     api.answers.clear()
@@ -172,7 +172,7 @@ def test_subnet_needs_a_router(bridge: Bridge) -> None:
     assert bridge.cidrs == []
 
 
-def test_failed_expose_is_undone(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_failed_expose_is_undone(bridge: Bridge, api: CannedRouterApi) -> None:
     api.answers["POST /expose/10.32.0.1/12"] = (500, "unable to expose: no\n")
     with pytest.raises(RouterError, match="unable to expose: no"):
         expose(api.address, "10.2.1.1/24 net:default")
@@ -184,7 +184,7 @@ def test_failed_expose_is_undone(bridge: Bridge, api: FakeRouterApi) -> None:
     } <= set(list_requests(api))
 
 
-def test_failed_expose_keeps_earlier_addresses(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_failed_expose_keeps_earlier_addresses(bridge: Bridge, api: CannedRouterApi) -> None:
     bridge.cidrs = [parse_cidr("10.32.0.1/12")]
     api.answers["PUT /ip/weave:expose/10.2.1.1/24"] = (400, "Unable to claim: taken\n")
     with pytest.raises(RouterError, match="taken"):
@@ -192,7 +192,7 @@ def test_failed_expose_keeps_earlier_addresses(bridge: Bridge, api: FakeRouterAp
     assert not any("10.32.0.1" in request for request in list_requests(api) if request.startswith("DELETE"))
 
 
-def test_subnet_needs_address_allocation(bridge: Bridge, api: FakeRouterApi) -> None:
+def test_subnet_needs_address_allocation(bridge: Bridge, api: CannedRouterApi) -> None:
     api.answers.clear()
     with pytest.raises(UsageError, match="IP address allocation must be enabled"):
         expose(api.address)

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.interrupts import FINISHED, NOTHING
 from weave_cli.base.names import SHARED_LABEL
 from weave_cli.base.settings import read_settings
@@ -25,7 +25,7 @@ _LISTED = (200, json.dumps([{**_SHOP, "removed": False}]))
 
 
 def test_list_has_a_header_on_a_terminal(
-    api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     api.answers["GET /network"] = _LISTED
     assert root.run(["network", "list"]) == 0
@@ -35,7 +35,7 @@ def test_list_has_a_header_on_a_terminal(
     assert capsys.readouterr().out == "NAME   SUBNET         USED ON\nshop   10.48.0.0/24   a b\n"
 
 
-def test_inspect_prints_json_and_fails_for_unknown_names(api: FakeRouterApi, capsys: Output) -> None:
+def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, capsys: Output) -> None:
     api.answers["GET /network"] = _LISTED
     assert root.run(["network", "inspect", "nosuch", "shop"]) == 1
     out, err = capsys.readouterr()
@@ -61,7 +61,7 @@ class Engine:
 
 
 @pytest.fixture
-def engine(api: FakeRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> Engine:
+def engine(api: CannedRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> Engine:
     fake = Engine()
     api.answers = {"GET /network": _LISTED, "PUT /network/shop": (200, ""), "DELETE /network/shop": (200, "")}
     monkeypatch.setattr(
@@ -75,7 +75,7 @@ def engine(api: FakeRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.parametrize(("default_subnet", "is_warned"), [("10.32.0.0/11", True), ("10.32.0.0/12", False)])
 def test_create_warns_if_the_subnet_overlaps_with_the_default_network(
-    engine: Engine, api: FakeRouterApi, capsys: Output, default_subnet: str, is_warned: bool
+    engine: Engine, api: CannedRouterApi, capsys: Output, default_subnet: str, is_warned: bool
 ) -> None:
     api.answers["GET /ipinfo/defaultsubnet"] = (200, default_subnet)
     assert root.run(["network", "create", "shop"]) == 0
@@ -85,7 +85,7 @@ def test_create_warns_if_the_subnet_overlaps_with_the_default_network(
 
 @pytest.mark.parametrize(("action", "method"), [("create", "PUT"), ("rm", "DELETE"), ("remove", "DELETE")])
 def test_change_is_finished_before_an_interrupt(
-    engine: Engine, api: FakeRouterApi, capsys: Output, action: str, method: str
+    engine: Engine, api: CannedRouterApi, capsys: Output, action: str, method: str
 ) -> None:
     engine.had_shop, engine.interrupts_at_poll = action != "create", 2
     assert root.run(["network", action, "shop"]) == 130
@@ -94,7 +94,7 @@ def test_change_is_finished_before_an_interrupt(
 
 
 def test_interrupt_before_the_request_creates_nothing(
-    engine: Engine, api: FakeRouterApi, capsys: Output
+    engine: Engine, api: CannedRouterApi, capsys: Output
 ) -> None:
     engine.interrupts_at_poll = 1
     assert root.run(["network", "create", "shop"]) == 130

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.commands import peers
 from weave_cli.cli.commands.peers import find_target
@@ -22,7 +22,7 @@ def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_connect_waits_until_the_router_knows_the_hosts_file(
-    hosts: Path, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+    hosts: Path, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def sleep(_: float) -> None:
         api.answers["POST /connect"] = (200, "")
@@ -41,7 +41,7 @@ def test_connect_waits_until_the_router_knows_the_hosts_file(
     ],
 )
 def test_other_errors_are_reported_immediately(
-    hosts: Path, api: FakeRouterApi, response: str, capsys: pytest.CaptureFixture[str]
+    hosts: Path, api: CannedRouterApi, response: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     api.answers["POST /connect"] = (400, response)
     assert root.run(["connect", "host2"]) == 1

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 from tests.documents import read_document
-from tests.fakes.docker_client import FakeEngine
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
 from weave_cli.attach import dns
@@ -16,8 +16,8 @@ from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import docker_command
-from weave_cli.cli.commands.docker_command import DockerCommandFailed
-from weave_cli.engine.facts import NotRunning
+from weave_cli.cli.commands.docker_command import DockerCommandError
+from weave_cli.engine.facts import NotRunningError
 from weave_cli.net.addresses import AddressSpec, parse_cidr, split_address_specs
 
 _SETTINGS = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:9", "DOCKER_BRIDGE": "lo"})
@@ -111,13 +111,13 @@ def test_address_after_docker_options_gets_a_hint(
     attached: Attached, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def run_detached(*_: object, **__: object) -> str:
-        raise DockerCommandFailed("run", 125)
+        raise DockerCommandError("run", 125)
 
     monkeypatch.setattr(docker_command, "run_detached", run_detached)
-    with pytest.raises(DockerCommandFailed) as caught:
+    with pytest.raises(DockerCommandError) as caught:
         weave("run --name web 10.2.1.1/24 busybox")
     assert caught.value.hint == "Addresses for the container come first: weave run 10.2.1.1/24 ..."
-    with pytest.raises(DockerCommandFailed) as caught:
+    with pytest.raises(DockerCommandError) as caught:
         weave("run 10.2.1.1/24 --name web busybox")
     assert caught.value.hint is None
 
@@ -136,14 +136,14 @@ def test_early_exit_of_a_container_is_reported(
     attached: Attached, engine: FakeEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def attach(*_: object) -> None:
-        raise NotRunning("idle container is not running.", hint="Start it with 'docker start idle'.")
+        raise NotRunningError("idle container is not running.", hint="Start it with 'docker start idle'.")
 
     monkeypatch.setattr("weave_cli.attach.container.attach", attach)
     engine.add_container("idle")
-    with pytest.raises(NotRunning, match=r"^idle container exited") as caught:
+    with pytest.raises(NotRunningError, match=r"^idle container exited") as caught:
         weave("start idle")
     assert caught.value.hint == "See 'docker logs idle'."
-    with pytest.raises(NotRunning, match=r"^4711 container exited"):
+    with pytest.raises(NotRunningError, match=r"^4711 container exited"):
         weave("run busybox true")
 
 
@@ -174,7 +174,7 @@ def test_restart_without_addresses_attaches_nothing(
     weave("restart box")
     assert (engine.calls, attached.calls) == (["restart box"] * 2, [])
     engine.add_container("idle")
-    with pytest.raises(NotRunning):
+    with pytest.raises(NotRunningError):
         weave("restart idle")
 
 

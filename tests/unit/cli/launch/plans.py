@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.plan import Step, carry_out
+from weave_cli.base.plan import Step, execute_plan
 from weave_cli.base.settings import Settings
 
 
@@ -15,7 +15,7 @@ def apply(
     plan: Callable[..., Iterable[Step]], engine: FakeEngine, settings: Settings, **options: bool
 ) -> FakeReporter:
     reporter = FakeReporter()
-    carry_out(plan(engine.client, make_fake_host(engine), settings, reporter, **options))
+    execute_plan(plan(engine.client, make_fake_host(engine), settings, reporter, **options))
     return reporter
 
 

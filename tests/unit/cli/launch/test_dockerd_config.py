@@ -19,7 +19,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.dockerd_config import DockerdConfig, derive_config, read_dockerd_config
 from weave_cli.cli.launch.proxy import choose_tls, find_default_listeners
 from weave_cli.deploy.launch_options import make_launch_options
-from weave_cli.host.system.socket_server import Server, find_server
+from weave_cli.host.system.unix_sockets import Server, find_server
 
 _PLAIN, _UNVERIFIED, _VERIFIED = (False, False), (True, False), (True, True)
 _VERIFY = {"DOCKER_TLS_VERIFY": "1"}

@@ -7,8 +7,8 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi, serving
-from weave_cli.cli.launch.join import AwaitedPeer, NotJoined, find_missing, resolve, wait_until_joined
+from tests.fakes.router_http import CannedRouterApi, serving
+from weave_cli.cli.launch.join import AwaitedPeer, NotJoinedError, find_missing, resolve, wait_until_joined
 from weave_cli.router_api.report.reports import Report, RingEntry
 from weave_cli.router_api.sync import RouterClient
 
@@ -85,25 +85,25 @@ def test_peers_are_resolved_with_their_port() -> None:
 
 
 @pytest.fixture
-def api() -> Iterator[FakeRouterApi]:
+def api() -> Iterator[CannedRouterApi]:
     with serving({"GET /report": (200, json.dumps(_report())), "GET /ring": (200, "")}) as served:
         yield served
 
 
-def _wait(api: FakeRouterApi, *peers: str, limit_s: float = 30) -> FakeReporter:
+def _wait(api: CannedRouterApi, *peers: str, limit_s: float = 30) -> FakeReporter:
     reporter = FakeReporter()
     wait_until_joined(RouterClient(api.address), peers, port=6783, limit_s=limit_s, reporter=reporter)
     return reporter
 
 
-def test_wait_ends_when_all_are_connected(api: FakeRouterApi) -> None:
+def test_wait_ends_when_all_are_connected(api: CannedRouterApi) -> None:
     _wait(api, "10.0.0.2")
     assert api.asked == [("GET /report", "")]
 
 
-def test_timeout_names_peer_and_reason(api: FakeRouterApi) -> None:
+def test_timeout_names_peer_and_reason(api: CannedRouterApi) -> None:
     api.answers["GET /report"] = (200, json.dumps(_report(pending=True)))
-    with pytest.raises(NotJoined) as caught:
+    with pytest.raises(NotJoinedError) as caught:
         _wait(api, "10.0.0.2", "10.0.0.3", limit_s=0.3)
     assert str(caught.value) == (
         "weave is running, but after 0.3s these are still missing:\n"
@@ -113,29 +113,29 @@ def test_timeout_names_peer_and_reason(api: FakeRouterApi) -> None:
     assert caught.value.exit_status == 4
 
 
-def test_impossible_peer_ends_the_wait(api: FakeRouterApi) -> None:
+def test_impossible_peer_ends_the_wait(api: CannedRouterApi) -> None:
     api.answers["GET /report"] = (200, json.dumps(_report("10.0.0.9:6783")))
-    with pytest.raises(NotJoined, match="retry: never"):
+    with pytest.raises(NotJoinedError, match="retry: never"):
         _wait(api, "10.0.0.9", limit_s=3600)
 
 
-def test_range_is_requested_once(api: FakeRouterApi) -> None:
+def test_range_is_requested_once(api: CannedRouterApi) -> None:
     api.answers["GET /report"] = (200, json.dumps(_report(is_divided=False)))
-    with pytest.raises(NotJoined, match="the address range: not divided yet"):
+    with pytest.raises(NotJoinedError, match="the address range: not divided yet"):
         _wait(api, limit_s=0.5)
     assert [request for request, _ in api.asked].count("GET /ring") == 1
 
 
 def test_unreachable_router_is_reported_as_missing() -> None:
     api = RouterClient("127.0.0.1:9")
-    with pytest.raises(NotJoined, match="the router: not responding"):
+    with pytest.raises(NotJoinedError, match="the router: not responding"):
         wait_until_joined(api, ["10.0.0.2"], port=6783, limit_s=0.1, reporter=FakeReporter())
 
 
-def test_peer_that_the_router_retries_is_waited_for(api: FakeRouterApi) -> None:
+def test_peer_that_the_router_retries_is_waited_for(api: CannedRouterApi) -> None:
     report = _report("10.0.0.9:6783")
     report["Router"]["Connections"][-1]["RetrySeconds"] = 2
     api.answers["GET /report"] = (200, json.dumps(report))
-    with pytest.raises(NotJoined):
+    with pytest.raises(NotJoinedError):
         _wait(api, "10.0.0.9", limit_s=0.5)
     assert len(api.asked) > 1

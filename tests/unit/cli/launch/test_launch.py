@@ -12,7 +12,7 @@ import pytest
 from tests.fakes.docker_engine import FakeContainer, FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import LABEL
@@ -20,8 +20,8 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import launch, supervisors
 from weave_cli.deploy import preflight, services
 from weave_cli.deploy.launch_options import LaunchOptions, make_launch_options
-from weave_cli.deploy.own_containers import AlreadyRunning, NameTaken, Restarting
-from weave_cli.host.system.listeners import UNSEEN_OWNER
+from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError, RestartingError
+from weave_cli.host.system.listeners import INVISIBLE_OWNER
 
 
 @pytest.fixture
@@ -33,13 +33,13 @@ def engine() -> FakeEngine:
 
 
 @pytest.fixture
-def api() -> Iterator[FakeRouterApi]:
+def api() -> Iterator[CannedRouterApi]:
     with serving({"GET /status": (200, "up"), "GET /ipinfo/defaultsubnet": (200, "10.32.0.0/12")}) as served:
         yield served
 
 
 @pytest.fixture
-def settings(api: FakeRouterApi) -> Settings:
+def settings(api: CannedRouterApi) -> Settings:
     return read_settings({"WEAVE_HTTP_ADDR": api.address, "DOCKER_BRIDGE": "lo", "WEAVE_NO_PROXY": "1"})
 
 
@@ -92,7 +92,7 @@ def test_second_launch_fails_and_leaves_the_first_alone(engine: FakeEngine, sett
     _launch(engine, settings)
     before = dict(engine.containers)
     reporter = FakeReporter()
-    with pytest.raises(AlreadyRunning, match="weave is already running") as caught:
+    with pytest.raises(AlreadyRunningError, match="weave is already running") as caught:
         launch.launch(
             engine.client, make_fake_host(engine), settings, make_launch_options(log_level="debug"), reporter
         )
@@ -109,7 +109,7 @@ def test_own_stopped_container_is_replaced(engine: FakeEngine, settings: Setting
 
 def test_restarting_router_is_refused_with_status_3(engine: FakeEngine, settings: Settings) -> None:
     engine.add_ours("weave", status="restarting")
-    with pytest.raises(Restarting) as caught:
+    with pytest.raises(RestartingError) as caught:
         _launch(engine, settings)
     assert caught.value.exit_status == 3
 
@@ -120,7 +120,7 @@ def test_foreign_container_with_our_name_is_refused_with_status_2_before_anythin
     engine: FakeEngine, settings: Settings, name: str, status: str
 ) -> None:
     engine.add_container(name, status=status)
-    with pytest.raises(NameTaken) as caught:
+    with pytest.raises(NameInUseError) as caught:
         _launch(engine, settings)
     assert caught.value.exit_status == 2
     assert engine.calls == []
@@ -130,7 +130,9 @@ def test_foreign_network_with_our_name_is_refused_with_status_2_before_anything_
     engine: FakeEngine, settings: Settings
 ) -> None:
     engine.add_network("weave", "bridge")
-    with pytest.raises(NameTaken, match=r"network named weave already exists \(driver bridge\)") as caught:
+    with pytest.raises(
+        NameInUseError, match=r"network named weave already exists \(driver bridge\)"
+    ) as caught:
         _launch(engine, settings)
     assert caught.value.exit_status == 2
     assert caught.value.hint is not None and "docker network rm weave" in caught.value.hint
@@ -160,7 +162,7 @@ def test_running_plugin_is_left_alone_and_other_options_reported(
 
 
 def test_crashed_router_is_reported_with_its_log_and_removed(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     api.answers.clear()
 
@@ -195,7 +197,7 @@ def test_interrupted_launch_is_undone(engine: FakeEngine, settings: Settings) ->
 
 
 def test_router_timeout_is_an_error(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     api.answers["GET /status"] = (503, "not yet")
     monkeypatch.setattr(supervisors.Containers, "limit_s", 0)
@@ -205,7 +207,7 @@ def test_router_timeout_is_an_error(
     assert engine.containers == {}
 
 
-def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
+def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, api: CannedRouterApi) -> None:
     api.answers.clear()
     engine.on_start = None
     container_id = launch.launch(
@@ -218,7 +220,7 @@ def test_plugin_starts_without_router(engine: FakeEngine, settings: Settings, ap
 def test_plugin_starts_without_address_allocation(
     engine: FakeEngine,
     settings: Settings,
-    api: FakeRouterApi,
+    api: CannedRouterApi,
     monkeypatch: pytest.MonkeyPatch,
     has_allocator: bool,
 ) -> None:
@@ -340,7 +342,7 @@ def test_existing_vxlan_device_may_use_the_port(
     engine: FakeEngine, settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        preflight, "find_listener", lambda protocol, port, _: UNSEEN_OWNER if protocol == "udp" else None
+        preflight, "find_listener", lambda protocol, port, _: INVISIBLE_OWNER if protocol == "udp" else None
     )
     _launch(engine, settings, check_port=preflight.check_port)
     assert "weave" in engine.containers
@@ -362,7 +364,7 @@ def test_plugin_of_version_0_1_may_change_the_new_router(engine: FakeEngine, set
 
 def test_second_launch_with_peers_points_to_connect(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, settings)
-    with pytest.raises(AlreadyRunning) as caught:
+    with pytest.raises(AlreadyRunningError) as caught:
         launch.launch(
             engine.client,
             make_fake_host(engine),

@@ -4,7 +4,7 @@ import click
 import pytest
 
 from tests.surface.reference import render_commands
-from weave_cli.cli.framework.arguments import normalize_words
+from weave_cli.cli.framework.arguments import normalize_arguments
 from weave_cli.cli.launch.commands import launch
 from weave_cli.net.addresses import split_address_specs
 
@@ -27,7 +27,7 @@ from weave_cli.net.addresses import split_address_specs
     ],
 )
 def test_optional_value_is_recognized(typed: str, expected: str) -> None:
-    assert normalize_words(launch, typed.split()) == expected.split()
+    assert normalize_arguments(launch, typed.split()) == expected.split()
 
 
 def test_peer_is_not_taken_for_an_optional_value() -> None:
@@ -39,7 +39,7 @@ def test_peer_is_not_taken_for_an_optional_value() -> None:
 
 def test_whitespace_around_arguments_is_removed() -> None:
     typed = ["host2\n", "--ipalloc-range=10.2.0.0/16\r\n", "--nickname", " a b ", "--password", " p ", " "]
-    assert normalize_words(launch, typed) == [
+    assert normalize_arguments(launch, typed) == [
         *("host2", "--ipalloc-range=10.2.0.0/16", "--nickname=a b", "--password= p ", " "),
     ]
     specs, rest = split_address_specs(["10.2.1.1/24\r\n", "net:default\n", "box\n"])

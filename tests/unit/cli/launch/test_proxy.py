@@ -11,7 +11,7 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError, HostError, UsageError
-from weave_cli.base.plan import carry_out
+from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.launch import launch, local_host, proxy
@@ -20,10 +20,10 @@ from weave_cli.cli.launch.stop import plan_stop_proxy
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import preflight, proxy_beacon
 from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_launch_options
-from weave_cli.deploy.own_containers import AlreadyRunning, NameTaken
+from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError
 from weave_cli.deploy.specs import make_proxy_spec
 from weave_cli.engine.client import Docker
-from weave_cli.net.proxy_listeners import advertise, parse_place
+from weave_cli.net.proxy_listeners import advertise, parse_listen_address
 
 
 def _launch(engine: FakeEngine, options: LaunchOptions | None = None, **variables: str) -> FakeReporter:
@@ -83,11 +83,11 @@ def test_port_of_another_program_is_refused_with_its_name(
 
 def test_second_launch_and_foreign_containers_are_refused(engine: FakeEngine) -> None:
     _launch(engine)
-    with pytest.raises(AlreadyRunning, match="already running"):
+    with pytest.raises(AlreadyRunningError, match="already running"):
         _launch(engine)
-    carry_out(plan_stop_proxy(engine.client, make_fake_host(engine), read_settings({}), FakeReporter()))
+    execute_plan(plan_stop_proxy(engine.client, make_fake_host(engine), read_settings({}), FakeReporter()))
     engine.add_container("weaveproxy")
-    with pytest.raises(NameTaken):
+    with pytest.raises(NameInUseError):
         _launch(engine)
 
 
@@ -169,7 +169,7 @@ def test_options_reach_the_program(engine: FakeEngine, tmp_path: Path) -> None:
     ],
 )
 def test_listen_addresses_are_parsed_and_advertised(text: str, shown: str, advertised: str) -> None:
-    assert str(parse_place(text)) == shown
+    assert str(parse_listen_address(text)) == shown
     assert advertise(shown, "h") == advertised
 
 

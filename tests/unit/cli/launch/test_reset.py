@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import CannedRouterApi, serving
 from tests.unit.cli.launch.plans import apply, dry_run
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError
@@ -22,24 +22,24 @@ from weave_cli.cli.framework.docker_retry import DockerRetry
 from weave_cli.cli.launch import reset
 from weave_cli.cli.launch.reset import plan_reset
 from weave_cli.deploy import own_containers
-from weave_cli.deploy.own_containers import NameTaken
+from weave_cli.deploy.own_containers import NameInUseError
 from weave_cli.engine.client import Docker
 from weave_cli.net.addresses import parse_cidr
 
 
 @pytest.fixture
-def api() -> Iterator[FakeRouterApi]:
+def api() -> Iterator[CannedRouterApi]:
     with serving({"DELETE /peer": (204, "")}) as served:
         yield served
 
 
 @pytest.fixture
-def settings(api: FakeRouterApi) -> Settings:
+def settings(api: CannedRouterApi) -> Settings:
     return read_settings({"WEAVE_HTTP_ADDR": api.address})
 
 
 def test_reset_leaves_the_mesh_then_removes_networks(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
     engine.add_ours("weaveplugin")
@@ -68,7 +68,7 @@ def test_reset_leaves_the_mesh_then_removes_networks(
 
 
 def test_dry_run_of_reset_lists_everything(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     report = mesh_report(2, gone=["host9"])
     ours = {"Peer": name_of(1), "Nickname": "host1", "IsKnownPeer": True, "Size": 700}
@@ -126,7 +126,9 @@ def test_reset_names_attached_containers(
     assert "Disconnected until 'weave attach': db, web." in reporter.notices
 
 
-def test_reset_without_daemons_is_silent(engine: FakeEngine, settings: Settings, api: FakeRouterApi) -> None:
+def test_reset_without_daemons_is_silent(
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
+) -> None:
     reporter = apply(plan_reset, engine, settings, force=False)
     assert reporter.notices == []
     assert engine.calls == [
@@ -149,7 +151,7 @@ def test_reset_with_a_stopped_router_needs_force(engine: FakeEngine, settings: S
 
 
 def test_forced_reset_does_not_hand_addresses_over(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
     apply(plan_reset, engine, settings, force=True)
@@ -158,17 +160,17 @@ def test_forced_reset_does_not_hand_addresses_over(
 
 
 def test_reset_refuses_a_foreign_plugin_before_the_router_has_left(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
     engine.add_container("weaveplugin", status="running")
-    with pytest.raises(NameTaken):
+    with pytest.raises(NameInUseError):
         apply(plan_reset, engine, settings, force=False)
     assert (api.asked, engine.calls) == ([], [])
 
 
 def test_reset_continues_if_the_router_cannot_leave(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
     api.answers["DELETE /peer"] = (500, "no")
@@ -192,7 +194,7 @@ def test_weave_no_plugin_keeps_the_plugin(engine: FakeEngine, settings: Settings
 
 
 def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
-    engine: FakeEngine, settings: Settings, api: FakeRouterApi
+    engine: FakeEngine, settings: Settings, api: CannedRouterApi
 ) -> None:
     engine.add_ours("weave")
     engine.add_ours("weaveplugin")

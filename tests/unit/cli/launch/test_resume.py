@@ -11,7 +11,7 @@ from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, PASSWORD_FILE, image_name
-from weave_cli.base.plan import carry_out
+from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import resume_main
 from weave_cli.cli.launch.stop import plan_resumable_stop
@@ -39,7 +39,7 @@ def engine() -> FakeEngine:
 
 
 def stop_all(engine: FakeEngine, settings: Settings) -> None:
-    carry_out(plan_resumable_stop(engine.client, make_fake_host(engine), settings, FakeReporter()))
+    execute_plan(plan_resumable_stop(engine.client, make_fake_host(engine), settings, FakeReporter()))
 
 
 def test_stop_leaves_a_resumer_that_commands_ignore(engine: FakeEngine, settings: Settings) -> None:
@@ -112,7 +112,7 @@ def test_different_build_is_resumed_with_its_own_image(
 def test_stop_warns_if_it_cannot_leave_a_resumer(engine: FakeEngine, settings: Settings) -> None:
     engine.containers["weave"].labels[CONTENT_LABEL] = "other"
     reporter = FakeReporter()
-    carry_out(plan_resumable_stop(engine.client, make_fake_host(engine), settings, reporter))
+    execute_plan(plan_resumable_stop(engine.client, make_fake_host(engine), settings, reporter))
     assert engine.containers == {}
     assert "'docker start weave' will not work" in reporter.notices[-1]
 

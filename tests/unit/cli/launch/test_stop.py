@@ -5,22 +5,22 @@ from collections.abc import Iterator
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import CannedRouterApi, serving
 from tests.unit.cli.launch.plans import apply, dry_run
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch.reset import plan_reset
 from weave_cli.cli.launch.stop import plan_stop, plan_stop_plugin, plan_stop_router
-from weave_cli.deploy.own_containers import NameTaken
+from weave_cli.deploy.own_containers import NameInUseError
 
 
 @pytest.fixture
-def api() -> Iterator[FakeRouterApi]:
+def api() -> Iterator[CannedRouterApi]:
     with serving({"DELETE /peer": (204, "")}) as served:
         yield served
 
 
 @pytest.fixture
-def settings(api: FakeRouterApi) -> Settings:
+def settings(api: CannedRouterApi) -> Settings:
     return read_settings({"WEAVE_HTTP_ADDR": api.address})
 
 
@@ -109,9 +109,9 @@ def test_foreign_container_with_our_name_is_never_stopped(
     engine: FakeEngine, settings: Settings, name: str
 ) -> None:
     engine.add_container(name, status="running")
-    with pytest.raises(NameTaken):
+    with pytest.raises(NameInUseError):
         apply(plan_stop, engine, settings)
-    with pytest.raises(NameTaken):
+    with pytest.raises(NameInUseError):
         apply(plan_reset, engine, settings, force=True)
     assert name in engine.containers
 

@@ -11,13 +11,13 @@ from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
-from weave_cli.base.plan import carry_out
+from weave_cli.base.plan import execute_plan
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.launch import launch as operation
 from weave_cli.cli.launch import swarm_plugin
 from weave_cli.cli.launch.stop import plan_stop_plugin
 from weave_cli.deploy.launch_options import make_launch_options
-from weave_cli.deploy.own_containers import NameTaken
+from weave_cli.deploy.own_containers import NameInUseError
 from weave_cli.engine import lookup
 
 FOREIGN = {"entrypoint": ["x"], "env": [], "mounts": []}
@@ -74,9 +74,9 @@ def test_changed_options_or_installation_replace_the_plugin(
 
 def test_foreign_plugin_is_refused(engine: FakeEngine, settings: Settings) -> None:
     engine.plugins[SWARM_DRIVER] = FakePlugin(id="x", config=FOREIGN, is_enabled=True)
-    with pytest.raises(NameTaken, match="not created by weave"):
+    with pytest.raises(NameInUseError, match="not created by weave"):
         launch(engine, settings)
-    carry_out(plan_stop_plugin(engine.client, make_fake_host(engine), settings, FakeReporter()))
+    execute_plan(plan_stop_plugin(engine.client, make_fake_host(engine), settings, FakeReporter()))
     swarm_plugin.remove_managed_plugin(engine.client, FakeReporter())
     assert engine.plugins[SWARM_DRIVER].is_enabled
 
@@ -99,7 +99,7 @@ def test_stop_disables_and_launch_enables_the_plugin(engine: FakeEngine, setting
     host = replace(make_fake_host(engine), list_sockets=list)
     steps = list(plan_stop_plugin(engine.client, host, settings, FakeReporter()))
     assert [str(action) for step in steps for action in step.actions] == [f"disable plugin {SWARM_DRIVER}"]
-    carry_out(steps)
+    execute_plan(steps)
     assert not engine.plugins[SWARM_DRIVER].is_enabled
     swarm_plugin.enable_managed_plugin(engine.client, FakeReporter())
     assert engine.plugins[SWARM_DRIVER].is_enabled
@@ -109,7 +109,7 @@ def test_stop_keeps_the_plugin_while_it_is_used(engine: FakeEngine, settings: Se
     launch(engine, settings)
     engine.add_network("shop", SWARM_DRIVER, {"1": "web"})
     reporter = FakeReporter()
-    carry_out(plan_stop_plugin(engine.client, make_fake_host(engine), settings, reporter))
+    execute_plan(plan_stop_plugin(engine.client, make_fake_host(engine), settings, reporter))
     assert "shop: web" in "\n".join(reporter.notices)
     assert engine.plugins[SWARM_DRIVER].is_enabled
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.documents import read_document
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from tests.vectors.load import load
 from weave_cli.attach import container as attach_module
 from weave_cli.attach import dns
@@ -45,7 +45,7 @@ def report() -> dict[str, Any]:
 
 
 @pytest.fixture
-def api(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str, Any]) -> FakeRouterApi:
+def api(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str, Any]) -> CannedRouterApi:
     api.answers["GET /report"] = (200, json.dumps(report))
     monkeypatch.setattr("weave_cli.deploy.plugin_sockets.is_plugin_listening", lambda: True)
     return api
@@ -149,7 +149,7 @@ def test_status_has_the_numbers_of_the_page(capsys: Captured) -> None:
 
 
 def test_status_of_a_router_that_is_not_ready_has_both_error_and_data(
-    api: FakeRouterApi, report: dict[str, Any], capsys: Captured
+    api: CannedRouterApi, report: dict[str, Any], capsys: Captured
 ) -> None:
     api.answers["GET /report"] = (200, json.dumps({**report, "Ready": False}))
     document = _run_json(["status"], capsys, status=1)
@@ -157,7 +157,7 @@ def test_status_of_a_router_that_is_not_ready_has_both_error_and_data(
 
 
 def test_status_without_router_still_shows_the_plugin(
-    api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Captured
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Captured
 ) -> None:
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
     monkeypatch.setattr("weave_cli.deploy.router_call.explain_unreachable", lambda *_: RouterError("gone"))
@@ -170,7 +170,7 @@ def test_status_without_router_still_shows_the_plugin(
 
 
 def test_disabled_components_are_null_and_have_no_page(
-    api: FakeRouterApi, report: dict[str, Any], capsys: Captured
+    api: CannedRouterApi, report: dict[str, Any], capsys: Captured
 ) -> None:
     del report["DNS"], report["IPAM"]
     api.answers["GET /report"] = (200, json.dumps(report))
@@ -181,7 +181,7 @@ def test_disabled_components_are_null_and_have_no_page(
     assert _run_json(["status", "weather"], capsys, status=1)["error"]["code"] == "unknown-page"
 
 
-def test_status_pages(api: FakeRouterApi, report: dict[str, Any], capsys: Captured) -> None:
+def test_status_pages(api: CannedRouterApi, report: dict[str, Any], capsys: Captured) -> None:
     router = report["Router"]
     assert _run_json(["status", "targets"], capsys)["data"]["targets"] == (router["Targets"] or [])
     names = _run_json(["status", "dns"], capsys)["data"]["entries"]
@@ -194,7 +194,7 @@ def test_status_pages(api: FakeRouterApi, report: dict[str, Any], capsys: Captur
 
 
 def test_connections_name_the_peer_once_established(
-    api: FakeRouterApi, report: dict[str, Any], capsys: Captured
+    api: CannedRouterApi, report: dict[str, Any], capsys: Captured
 ) -> None:
     endpoint = {"Address": "10.0.0.2:6783", "Outbound": True}
     up = {**endpoint, "State": "established", "Info": "x", "Attrs": {"name": "fastdp", "mtu": 1376}}
@@ -211,13 +211,13 @@ def test_connections_name_the_peer_once_established(
     assert (entries[1]["peer"], entries[1]["overlay"], entries[1]["state"]) == (None, None, "retrying")
 
 
-def test_report_is_in_the_envelope(api: FakeRouterApi, report: dict[str, Any], capsys: Captured) -> None:
+def test_report_is_in_the_envelope(api: CannedRouterApi, report: dict[str, Any], capsys: Captured) -> None:
     api.answers["GET /report?format=x"] = (200, "x")
     assert _run_json(["report"], capsys)["data"] == report
     assert _run_json(["report", "-f", "x"], capsys)["data"] == {"text": "x"}
 
 
-def test_takeovers_are_reported_per_peer(api: FakeRouterApi, capsys: Captured) -> None:
+def test_takeovers_are_reported_per_peer(api: CannedRouterApi, capsys: Captured) -> None:
     api.answers |= {
         "DELETE /peer/host2": (200, "7 IPs taken over from host2\n"),
         "DELETE /peer/host3": (400, "host3 is in the mesh\n"),

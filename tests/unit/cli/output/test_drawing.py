@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.output.drawing import color_states, plain
 
@@ -30,7 +30,7 @@ def test_page_without_color_is_unchanged(page: str) -> None:
 
 
 @pytest.fixture
-def api(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> FakeRouterApi:
+def api(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch) -> CannedRouterApi:
     api.answers["GET /status/peers"] = (200, _PEERS)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)

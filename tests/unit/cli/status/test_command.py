@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
 from weave_cli.cli.doctor import firewall_facts
 from weave_cli.cli.doctor.findings import warning
@@ -23,7 +23,7 @@ Output = pytest.CaptureFixture[str]
 
 
 @pytest.fixture
-def api(api: FakeRouterApi) -> FakeRouterApi:
+def api(api: CannedRouterApi) -> CannedRouterApi:
     api.answers = {
         "GET /report": (200, json.dumps(mesh_report(3, by_sleeve={3}))),
         "GET /status/connections": (200, "-> 10.0.0.2:6783 established\n"),
@@ -32,7 +32,7 @@ def api(api: FakeRouterApi) -> FakeRouterApi:
     return api
 
 
-def test_topology_is_drawn(api: FakeRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_topology_is_drawn(api: CannedRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "70")
     assert root.run(["status", "topology"]) == 0
     output = capsys.readouterr()
@@ -42,7 +42,7 @@ def test_topology_is_drawn(api: FakeRouterApi, capsys: Output, monkeypatch: pyte
     assert "\x1b" not in output.out
 
 
-def test_topology_as_json(api: FakeRouterApi, capsys: Output) -> None:
+def test_topology_as_json(api: CannedRouterApi, capsys: Output) -> None:
     assert root.run(["status", "topology", "-o", "json"]) == 0
     document = json.loads(capsys.readouterr().out)
     assert (document["kind"], len(document["data"]["links"])) == ("Topology", 3)
@@ -50,7 +50,7 @@ def test_topology_as_json(api: FakeRouterApi, capsys: Output) -> None:
 
 @pytest.mark.parametrize(("dead_targets", "is_warned"), [(["10.0.0.9:6783"], True), ([], False)])
 def test_connections_warn_about_a_blocking_firewall(
-    api: FakeRouterApi,
+    api: CannedRouterApi,
     capsys: Output,
     monkeypatch: pytest.MonkeyPatch,
     dead_targets: list[str],
@@ -70,7 +70,7 @@ def test_connections_warn_about_a_blocking_firewall(
 
 
 def test_svg_and_dot_are_written_to_file_or_stdout(
-    api: FakeRouterApi, capsys: Output, tmp_path: Path
+    api: CannedRouterApi, capsys: Output, tmp_path: Path
 ) -> None:
     path = tmp_path / "mesh.svg"
     assert root.run(["status", "topology", "--svg", str(path)]) == 0
@@ -82,13 +82,13 @@ def test_svg_and_dot_are_written_to_file_or_stdout(
     assert capsys.readouterr().out.startswith("graph weave {\n")
 
 
-def test_unwritable_file_is_reported(api: FakeRouterApi, capsys: Output, tmp_path: Path) -> None:
+def test_unwritable_file_is_reported(api: CannedRouterApi, capsys: Output, tmp_path: Path) -> None:
     path = tmp_path / "none" / "mesh.svg"
     assert root.run(["status", "topology", "--svg", str(path)]) == 1
     assert f"cannot write {path}: No such file or directory" in capsys.readouterr().err
 
 
-def test_watch_restores_signal_handlers(api: FakeRouterApi, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_restores_signal_handlers(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch) -> None:
     before = [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)]
     monkeypatch.setattr(time, "sleep", lambda _: signal.raise_signal(signal.SIGTERM))
     with pytest.raises(SystemExit, match="143"):
@@ -96,7 +96,7 @@ def test_watch_restores_signal_handlers(api: FakeRouterApi, monkeypatch: pytest.
     assert [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)] == before
 
 
-def test_watch_repeats_until_interrupted(api: FakeRouterApi) -> None:
+def test_watch_repeats_until_interrupted(api: CannedRouterApi) -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "weave_cli", "status", "--watch", "100ms", "connections"],
         stdout=subprocess.PIPE,
@@ -116,7 +116,7 @@ def test_watch_repeats_until_interrupted(api: FakeRouterApi) -> None:
     assert lines[1] == "-> 10.0.0.2:6783 established\n"
 
 
-def test_watch_on_a_terminal_keeps_the_last_page(api: FakeRouterApi) -> None:
+def test_watch_on_a_terminal_keeps_the_last_page(api: CannedRouterApi) -> None:
     ours, theirs = pty.openpty()
     environment = {**os.environ, "TERM": "xterm-256color", "COLUMNS": "80", "LINES": "24"}
     with subprocess.Popen(

@@ -6,7 +6,7 @@ from pytest_mock import MockerFixture
 from weave_cli.base.errors import HostError
 from weave_cli.cli.doctor.checks.host import check_kernel
 from weave_cli.host.devices.bridge_ports import isolate_port
-from weave_cli.host.netlink.messages import Link
+from weave_cli.host.netlink.links import Link
 
 _PORT = Link(index=7, name="weave-vxlan", kind="vxlan", mac="", mtu=1450, is_up=False, master=3)
 

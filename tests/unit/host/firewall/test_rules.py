@@ -133,7 +133,7 @@ def test_dns_queries_are_accepted_from_both_docker_bridges() -> None:
 
 def test_containers_of_other_docker_networks_may_query_only_weavedns() -> None:
     """Containers attached by the proxy use it as their name server."""
-    facts = FirewallFacts(docker_bridges=("docker0", "br-0123456789ab"), dns_listens="172.17.0.1")
+    facts = FirewallFacts(docker_bridges=("docker0", "br-0123456789ab"), dns_listen_address="172.17.0.1")
     rules = chain("WEAVE-FROM-CONTAINERS", facts).rules
     assert rules[-2:] == (
         "-d 172.17.0.1/32 -i br-0123456789ab -p udp -m udp --dport 53 -j ACCEPT",
@@ -346,7 +346,7 @@ def test_no_docker_bridge_reaches_the_mesh() -> None:
 
 
 def test_dns_is_open_only_to_containers_and_this_host() -> None:
-    facts = FirewallFacts(docker_bridges=("shop0",), dns_listens="172.17.0.1")
+    facts = FirewallFacts(docker_bridges=("shop0",), dns_listen_address="172.17.0.1")
     (guard,) = (chain for chain in wanted_chains(facts) if chain.name == "WEAVE-DNS-GUARD")
     for inner in ("lo", "docker0", "docker_gwbridge", "weave", "shop0"):
         assert f"-i {inner} -j RETURN" in guard.rules

@@ -7,7 +7,7 @@ import pytest
 from pyroute2.netlink.exceptions import NetlinkDumpInterrupted, NetlinkError
 
 from weave_cli.base.errors import HostError
-from weave_cli.host.netlink.messages import dump, explained
+from weave_cli.host.netlink.links import dump, kernel_errors
 from weave_cli.host.netlink.netlink_socket import GETLINK, HEADER, dump_objects
 
 
@@ -27,7 +27,7 @@ def test_dump_fails_after_too_many_inconsistencies() -> None:
     def request() -> list[str]:
         raise NetlinkDumpInterrupted
 
-    with pytest.raises(HostError, match="cannot list devices"), explained("list devices"):
+    with pytest.raises(HostError, match="cannot list devices"), kernel_errors("list devices"):
         dump(request)
 
 
@@ -59,6 +59,6 @@ def test_dump_that_must_be_consistent_fails_if_always_interrupted(
 
 def test_kernel_without_vxlan_is_reported_with_a_hint() -> None:
     with pytest.raises(HostError, match="cannot create the VXLAN device: Operation not supported") as caught:
-        with explained("create the VXLAN device"):
+        with kernel_errors("create the VXLAN device"):
             raise NetlinkError(errno.EOPNOTSUPP, "Unknown device type")
     assert caught.value.hint is not None and "kernel" in caught.value.hint

@@ -11,7 +11,7 @@ from typing import Literal
 
 import pytest
 
-from weave_cli.host.system.listeners import UNSEEN_OWNER, find_listener
+from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener
 
 
 @contextmanager
@@ -55,10 +55,10 @@ def test_only_conflicting_listeners_count(listens_on: str, wanted: str, conflict
 def test_dual_stack_listener_conflicts_but_ipv6_does_not(tmp_path: Path) -> None:
     mapped = "0000000000000000FFFF00000100007F"
     fake_proc(tmp_path, {"udp6": [("0" * 32, 53, "07", 11), ("0" * 24 + "01000000", 54, "07", 12)]})
-    assert find_listener("udp", 53, "127.0.0.1", proc=tmp_path) == UNSEEN_OWNER
+    assert find_listener("udp", 53, "127.0.0.1", proc=tmp_path) == INVISIBLE_OWNER
     assert find_listener("udp", 54, "127.0.0.1", proc=tmp_path) is None
     fake_proc(tmp_path, {"udp6": [(mapped, 53, "07", 11)]})
-    assert find_listener("udp", 53, "127.0.0.1", proc=tmp_path) == UNSEEN_OWNER
+    assert find_listener("udp", 53, "127.0.0.1", proc=tmp_path) == INVISIBLE_OWNER
     assert find_listener("udp", 53, "127.0.0.2", proc=tmp_path) is None
 
 

@@ -11,7 +11,7 @@ from tests.fakes.until import until
 from tests.unit.plugin.drivers import POOL, Host, with_host
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router_api.aio import ABSENT
+from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
 from weave_cli.router_api.responses import AllocatorState
 
 
@@ -223,6 +223,6 @@ def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> 
         await host.router.stop()
         with pytest.raises(RouterError) as caught:
             await host.request()
-        assert caught.value.message == ABSENT
+        assert caught.value.message == ROUTER_NOT_RUNNING
 
     with_host(tmp_path, scenario)

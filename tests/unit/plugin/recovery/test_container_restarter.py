@@ -12,7 +12,7 @@ from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.until import until
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
-from weave_cli.router_api.responses import Contact
+from weave_cli.router_api.responses import RouterInstance
 
 pytestmark = pytest.mark.unit
 
@@ -57,7 +57,7 @@ def with_restarter(
 
 def test_restarts_only_containers_that_failed_without_the_plugin() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
-        monitor.contact = cast(Contact, object())
+        monitor.contact = cast(RouterInstance, object())
         add_stopped(engine, "stranded", _PLUGIN_MISSING)
         add_stopped(engine, "stopped", "")
         add_stopped(engine, "elsewhere", _PLUGIN_MISSING, network="other")
@@ -69,7 +69,7 @@ def test_restarts_only_containers_that_failed_without_the_plugin() -> None:
 
 def test_restarts_containers_that_use_the_network_of_a_failed_one() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
-        monitor.contact = cast(Contact, object())
+        monitor.contact = cast(RouterInstance, object())
         add_stopped(engine, "stranded", _PLUGIN_MISSING)
         for name, owner in (("sidecar", "stranded"), ("elsewhere", "other")):
             add_stopped(
@@ -91,7 +91,7 @@ def test_waits_for_the_router() -> None:
         restarter.wake()
         await asyncio.sleep(0.05)
         assert running(engine) == set()
-        monitor.contact = cast(Contact, object())
+        monitor.contact = cast(RouterInstance, object())
         restarter.wake()
         await until(lambda: running(engine) == {"stranded"})
 
@@ -100,7 +100,7 @@ def test_waits_for_the_router() -> None:
 
 def test_retries_failed_starts() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
-        monitor.contact = cast(Contact, object())
+        monitor.contact = cast(RouterInstance, object())
         engine.start_errors = ["no space left on device"]
         add_stopped(engine, "stranded", _PLUGIN_MISSING)
         restarter.wake()

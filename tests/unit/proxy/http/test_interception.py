@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_passage import DockerHandler, passage
+from tests.fakes.proxy_harness import DockerHandler, running_proxy
 from weave_cli.proxy.http import relay
 from weave_cli.proxy.http.connection import ClientTimeouts
 from weave_cli.proxy.http.exchange import (
     MAX_BODY_SIZE,
     Exchange,
     Request,
-    RequestRejected,
+    RequestRejectedError,
     Response,
     Rewriter,
     Target,
@@ -85,7 +85,7 @@ async def ask(
     directory: Path, docker: DockerHandler, exchange: RecordingExchange, data: bytes
 ) -> tuple[bytes, bytes]:
     """Send one request through the proxy, and return the head and body of the response."""
-    async with passage(directory, docker, rewriter=exchange) as proxy:
+    async with running_proxy(directory, docker, rewriter=exchange) as proxy:
         response = await proxy.exchange(data)
     head, _, body = response.partition(_HEAD)
     return head, body
@@ -114,7 +114,7 @@ async def test_chunked_encoding_and_expect_header_are_resolved(tmp_path: Path) -
     exchange = RecordingExchange()
     head = b"POST /seen HTTP/1.1\r\nHost: d\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n"
 
-    async with passage(tmp_path, echo(), rewriter=exchange) as proxy:
+    async with running_proxy(tmp_path, echo(), rewriter=exchange) as proxy:
         reader, writer = await proxy.connect()
         writer.write(head)
         assert await reader.readuntil(_HEAD) == b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -169,11 +169,11 @@ async def test_http_1_0_response_is_buffered_until_close(tmp_path: Path) -> None
 
 async def test_rejected_request_gets_a_docker_error_and_keeps_the_connection(tmp_path: Path) -> None:
     def reject(request: Request) -> Request:
-        raise RequestRejected("no more addresses", status=500)
+        raise RequestRejectedError("no more addresses", status=500)
 
     exchange = RecordingExchange(prepare=reject)
     after = b"GET /other HTTP/1.1\r\nHost: d\r\n\r\n"
-    async with passage(tmp_path, echo(), rewriter=exchange) as proxy:
+    async with running_proxy(tmp_path, echo(), rewriter=exchange) as proxy:
         reader, writer = await proxy.connect()
         writer.write(_POST + b"123456789" + after)
         head = await reader.readuntil(_HEAD)
@@ -190,7 +190,7 @@ async def test_rejected_request_gets_a_docker_error_and_keeps_the_connection(tmp
 
 async def test_rejection_replaces_the_response(tmp_path: Path) -> None:
     def reject(response: Response) -> Response:
-        raise RequestRejected("it could not be attached")
+        raise RequestRejectedError("it could not be attached")
 
     head, body = await ask(tmp_path, echo(), RecordingExchange(finish=reject), _POST + b"123456789")
 
@@ -219,7 +219,9 @@ async def test_oversized_request_body_is_rejected(tmp_path: Path, is_chunked: bo
     size = MAX_BODY_SIZE + 1
     framing = b"Transfer-Encoding: chunked" if is_chunked else b"Content-Length: %d" % size
     exchange = RecordingExchange()
-    async with passage(tmp_path, echo(), rewriter=exchange, timeouts=ClientTimeouts(linger_s=0.1)) as proxy:
+    async with running_proxy(
+        tmp_path, echo(), rewriter=exchange, timeouts=ClientTimeouts(linger_s=0.1)
+    ) as proxy:
         reader, writer = await proxy.connect()
         writer.write(b"POST /seen HTTP/1.1\r\nHost: d\r\n%b\r\n\r\n" % framing)
         writer.write((b"%x\r\n" % size if is_chunked else b"") + b" " * size)
@@ -254,7 +256,9 @@ async def test_oversized_response_passes_unchanged(
 
 async def test_incomplete_body_times_out(tmp_path: Path) -> None:
     exchange = RecordingExchange()
-    async with passage(tmp_path, echo(), rewriter=exchange, timeouts=ClientTimeouts(head_s=0.05)) as proxy:
+    async with running_proxy(
+        tmp_path, echo(), rewriter=exchange, timeouts=ClientTimeouts(head_s=0.05)
+    ) as proxy:
         assert await proxy.ask(_POST + b"123") == b""
 
     assert exchange.requests == []

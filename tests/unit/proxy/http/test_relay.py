@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_passage import DockerHandler, passage
+from tests.fakes.proxy_harness import DockerHandler, running_proxy
 from weave_cli.proxy.http.connection import ClientTimeouts
 
 _HEAD = b"\r\n\r\n"
@@ -51,7 +51,7 @@ async def test_bytes_pass_unchanged(tmp_path: Path, name: str) -> None:
     request = b"GET /v1.41/x?a=%20b HTTP/1.1\r\nhOst:docker\r\nX-odd:  two\t\r\nX-odd: \xe9\r\n\r\n"
     after = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nafter"
 
-    async with passage(tmp_path, scripted(_RESPONSES[name], after, received=received)) as proxy:
+    async with running_proxy(tmp_path, scripted(_RESPONSES[name], after, received=received)) as proxy:
         reader, writer = await proxy.connect()
         writer.write(request)
         assert await reader.readexactly(len(_RESPONSES[name])) == _RESPONSES[name]
@@ -78,7 +78,7 @@ async def test_head_and_body_are_sent_in_one_write(tmp_path: Path) -> None:
                     break
             return pieces
 
-    async with passage(tmp_path, scripted(*[response] * 200)) as proxy:
+    async with running_proxy(tmp_path, scripted(*[response] * 200)) as proxy:
         assert proxy.place.path is not None
         assert await asyncio.to_thread(ask, proxy.place.path) == {response}
 
@@ -86,7 +86,7 @@ async def test_head_and_body_are_sent_in_one_write(tmp_path: Path) -> None:
 async def test_response_to_head_has_no_body(tmp_path: Path) -> None:
     response = b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n"
 
-    async with passage(tmp_path, scripted(response, response)) as proxy:
+    async with running_proxy(tmp_path, scripted(response, response)) as proxy:
         reader, writer = await proxy.connect()
         for _ in range(2):
             writer.write(b"HEAD /_ping HTTP/1.1\r\nHost: d\r\n\r\n")
@@ -99,7 +99,7 @@ async def test_pipelined_requests_get_responses_in_order(tmp_path: Path) -> None
     responses = [b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n%d" % number for number in range(5)]
     requests = [b"GET /%d HTTP/1.1\r\nHost: d\r\n\r\n" % number for number in range(5)]
 
-    async with passage(tmp_path, scripted(*responses, received=received)) as proxy:
+    async with running_proxy(tmp_path, scripted(*responses, received=received)) as proxy:
         assert await proxy.exchange(b"".join(requests)) == b"".join(responses)
 
     assert received == requests
@@ -132,7 +132,7 @@ async def test_large_bodies_pass_in_both_directions_concurrently(tmp_path: Path,
         await reader.read()
         writer.close()
 
-    async with passage(tmp_path, echo) as proxy:
+    async with running_proxy(tmp_path, echo) as proxy:
         reader, writer = await proxy.connect()
         writer.write(b"POST /load HTTP/1.1\r\nHost: d\r\n%b\r\n\r\n" % length)
         writer.write(data)
@@ -156,7 +156,7 @@ async def test_slow_reader_causes_backpressure(tmp_path: Path) -> None:
             sent += 2**17
         writer.close()
 
-    async with passage(tmp_path, flood) as proxy:
+    async with running_proxy(tmp_path, flood) as proxy:
         reader, writer = await proxy.connect()
         writer.write(_GET)
         before = -1
@@ -181,7 +181,7 @@ async def test_stream_is_bidirectional_and_supports_half_close(tmp_path: Path, o
         await reader.read()
         writer.close()
 
-    async with passage(tmp_path, serve) as proxy:
+    async with running_proxy(tmp_path, serve) as proxy:
         reader, writer = await proxy.connect()
         writer.write(_UPGRADE + b"ahead, ")
         assert await reader.readexactly(len(opening)) == opening
@@ -201,7 +201,7 @@ async def test_docker_may_half_close_first(tmp_path: Path) -> None:
         stdin.set_result(await reader.read())
         writer.close()
 
-    async with passage(tmp_path, serve) as proxy:
+    async with running_proxy(tmp_path, serve) as proxy:
         reader, writer = await proxy.connect()
         writer.write(_UPGRADE)
         assert await reader.read() == _SWITCHED + b"bye"
@@ -221,7 +221,7 @@ async def test_100_continue_is_relayed(tmp_path: Path) -> None:
         await reader.read()
         writer.close()
 
-    async with passage(tmp_path, serve) as proxy:
+    async with running_proxy(tmp_path, serve) as proxy:
         reader, writer = await proxy.connect()
         writer.write(b"PUT /archive HTTP/1.1\r\nHost: d\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n")
         assert await reader.readuntil(_HEAD) == b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -233,14 +233,14 @@ async def test_100_continue_is_relayed(tmp_path: Path) -> None:
 async def test_http_1_0_client(tmp_path: Path) -> None:
     response = b"HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\nuntil the end"
 
-    async with passage(tmp_path, scripted(response, closes=True)) as proxy:
+    async with running_proxy(tmp_path, scripted(response, closes=True)) as proxy:
         assert await proxy.ask(b"GET /info HTTP/1.0\r\n\r\n") == response
 
 
 async def test_response_before_the_end_of_the_request_body(tmp_path: Path) -> None:
     rejection = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 3\r\n\r\nno!"
 
-    async with passage(tmp_path, scripted(rejection, closes=True)) as proxy:
+    async with running_proxy(tmp_path, scripted(rejection, closes=True)) as proxy:
         assert (
             await proxy.ask(
                 b"POST /build HTTP/1.1\r\nHost: d\r\nContent-Length: 100000000\r\n\r\n" + b"x" * 1000
@@ -259,7 +259,7 @@ async def test_client_disconnect_reaches_docker(tmp_path: Path) -> None:
         ended.set()
         writer.close()
 
-    async with passage(tmp_path, events) as proxy:
+    async with running_proxy(tmp_path, events) as proxy:
         reader, writer = await proxy.connect()
         writer.write(b"GET /events HTTP/1.1\r\nHost: d\r\n\r\n")
         await reader.readuntil(b"{}\r\n")
@@ -270,7 +270,7 @@ async def test_client_disconnect_reaches_docker(tmp_path: Path) -> None:
 async def test_docker_disconnect_reaches_the_client(tmp_path: Path) -> None:
     response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-    async with passage(tmp_path, scripted(response, closes=True)) as proxy:
+    async with running_proxy(tmp_path, scripted(response, closes=True)) as proxy:
         assert await proxy.ask(_GET) == response
 
 
@@ -287,7 +287,7 @@ async def test_docker_disconnect_reaches_the_client(tmp_path: Path) -> None:
 async def test_upstream_failure_is_reported_as_a_docker_error(
     tmp_path: Path, docker: DockerHandler | None, reason: str
 ) -> None:
-    async with passage(tmp_path, docker) as proxy:
+    async with running_proxy(tmp_path, docker) as proxy:
         head, _, body = (await proxy.ask(_GET)).partition(_HEAD)
 
     assert head.startswith(b"HTTP/1.1 502 Bad Gateway\r\n")
@@ -314,7 +314,7 @@ async def test_upstream_failure_is_reported_as_a_docker_error(
 async def test_malformed_request_gets_400_and_is_disconnected(tmp_path: Path, data: bytes) -> None:
     received: list[bytes] = []
 
-    async with passage(
+    async with running_proxy(
         tmp_path, scripted(b"", received=received), timeouts=ClientTimeouts(linger_s=0.1)
     ) as proxy:
         response = await proxy.ask(data)
@@ -328,12 +328,12 @@ async def test_malformed_request_gets_400_and_is_disconnected(tmp_path: Path, da
 async def test_inactive_client_times_out(tmp_path: Path, data: bytes) -> None:
     timeouts = ClientTimeouts(first_s=0.05, head_s=0.05)
 
-    async with passage(tmp_path, scripted(), timeouts=timeouts) as proxy:
+    async with running_proxy(tmp_path, scripted(), timeouts=timeouts) as proxy:
         assert await proxy.ask(data) == b""
 
 
 async def test_invalid_chunk_closes_the_connection(tmp_path: Path) -> None:
-    async with passage(tmp_path, scripted(b"")) as proxy:
+    async with running_proxy(tmp_path, scripted(b"")) as proxy:
         assert (
             await proxy.ask(b"POST /load HTTP/1.1\r\nHost: d\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
             == b""
@@ -347,7 +347,7 @@ async def test_hundreds_of_concurrent_streams(tmp_path: Path) -> None:
         writer.write(await reader.read())
         writer.close()
 
-    async with passage(tmp_path, serve) as proxy:
+    async with running_proxy(tmp_path, serve) as proxy:
 
         async def run_client(number: int) -> bytes:
             reader, writer = await proxy.connect()
@@ -376,7 +376,7 @@ async def test_shutdown_waits_for_requests_in_progress(tmp_path: Path) -> None:
         await reader.read()
         writer.close()
 
-    async with passage(tmp_path, slow) as proxy:
+    async with running_proxy(tmp_path, slow) as proxy:
         reader, writer = await proxy.connect()
         writer.write(_GET)
         await writer.drain()
@@ -402,7 +402,7 @@ async def test_http2_is_relayed_in_both_directions(tmp_path: Path) -> None:
         writer.write(b"the end")
         writer.close()
 
-    async with passage(tmp_path, serve) as proxy:
+    async with running_proxy(tmp_path, serve) as proxy:
         reader, writer = await proxy.connect()
         writer.write(preface)
         assert await reader.readexactly(len(frame)) == frame
@@ -411,7 +411,7 @@ async def test_http2_is_relayed_in_both_directions(tmp_path: Path) -> None:
         writer.write_eof()
         assert await reader.read() == b"the end"
         writer.close()
-    async with passage(tmp_path, None) as proxy:
+    async with running_proxy(tmp_path, None) as proxy:
         assert await proxy.exchange(preface) == b""
 
     assert received == [preface + frame, b""]

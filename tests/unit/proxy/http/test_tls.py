@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.docker_passage import passage
+from tests.fakes.proxy_harness import running_proxy
 from weave_cli.base.errors import UsageError
 from weave_cli.proxy.http import server
 from weave_cli.proxy.http.server import make_context
@@ -103,7 +103,9 @@ def _try_request(port: int, context: ssl.SSLContext | None) -> bytes:
 @pytest.mark.parametrize("verifies", [False, True])
 async def test_half_close(tmp_path: Path, certificates: Path, verifies: bool) -> None:
     port = _free_port()
-    async with passage(tmp_path, _respond_after_eof, tls=_server(certificates, verifies=verifies), port=port):
+    async with running_proxy(
+        tmp_path, _respond_after_eof, tls=_server(certificates, verifies=verifies), port=port
+    ):
         output = await asyncio.to_thread(
             _attach_with_half_close, port, _client(certificates, has_certificate=verifies), b"x" * 1_000_000
         )
@@ -116,7 +118,9 @@ async def test_clients_without_a_certificate_are_rejected(
     tmp_path: Path, certificates: Path, is_plain: bool
 ) -> None:
     port = _free_port()
-    async with passage(tmp_path, _respond_after_eof, tls=_server(certificates, verifies=True), port=port):
+    async with running_proxy(
+        tmp_path, _respond_after_eof, tls=_server(certificates, verifies=True), port=port
+    ):
         context = None if is_plain else _client(certificates, has_certificate=False)
         response = await asyncio.to_thread(_try_request, port, context)
 
@@ -128,7 +132,7 @@ async def test_unfinished_handshakes_are_limited(
 ) -> None:
     monkeypatch.setattr(server, "_MAX_HANDSHAKES", 3)
     port = _free_port()
-    async with passage(tmp_path, _respond_after_eof, tls=_server(certificates), port=port):
+    async with running_proxy(tmp_path, _respond_after_eof, tls=_server(certificates), port=port):
         connections = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
         for reader, _ in connections[:2]:
             async with asyncio.timeout(5):

@@ -15,7 +15,7 @@ from weave_cli.proxy.rewriting.creation import (
     add_warnings,
     read_image,
 )
-from weave_cli.proxy.rewriting.documents import InvalidDocument, read_document, write_document
+from weave_cli.proxy.rewriting.documents import InvalidDocumentError, read_document, write_document
 from weave_cli.proxy.rewriting.hostname import HostnameRule
 
 Json = dict[str, Any]
@@ -221,7 +221,7 @@ def test_large_numbers_and_unknown_fields_are_preserved() -> None:
     "body", [b"", b"null", b"[]", b"{", b"7", b'{"HostConfig": 7}', b'{"Cmd": 7}', b'{"Cmd": [7]}']
 )
 def test_invalid_body_raises_invalid_document(body: bytes) -> None:
-    with pytest.raises(InvalidDocument):
+    with pytest.raises(InvalidDocumentError):
         creation = _creation(read_document(body))
         assert creation.network_mode == ""
         creation.add_wrapper()

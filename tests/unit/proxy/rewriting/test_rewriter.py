@@ -14,9 +14,9 @@ import pytest
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.until import until
 from weave_cli.base.settings import read_settings
+from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.engine.events import ContainerEvent
-from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejected, Response, parse_target
-from weave_cli.proxy.options import RewritingOptions
+from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejectedError, Response, parse_target
 from weave_cli.proxy.rewriting import rewriter as rewriter_module
 from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
 
@@ -249,7 +249,9 @@ def test_wrapper_in_the_image_is_removed_for_a_skipped_container(docker: FakeDoc
 
 
 def test_invalid_address_is_rejected_at_creation(docker: FakeDockerApi) -> None:
-    with pytest.raises(RequestRejected, match=r"WEAVE_CIDR: invalid CIDR address: 10\.2\.1\.1") as rejected:
+    with pytest.raises(
+        RequestRejectedError, match=r"WEAVE_CIDR: invalid CIDR address: 10\.2\.1\.1"
+    ) as rejected:
         _create(docker, {"Image": "busybox", "Env": ["WEAVE_CIDR=10.2.1.1"]})
     assert rejected.value.status == 400
 
@@ -258,7 +260,7 @@ def test_image_inspect_error_rejects_the_request(docker: FakeDockerApi) -> None:
     """Otherwise the container would start without its network, or not at all."""
     docker.responses["/images/busybox/json"] = {"message": "the disk is gone"}
     docker.statuses["/images/busybox/json"] = 500
-    with pytest.raises(RequestRejected, match=r"cannot inspect image busybox: the disk is gone"):
+    with pytest.raises(RequestRejectedError, match=r"cannot inspect image busybox: the disk is gone"):
         _create(docker, {"Image": "busybox"})
 
 
@@ -289,7 +291,7 @@ async def test_missing_program_is_reported_like_docker_does(docker: FakeDockerAp
         await asyncio.sleep(0)
         rewriter.on_event(ContainerEvent(action="die", container_id=_ID, exit_status=127))
         with pytest.raises(
-            RequestRejected, match=r'^exec: "foo": executable file not found in \$PATH$'
+            RequestRejectedError, match=r'^exec: "foo": executable file not found in \$PATH$'
         ) as rejected:
             await finishing
         assert rejected.value.status == 400
@@ -355,7 +357,7 @@ async def test_request_is_forwarded_if_docker_is_down(tmp_path: Path) -> None:
         request = _request("POST", "/containers/web/start")
         exchange = _intercept(rewriter, request)
         assert await exchange.prepare(request) is request
-    assert read_settings({}).docker_place
+    assert read_settings({}).docker_url
 
 
 async def test_failed_container_scan_is_retried(

@@ -15,10 +15,10 @@ from weave_cli.base.names import PeerName
 from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.host.network import HostNetwork
 from weave_cli.net.overlays import TunnelPeer
-from weave_cli.router.datapath.datapath import DataPlane
+from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import BlackHole, Established, Held, Neighbour
-from weave_cli.router.datapath.settings import DataPlaneSettings
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.vxlan import fdb as vxlan_fdb
 from weave_cli.router.datapath.vxlan import paths as vxlan_paths
 from weave_cli.router.datapath.vxlan.connection import VxlanConnection
@@ -37,11 +37,11 @@ from weave_cli.router_api.report.reports import FallbackCode
 US = PeerName(1)
 
 
-class BareDataPath(DataPlane):
+class BareDataPath(DataPath):
     """A data path without devices. `connect` starts connection 7 to a peer that offers the given overlays."""
 
     def __init__(self, clear_sources: tuple[()] | None = None, *, wants_vxlan: bool = True) -> None:
-        settings = DataPlaneSettings(
+        settings = DataPathSettings(
             name=US, mesh_port=6783, clear_sources=clear_sources, wants_vxlan=wants_vxlan
         )
         super().__init__(settings, rng=random.Random(1))
@@ -57,7 +57,7 @@ class BareDataPath(DataPlane):
             bridge_index=1,
             vxlan_index=2,
             tap_index=3,
-            refused_sysctls=(),
+            failed_sysctls=(),
             rules_changed=False,
         )
 

@@ -45,7 +45,7 @@ def test_changes_made_without_a_router_are_kept() -> None:
 class Upkeep:
     wanted: tuple[Exposure, ...] = ()
 
-    async def want_exposures(self, exposures: tuple[Exposure, ...]) -> None:
+    async def set_exposures(self, exposures: tuple[Exposure, ...]) -> None:
         self.wanted = exposures
 
 
@@ -63,7 +63,7 @@ def test_addresses_are_restored_at_startup(
 
     async def restart() -> Upkeep:
         store = Store(tmp_path / "weave.db")
-        first = ExposureManager(store, Upkeep().want_exposures, store.commit, Ipv6Subnets())
+        first = ExposureManager(store, Upkeep().set_exposures, store.commit, Ipv6Subnets())
         await first.recall()
         for cidr in (ONE, TWO, THREE):
             await first.expose(cidr, masquerades=True)
@@ -71,7 +71,7 @@ def test_addresses_are_restored_at_startup(
         store.close()
         monkeypatch.setattr(exposures_module, "read_exposed", lambda: present)
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
-        await ExposureManager(store, upkeep.want_exposures, store.commit, Ipv6Subnets()).recall()
+        await ExposureManager(store, upkeep.set_exposures, store.commit, Ipv6Subnets()).recall()
         store.close()
         return upkeep
 
@@ -85,7 +85,7 @@ def test_change_waits_until_the_addresses_are_restored(
 
     async def expose_early() -> Upkeep:
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
-        exposures = ExposureManager(store, upkeep.want_exposures, store.commit, Ipv6Subnets())
+        exposures = ExposureManager(store, upkeep.set_exposures, store.commit, Ipv6Subnets())
         early = asyncio.create_task(exposures.expose(TWO, masquerades=True))
         await asyncio.sleep(0)
         await exposures.recall()

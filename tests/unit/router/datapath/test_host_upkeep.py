@@ -42,7 +42,7 @@ def network(vxlan_index: int) -> HostNetwork:
         bridge_index=1,
         vxlan_index=vxlan_index,
         tap_index=None,
-        refused_sysctls=(),
+        failed_sysctls=(),
         rules_changed=False,
     )
 
@@ -139,7 +139,7 @@ async def test_dns_listener_rules_are_applied_without_a_host_change(
     applied: list[str] = []
 
     def ensure(config: HostNetworkConfig) -> HostNetwork:
-        applied.append(config.firewall.dns_listens)
+        applied.append(config.firewall.dns_listen_address)
         return network(2)
 
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
@@ -170,7 +170,7 @@ async def test_change_during_prepare_is_applied_before_it_returns(
     upkeep = make_upkeep()
     preparing = asyncio.create_task(upkeep.prepare())
     await asyncio.sleep(0.05)
-    await upkeep.want_exposures((Exposure(parse_cidr("10.32.0.9/12")),))
+    await upkeep.set_exposures((Exposure(parse_cidr("10.32.0.9/12")),))
     assert applied == [0, 1]
     await preparing
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from weave_cli.base.names import TEST_GROUP, TEST_PORT
 from weave_cli.net.addresses import parse_address
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 from weave_cli.router.echo.echo_host import EchoHost
 
 _MAC, _THEIR_MAC = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")

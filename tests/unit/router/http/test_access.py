@@ -20,9 +20,9 @@ from weave_cli.host.system.tcp_owner import find_tcp_owner, find_tcp_program
 from weave_cli.router.http import connections
 from weave_cli.router.http.access import detect_browser_request, is_change
 from weave_cli.router.http.server import ApiServer
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.report.refusals import RefusedProgram
+from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
 
 CHANGES = [

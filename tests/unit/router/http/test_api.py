@@ -20,7 +20,7 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.http.access import AccessPolicy
 from weave_cli.router.http.clients import ApiClients
 from weave_cli.router.http.server import ApiServer, make_application
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router.mesh.topology_codec import encode_peers
 from weave_cli.router_api.endpoints import INSTANCE_HEADER

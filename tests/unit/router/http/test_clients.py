@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.fakes.api_router import ApiRouter, running
 from tests.fakes.until import until
-from weave_cli.router_api.aio import tell_router
+from weave_cli.router_api.aio import keep_daemon_registered
 
 PLUGIN = [
     ("socket", "/run/docker/plugins/weave.sock"),
@@ -42,7 +42,7 @@ async def test_report_has_plugin_and_proxy_as_long_as_they_run(tmp_path: Path) -
         assert (await request("GET", "/proxyaddrs")).status == 404
         address = f"127.0.0.1:{router.server.port}"
         tasks = [
-            asyncio.create_task(tell_router(address, name, details))
+            asyncio.create_task(keep_daemon_registered(address, name, details))
             for name, details in (("plugin", PLUGIN), ("proxy", PROXY))
         ]
         report = await wait_for("Plugin", "Proxy")

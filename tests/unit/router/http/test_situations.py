@@ -12,7 +12,7 @@ from tests.fakes.mesh_reports import mesh_report
 from tests.vectors.load import load
 from weave_cli.base.names import format_peer_name
 from weave_cli.router.http import status_text
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.reporting import report_addresses
 from weave_cli.router_api.report.reports import Report
 

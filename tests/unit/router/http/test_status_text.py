@@ -42,7 +42,7 @@ def test_attributes_are_sorted_and_omit_the_round_trip_time() -> None:
 @pytest.mark.parametrize("page", [status_text.dns, status_text.ipam])
 def test_page_of_a_disabled_component_is_an_error(page: object) -> None:
     report = cast(Report, {"Router": REPORT["Router"], "Version": "1"})
-    with pytest.raises(status_text.NoSuchPage):
+    with pytest.raises(status_text.NoSuchPageError):
         page(report)  # type: ignore[operator]
 
 

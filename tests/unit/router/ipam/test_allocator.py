@@ -6,7 +6,8 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError, RouterError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
-from weave_cli.router.ipam.allocator import InitialRing, SavedState
+from weave_cli.router.ipam.address_pool import SavedState
+from weave_cli.router.ipam.election import InitialRing
 
 
 def one_peer(whole: str = "10.32.0.0/12") -> tuple[FakeAllocatorMesh, FakePeer]:

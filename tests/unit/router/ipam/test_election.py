@@ -6,8 +6,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.router.ipam.allocator import InitialRing
-from weave_cli.router.ipam.election import Election, NodeId
+from weave_cli.router.ipam.election import Election, InitialRing, NodeId
 from weave_cli.router.ipam.messages import decode_state
 from weave_cli.router.ipam.nicknames import Nicknames
 

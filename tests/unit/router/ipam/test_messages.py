@@ -14,8 +14,7 @@ from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.net.addresses import Range, format_address, parse_address
-from weave_cli.router.ipam.allocator import InitialRing
-from weave_cli.router.ipam.election import Claims, ProposalId
+from weave_cli.router.ipam.election import Claims, InitialRing, ProposalId
 from weave_cli.router.ipam.messages import (
     State,
     UnicastKind,

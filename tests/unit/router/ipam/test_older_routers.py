@@ -15,7 +15,8 @@ from tests.unit.router.ipam.builders import entries
 from tests.vectors.load import load
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address, parse_cidr
-from weave_cli.router.ipam.allocator import Allocator, InitialRing
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import State, encode_state
 from weave_cli.router.ipam.ring import Entry, Ring, merge_rings
 

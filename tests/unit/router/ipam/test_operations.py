@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.router.ipam.builders import BIG, SMALL, US, WHOLE, Host, others_own_all
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
-from weave_cli.router.ipam.operations import MAX_CLAIM_ATTEMPTS, Answered, PendingClaim, Refused
+from weave_cli.router.ipam.operations import MAX_CLAIM_ATTEMPTS, PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router_api.error_reasons import Reason
 
@@ -111,7 +111,7 @@ def test_non_blocking_claim_that_fails_later_is_only_logged() -> None:
     host.pool.divide([US])
     host.pool.use("first", parse_cidr("10.0.0.10/24"), is_container=False)
     host.operations.on_gained(0.0)
-    assert host.events() == [Answered(non_blocking, parse_cidr("10.0.0.10/24"))]
+    assert host.events() == [Succeeded(non_blocking, parse_cidr("10.0.0.10/24"))]
     assert not host.operations.is_waiting
 
 
@@ -133,9 +133,9 @@ def test_waits_end_in_the_order_ring_claims_allocations() -> None:
     host.pool.divide([US])
     host.operations.on_gained(0.0)
     assert host.events() == [
-        Answered(77, None),
-        Answered(claim, parse_cidr("10.0.0.1/24")),
-        Answered(allocation, parse_cidr("10.0.0.2/24")),
+        Succeeded(77, None),
+        Succeeded(claim, parse_cidr("10.0.0.1/24")),
+        Succeeded(allocation, parse_cidr("10.0.0.2/24")),
     ]
 
 
@@ -151,16 +151,16 @@ def test_address_of_a_stopped_container_is_released_for_an_exact_request() -> No
         return type(host.operations.next_event())
 
     for _ in range(2):  # it starts, stops, and starts again
-        assert claim("10.0.0.7") is Answered
+        assert claim("10.0.0.7") is Succeeded
         host.operations.release_spare(only)
         assert claim("another") is Refused
-        assert claim("10.0.0.7", has_stopped=True) is Answered
+        assert claim("10.0.0.7", has_stopped=True) is Succeeded
     host.operations.release_spare(WHOLE)
     assert not host.pool.is_free(address), "any other address can be granted instead"
     host.operations.release_spare(only)
     assert host.pool.is_free(address)
-    assert claim("10.0.0.7", has_stopped=True) is Answered
-    assert claim("another") is Answered
+    assert claim("10.0.0.7", has_stopped=True) is Succeeded
+    assert claim("another") is Succeeded
     host.operations.release_spare(only)
     assert host.pool.allocations.owner_of(address) == "another"
 
@@ -173,9 +173,9 @@ def test_released_address_is_no_longer_spare() -> None:
         host.operations.claim(PendingClaim(1, owner, cidr, True, False), 0.0)
         return type(host.events()[0])
 
-    assert claim("10.0.0.7") is Answered
+    assert claim("10.0.0.7") is Succeeded
     host.pool.release("10.0.0.7", cidr)
-    assert claim("attached") is Answered
+    assert claim("attached") is Succeeded
     assert claim("another") is Refused
     host.operations.release_spare(Range(cidr.address, cidr.address + 1))
     assert host.pool.allocations.owner_of(cidr.address) == "attached"

@@ -10,7 +10,8 @@ from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
-from weave_cli.router.ipam.allocator import Allocator, InitialRing
+from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import InitialRing
 from weave_cli.router.ipam.messages import State, decode_state, encode_range, encode_state
 from weave_cli.router.ipam.ring import Entry, Ring
 

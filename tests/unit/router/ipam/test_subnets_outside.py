@@ -14,13 +14,13 @@ from tests.fakes.api_router import ApiRouter
 from tests.unit.router.ipam.builders import BIG, US, WHOLE, Host
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
-from weave_cli.router.ipam.allocator import InitialRing
-from weave_cli.router.ipam.operations import Answered
+from weave_cli.router.ipam.election import InitialRing
+from weave_cli.router.ipam.operations import Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.definitions import Definition
 from weave_cli.router.networks.placement import SubnetOffsets, list_blocks
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 SHOP = Definition(version=5, subnet="10.48.8.0/24", allocated_from="10.32.8.0/24")
 INSIDE = Definition(version=4, subnet="10.32.9.0/24")
@@ -98,7 +98,7 @@ def test_an_address_outlives_its_network(addresses: Addresses) -> None:
 
 def test_error_for_an_address_in_use_names_both_addresses(addresses: Addresses) -> None:
     addresses.claim("10.32.8.7/12")
-    with pytest.raises(RequestRefused) as refused:
+    with pytest.raises(RequestRefusedError) as refused:
         addresses.claim("10.48.8.7/24")
     assert refused.value.message == (
         "Unable to claim: address 10.48.8.7/24 already in use (allocated as 10.32.8.7)"
@@ -142,7 +142,7 @@ def test_reserved_addresses_are_used_if_no_peer_donates_others(is_reachable: boo
     if is_reachable:
         assert host.events() == [] and host.messenger.asked == [(BIG, WHOLE)]
         host.operations.tick(0.0)
-    assert host.events() == [Answered(1, Cidr(part.start, 24))]
+    assert host.events() == [Succeeded(1, Cidr(part.start, 24))]
 
 
 def test_no_address_has_two_counterparts() -> None:

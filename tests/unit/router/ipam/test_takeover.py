@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakeJournal, FakePeer, copy_of
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.ipam.allocator import InitialRing
+from weave_cli.router.ipam.election import InitialRing
 
 
 def address_of(peer: FakePeer, request: int) -> Cidr:
@@ -53,7 +53,7 @@ def test_removed_host_allocates_nothing_until_it_rejoins(
     host1.claim("elsewhere", str(first))
     host2.promised.clear()
     assert host2.allocator.rejoin(mesh.now)
-    assert host2.allocator.why_not() is None and host2.allocator.owned() == {}
+    assert host2.allocator.blocked_reason() is None and host2.allocator.owned() == {}
     mesh.gossip()
     lost, kept = host2.claim("first", str(first)), host2.claim("second", str(second))
     mesh.deliver()
@@ -72,9 +72,9 @@ def test_removed_host_without_containers_needs_no_rejoin(
     host1, host2 = hosts
     host2.allocate("only")
     remove_and_return(mesh, host1, host2)
-    assert host2.allocator.why_not() is not None
+    assert host2.allocator.blocked_reason() is not None
     host2.delete("only")
-    assert host2.allocator.why_not() is None
+    assert host2.allocator.blocked_reason() is None
     mesh.gossip()
     new = host2.allocate("new")
     mesh.wait(10)
@@ -116,7 +116,7 @@ def test_old_backup_does_not_take_back_what_was_given_away(
     host2.gone.clear()
     host2.start()
     mesh.gossip()
-    assert "weave rejoin" in str(host2.allocator.why_not())
+    assert "weave rejoin" in str(host2.allocator.blocked_reason())
     host2.allocator.rejoin(mesh.now)
     mesh.gossip()
     again = host2.claim("old", str(old))

@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from tests.fakes.gossip import FakeWordChannel
-from tests.fakes.network import features_of
+from tests.fakes.mesh_nodes import features_of
 from tests.unit.router.mesh.node_driver import (
     US,
     add,

@@ -49,9 +49,9 @@ def test_copy_learns_of_a_conflict_from_an_introduction(original: NameConflicts)
     original.note(CONFLICT, 1000.0)
     copy = make_conflicts(200)
     copy.learn_from(original.features(1001.0), 5000.0)  # clocks differ
-    assert copy.against_us(5000.0) == CONFLICT
-    assert original.against_us(1001.0) is None
-    assert make_conflicts(200, PeerName(2)).against_us(1001.0) is None
+    assert copy.find_own_conflict(5000.0) == CONFLICT
+    assert original.find_own_conflict(1001.0) is None
+    assert make_conflicts(200, PeerName(2)).find_own_conflict(1001.0) is None
 
 
 def test_conflict_expires_when_both_hosts_are_no_longer_seen(original: NameConflicts) -> None:

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.gossip import FakeWordChannel, words
-from tests.fakes.network import features_of
+from tests.fakes.mesh_nodes import features_of
 from tests.unit.router.mesh.node_driver import (
     UID,
     US,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.network import features_of, make_node, peer_name
+from tests.fakes.mesh_nodes import features_of, make_node, peer_name
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.router.mesh.node import MeshNode

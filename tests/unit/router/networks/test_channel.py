@@ -12,8 +12,8 @@ from tests.unit.router.networks.updates import NOW, US, A, B, RecordingChannel, 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.router.networks.channel import NetworkChannel
-from weave_cli.router.networks.definitions import LARGEST_VERSION, MAX_NETWORKS, TOMBSTONE_S, Definition
-from weave_cli.router.networks.news import NetworkNews, Presence, decode_news
+from weave_cli.router.networks.definitions import MAX_NETWORKS, MAX_VERSION, TOMBSTONE_S, Definition
+from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 
 
 class Node:
@@ -85,33 +85,33 @@ def test_entry_from_an_earlier_run_is_overridden(node: Node) -> None:
 
 
 def test_updates_stay_valid_at_the_highest_version(node: Node) -> None:
-    last = Definition(version=LARGEST_VERSION, subnet="10.32.8.0/24")
+    last = Definition(version=MAX_VERSION, subnet="10.32.8.0/24")
     node.channel.set_ours([7], NOW)
-    node.channel.on_gossip(encode_update(us=(LARGEST_VERSION, {1})), NOW)
-    node.channel.on_gossip(NetworkNews({}, {"shop": last}).encode(NOW), NOW)
+    node.channel.on_gossip(encode_update(us=(MAX_VERSION, {1})), NOW)
+    node.channel.on_gossip(NetworkUpdate({}, {"shop": last}).encode(NOW), NOW)
     node.channel.set_ours([7, 8], NOW)
     node.channel.define("shop", replace(last, is_removed=True), NOW)
     assert node.channel.holders(8) == {US}
     for update in node.recorder.updates:
-        assert decode_news(update.encode(NOW)) == update, "receivers accept it"
+        assert decode_update(update.encode(NOW)) == update, "receivers accept it"
 
 
 def test_pending_updates_are_merged_by_version() -> None:
     older, newer = Presence(1, frozenset({1})), Presence(2, frozenset({2}))
     for first, second in (({A: older}, {A: newer, B: older}), ({A: newer, B: older}, {A: older})):
-        assert NetworkNews(first).merge(NetworkNews(second)).peers == {A: newer, B: older}
+        assert NetworkUpdate(first).merge(NetworkUpdate(second)).peers == {A: newer, B: older}
 
 
 def test_large_update_is_split() -> None:
     vnis = frozenset(range(60_000))
-    whole = NetworkNews({PeerName(number): Presence(1, vnis) for number in range(1, 21)})
+    whole = NetworkUpdate({PeerName(number): Presence(1, vnis) for number in range(1, 21)})
     parts = whole.split()
     assert all(len(part.encode(NOW)) < 8 << 20 for part in parts) and len(parts) > 1
     merged = parts[0]
     for part in parts[1:]:
         merged = merged.merge(part)
     assert merged == whole
-    assert NetworkNews({A: Presence(1, vnis)}).split() == (NetworkNews({A: Presence(1, vnis)}),)
+    assert NetworkUpdate({A: Presence(1, vnis)}).split() == (NetworkUpdate({A: Presence(1, vnis)}),)
 
 
 _ROWS = st.dictionaries(
@@ -122,14 +122,14 @@ _ROWS = st.dictionaries(
 
 @given(_ROWS)
 def test_update_round_trip(rows: dict[PeerName, Presence]) -> None:
-    assert decode_news(NetworkNews(rows).encode(NOW)).peers == rows
+    assert decode_update(NetworkUpdate(rows).encode(NOW)).peers == rows
 
 
 @given(_ROWS, _ROWS, _ROWS)
 def test_merge_is_independent_of_order(
     first: dict[PeerName, Presence], second: dict[PeerName, Presence], third: dict[PeerName, Presence]
 ) -> None:
-    updates = [NetworkNews(rows) for rows in (first, second, third)]
+    updates = [NetworkUpdate(rows) for rows in (first, second, third)]
     left = updates[0].merge(updates[1]).merge(updates[2])
     right = updates[0].merge(updates[1].merge(updates[2]))
     assert left == right == left.merge(updates[1])
@@ -139,8 +139,8 @@ def test_merge_is_independent_of_order(
 
 
 def test_unknown_keys_are_ignored() -> None:
-    assert decode_news(b'{"peers":{},"more":[1]}').peers == {}
-    assert decode_news(b"{}").peers == {}
+    assert decode_update(b'{"peers":{},"more":[1]}').peers == {}
+    assert decode_update(b"{}").peers == {}
 
 
 _JSON = st.recursive(
@@ -153,7 +153,7 @@ _JSON = st.recursive(
 @given(st.binary(max_size=60) | _JSON.map(lambda value: json.dumps({"peers": value}).encode()))
 def test_arbitrary_data_raises_only_protocol_errors(data: bytes) -> None:
     try:
-        decode_news(data)
+        decode_update(data)
     except RemoteProtocolError:
         pass
 
@@ -175,7 +175,7 @@ def test_arbitrary_data_raises_only_protocol_errors(data: bytes) -> None:
 )
 def test_malformed_update_is_rejected(text: str) -> None:
     with pytest.raises(RemoteProtocolError, match="network update"):
-        decode_news(text.encode())
+        decode_update(text.encode())
 
 
 def test_definitions_are_broadcast_and_the_newest_wins(node: Node) -> None:
@@ -184,8 +184,8 @@ def test_definitions_are_broadcast_and_the_newest_wins(node: Node) -> None:
     sent = node.recorder.updates[-1].networks["shop"]
     assert sent.version == NOW * 1000
     older, newer = replace(sent, version=1), replace(sent, version=sent.version + 1, is_removed=True)
-    assert node.channel.on_gossip(NetworkNews({}, {"shop": older}).encode(NOW), NOW) is None
-    relayed = node.channel.on_gossip(NetworkNews({}, {"shop": newer}).encode(NOW), NOW)
+    assert node.channel.on_gossip(NetworkUpdate({}, {"shop": older}).encode(NOW), NOW) is None
+    relayed = node.channel.on_gossip(NetworkUpdate({}, {"shop": newer}).encode(NOW), NOW)
     assert relayed is not None and relayed.networks == {"shop": newer}
     assert node.channel.networks == {"shop": newer}
     # A recreated network overrides the tombstone even if the clock is behind.
@@ -210,10 +210,10 @@ def test_definitions_are_broadcast_and_the_newest_wins(node: Node) -> None:
 )
 def test_malformed_definitions_are_refused(change: dict[str, object]) -> None:
     row = {"version": 1, "subnet": "10.33.1.0/24", "options": {}, "internal": False, "removed": False}
-    assert decode_news(json.dumps({"networks": {"shop": row}}).encode()).networks
+    assert decode_update(json.dumps({"networks": {"shop": row}}).encode()).networks
     for networks in ({"shop": row | change}, {"two words": row}, {"": row}, [row]):
         with pytest.raises(RemoteProtocolError, match="network update"):
-            decode_news(json.dumps({"networks": networks}).encode())
+            decode_update(json.dumps({"networks": networks}).encode())
 
 
 def tombstones(count: int, at: float) -> dict[str, Definition]:
@@ -223,7 +223,7 @@ def tombstones(count: int, at: float) -> dict[str, Definition]:
 
 
 def test_no_message_has_more_networks_than_version_0_2_accepts() -> None:
-    whole = NetworkNews({A: Presence(1, frozenset({1}))}, tombstones(MAX_NETWORKS + 1, NOW))
+    whole = NetworkUpdate({A: Presence(1, frozenset({1}))}, tombstones(MAX_NETWORKS + 1, NOW))
     parts = whole.split()
     assert [len(part.networks) for part in parts] == [MAX_NETWORKS, 1]
     assert parts[0].merge(parts[1]) == whole
@@ -231,7 +231,7 @@ def test_no_message_has_more_networks_than_version_0_2_accepts() -> None:
 
 def test_networks_beyond_the_limit_are_ignored(node: Node) -> None:
     node.channel.define("ours", Definition(version=0, subnet="10.32.9.0/24"), NOW)
-    sent = NetworkNews({A: Presence(1, frozenset({7}))}, tombstones(MAX_NETWORKS, NOW))
+    sent = NetworkUpdate({A: Presence(1, frozenset({7}))}, tombstones(MAX_NETWORKS, NOW))
     relayed = node.channel.on_gossip(sent.encode(NOW), NOW)
     assert relayed is not None and node.channel.members() == {7: {A}}
     assert set(node.channel.networks) == {"ours"}
@@ -247,12 +247,12 @@ def test_tombstones_expire_unless_a_host_is_away(node: Node) -> None:
     assert channel.has_room("job-1", later) and not channel.has_room("new", later)
     # The returning host's old definition is not restored, and the tombstone can then expire.
     old = Definition(version=int(NOW * 1000) - 1, subnet="10.32.8.0/24")
-    assert channel.on_gossip(NetworkNews({}, {"job-1": old}).encode(NOW), later) is None
+    assert channel.on_gossip(NetworkUpdate({}, {"job-1": old}).encode(NOW), later) is None
     node.is_owner_away = False
     assert channel.has_room("new", later)
     assert set(channel.networks) == {"lives"}
     # Other peers may keep sending the tombstones.
-    assert channel.on_gossip(NetworkNews({}, removed).encode(NOW), later) is None
+    assert channel.on_gossip(NetworkUpdate({}, removed).encode(NOW), later) is None
     assert set(channel.networks) == {"lives"}
 
 
@@ -260,13 +260,13 @@ def test_networks_from_the_future_are_ignored(node: Node, caplog: pytest.LogCapt
     """They could not be removed, and their tombstones would never expire."""
     channel = node.channel
     late = {
-        name: Definition(version=LARGEST_VERSION, subnet="10.32.8.0/24", is_removed=is_removed)
+        name: Definition(version=MAX_VERSION, subnet="10.32.8.0/24", is_removed=is_removed)
         for name, is_removed in (("shop", False), ("job", True))
     }
     for _ in range(2):
-        assert channel.on_gossip(NetworkNews({}, late).encode(NOW), NOW) is None
+        assert channel.on_gossip(NetworkUpdate({}, late).encode(NOW), NOW) is None
     assert not channel.networks
     assert caplog.text.count("check the hosts' clocks") == 2
     # weave 0.2.0 and earlier may have stored such networks.
-    channel.restore(tombstones(MAX_NETWORKS, LARGEST_VERSION / 1000))
+    channel.restore(tombstones(MAX_NETWORKS, MAX_VERSION / 1000))
     assert channel.has_room("new", NOW)

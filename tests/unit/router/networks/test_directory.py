@@ -18,7 +18,7 @@ from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import MAX_NETWORKS, Definition, network_key
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.placement import SubnetSurvey
-from weave_cli.router_api.error_reasons import Reason, RequestRefused
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 RANGE = parse_cidr("10.32.0.0/12")
 
@@ -127,7 +127,7 @@ def test_a_network_with_containers_is_not_removed_and_the_hosts_are_named(router
     vni = derive_isolated_network(network_key("shop")).vni
     router.channel.set_ours([vni], 1000.0)
     router.channel.on_gossip(encode_update(a=(1, {vni})), 1000.0)
-    with pytest.raises(RequestRefused, match="network shop has containers on host1, host2") as caught:
+    with pytest.raises(RequestRefusedError, match="network shop has containers on host1, host2") as caught:
         router.directory.remove("shop")
     assert caught.value.reason is Reason.NETWORK_IN_USE
     router.channel.set_ours([], 1000.0)

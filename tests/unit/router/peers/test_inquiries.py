@@ -13,7 +13,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.peers import inquiries
 from weave_cli.router.peers.inquiries import InquiryService
-from weave_cli.router.peers.inquiry_messages import Answer, Question, encode_message
+from weave_cli.router.peers.inquiry_messages import InquiryRequest, InquiryResponse, encode_message
 
 _US, _THEM, _GO, _GONE = PeerName(1), PeerName(2), PeerName(3), PeerName(4)
 
@@ -90,7 +90,7 @@ def test_unknown_topic_is_rejected() -> None:
 
 def test_unsolicited_responses_are_ignored() -> None:
     us, _ = make_services(_THEM)
-    us.on_unicast(_THEM, encode_message(Answer(number=7, content={"mtu": 1})), 1000.0)
+    us.on_unicast(_THEM, encode_message(InquiryResponse(number=7, content={"mtu": 1})), 1000.0)
     with pytest.raises(RemoteProtocolError):
         us.on_unicast(_THEM, b"garbage", 1000.0)
 
@@ -100,7 +100,7 @@ def test_invalid_timestamp_yields_no_skew(time: Any, monkeypatch: pytest.MonkeyP
     us, them = make_services(_THEM)
 
     async def handle_request(source: PeerName, request: Any) -> None:
-        reply = Answer(number=request.number, content={"time": time})
+        reply = InquiryResponse(number=request.number, content={"time": time})
         us.on_unicast(_THEM, encode_message(reply), 1000.0)
 
     monkeypatch.setattr(them, "_handle_request", handle_request)
@@ -113,10 +113,10 @@ def test_concurrent_requests_are_limited() -> None:
         channel = FakeChannel(_US, {})
         us.channel = channel
         for number in range(100):
-            us.on_unicast(_THEM, encode_message(Question(number=number, want="facts")), 1000.0)
+            us.on_unicast(_THEM, encode_message(InquiryRequest(number=number, want="facts")), 1000.0)
         await asyncio.sleep(0.01)
         first = channel.sent
-        us.on_unicast(_THEM, encode_message(Question(number=1, want="facts")), 1000.0)
+        us.on_unicast(_THEM, encode_message(InquiryRequest(number=1, want="facts")), 1000.0)
         await asyncio.sleep(0.01)
         assert channel.sent == first + 1
         return first

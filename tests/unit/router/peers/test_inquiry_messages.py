@@ -5,24 +5,31 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.router.peers.inquiry_messages import Answer, Question, decode_message, encode_message
+from weave_cli.router.peers.inquiry_messages import (
+    InquiryRequest,
+    InquiryResponse,
+    decode_message,
+    encode_message,
+)
 
 
 @pytest.mark.parametrize(
     "message",
     [
-        Question(number=7, want="facts"),
-        Question(number=0, want="a future topic"),
-        Answer(number=(1 << 53) - 1, content={"time": 1.5, "routes": [{"route": "10.0.0.0/8"}], "name": "ü"}),
+        InquiryRequest(number=7, want="facts"),
+        InquiryRequest(number=0, want="a future topic"),
+        InquiryResponse(
+            number=(1 << 53) - 1, content={"time": 1.5, "routes": [{"route": "10.0.0.0/8"}], "name": "ü"}
+        ),
     ],
 )
-def test_message_round_trip(message: Question | Answer) -> None:
+def test_message_round_trip(message: InquiryRequest | InquiryResponse) -> None:
     assert decode_message(encode_message(message)) == message
 
 
 def test_oversized_response_is_replaced_by_an_error() -> None:
-    data = encode_message(Answer(number=7, content={"text": "x" * 40_000}))
-    assert decode_message(data) == Answer(number=7, content={"problem": "the response is too large"})
+    data = encode_message(InquiryResponse(number=7, content={"text": "x" * 40_000}))
+    assert decode_message(data) == InquiryResponse(number=7, content={"problem": "the response is too large"})
 
 
 @pytest.mark.parametrize(
@@ -55,4 +62,4 @@ def test_arbitrary_bytes_raise_only_protocol_errors(data: bytes) -> None:
         decode_message(data)
     except RemoteProtocolError:
         return
-    assert isinstance(decode_message(data), Question | Answer)
+    assert isinstance(decode_message(data), InquiryRequest | InquiryResponse)

@@ -54,7 +54,7 @@ async def test_peers_find_the_peers_of_their_peers() -> None:
         await until(lambda: all(peer.neighbours == names - {peer.name} for peer in peers))
         peers[0].say("far")
         await until(lambda: all("far" in peer.words.known for peer in peers))
-        await until(lambda: all(peer.plane.routes.keys() == names for peer in peers))
+        await until(lambda: all(peer.datapath.routes.keys() == names for peer in peers))
 
 
 async def test_simultaneous_dialling_leaves_one_connection() -> None:
@@ -83,7 +83,7 @@ async def test_closed_connection_is_dialled_again(closer: str) -> None:
         await until(lambda: host1.runner.terminations and host2.runner.terminations)
         await until(lambda: host1.neighbours == {host2.name} and host2.neighbours == {host1.name})
         assert not {*host1.links, *host2.links} & {*lost}
-        assert host1.plane.ended[0] == lost[0].number
+        assert host1.datapath.ended[0] == lost[0].number
 
 
 async def test_go_router_is_refused_over_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -172,7 +172,7 @@ async def test_control_messages_reach_the_data_path_and_short_ones_end_the_conne
         number = host2.links[0].number
         host1.runner.send_control(host1.links[0].number, Tag.OVERLAY_CONTROL, b"\0\2x")
         host1.links[0].send((200, b"of a later version: ignored"))
-        await until(lambda: host2.plane.controls == [(number, "vxlan", 2, b"x")])
+        await until(lambda: host2.datapath.controls == [(number, "vxlan", 2, b"x")])
         assert host2.runner.terminations == 0
         # Our encoder refuses to send such a message.
         transport = host1.links[0]._transport
@@ -230,9 +230,9 @@ async def test_frames_are_unencrypted_only_if_both_sides_trust_each_other(both: 
         await until(lambda: host1.neighbours == {host2.name} and host2.neighbours == {host1.name})
         host1.say("sealed")
         await until(lambda: host2.words.known == {"sealed"})
-        assert host1.plane.session_keys == host2.plane.session_keys
+        assert host1.datapath.session_keys == host2.datapath.session_keys
         for peer in (host1, host2):
-            (key,) = peer.plane.session_keys
+            (key,) = peer.datapath.session_keys
             assert ("clear" if key is None else "sealed") == expected
             assert peer.runner.is_encrypted(peer.links[0].number) == (expected == "sealed")
 
@@ -267,8 +267,8 @@ async def test_password_mismatch_is_reported(
         assert target.last_error.startswith(reasons[0])
         await until(lambda: any(reasons[1] in line for line in caplog.messages))
         # The dialing host may share the address of another host, and cannot end its tunnel.
-        assert set(host1.plane.expelled) == {"127.0.0.1"}
-        assert not host2.plane.expelled
+        assert set(host1.datapath.expelled) == {"127.0.0.1"}
+        assert not host2.datapath.expelled
         assert not host1.neighbours
         assert not host2.neighbours
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.router.store.disk import find_disk, find_storage_problem
+from weave_cli.router.store.database import find_disk, find_storage_warning
 
 _MOUNTS = r"""
 600 500 0:70 / / rw,relatime master:1 - overlay overlay rw,lowerdir=/l
@@ -32,6 +32,6 @@ def test_disk_is_named(file: str, disk: str, tmp_path: Path) -> None:
 
 
 def test_only_problems_are_reported(tmp_path: Path) -> None:
-    assert find_storage_problem(tmp_path / "weave.db", "") is None
-    storage = find_storage_problem(tmp_path / "weave.db", "cannot write it")
+    assert find_storage_warning(tmp_path / "weave.db", "") is None
+    storage = find_storage_warning(tmp_path / "weave.db", "cannot write it")
     assert storage is not None and storage["Error"] == "cannot write it" and storage["Disk"]

@@ -8,9 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.unit.router.wire.gob_samples import INNER as INNER
-from tests.unit.router.wire.gob_samples import KEY as KEY
-from tests.unit.router.wire.gob_samples import SAMPLE as SAMPLE
+from tests.unit.router.wire.gob_samples import INNER, KEY, SAMPLE
 from tests.vectors.load import load
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.router.wire.gob_decode import MAX_ELEMENTS, GobDecoder, decode_stream

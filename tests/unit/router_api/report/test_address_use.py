@@ -8,15 +8,15 @@ from typing import Any
 import pytest
 
 from tests.fakes import guests as fake_guests
-from tests.fakes.docker_client import FakeEngine
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
-from tests.fakes.router_http import FakeRouterApi, serving
+from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.attach import address_use
 from weave_cli.cli.doctor.checks.containers import check_addresses
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation
-from weave_cli.router_api.report.address_use import GivenBy, UsedAddress, find_shared, find_unrecorded
+from weave_cli.router_api.report.address_use import AddressSource, UsedAddress, find_shared, find_unrecorded
 from weave_cli.router_api.report.reports import Ipam
 from weave_cli.router_api.sync import RouterClient
 
@@ -24,10 +24,10 @@ _US, _OTHER = "00:00:00:00:00:01", "00:00:00:00:00:02"
 
 
 def used(
-    address: str, container: str = "web", given_by: GivenBy = GivenBy.DOCKER, **fields: Any
+    address: str, container: str = "web", assigned_by: AddressSource = AddressSource.DOCKER, **fields: Any
 ) -> UsedAddress:
     return UsedAddress(
-        cidr=parse_cidr(address), owner="somebody", container=container, given_by=given_by, **fields
+        cidr=parse_cidr(address), owner="somebody", container=container, assigned_by=assigned_by, **fields
     )
 
 
@@ -95,10 +95,10 @@ def test_two_containers_of_one_host_with_the_same_address_are_found() -> None:
             "docker network disconnect weave web && docker network connect weave web",
         ),
         (
-            used("10.32.0.5/24", given_by=GivenBy.ATTACH),
+            used("10.32.0.5/24", assigned_by=AddressSource.ATTACH),
             "weave detach 10.32.0.5/24 web && weave attach web",
         ),
-        (used("10.32.0.5/24", "", GivenBy.EXPOSE), "weave hide 10.32.0.5/24 && weave expose"),
+        (used("10.32.0.5/24", "", AddressSource.EXPOSE), "weave hide 10.32.0.5/24 && weave expose"),
     ],
 )
 def test_doctor_shows_how_to_replace_an_address(use: UsedAddress, command: str) -> None:
@@ -132,7 +132,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
 
 
 @pytest.fixture
-def api() -> Iterator[FakeRouterApi]:
+def api() -> Iterator[CannedRouterApi]:
     responses = {"GET /ip": json.dumps({"owned": None}), "GET /network": "[]"}
     with serving({call: (200, text) for call, text in responses.items()}) as served:
         yield served
@@ -146,20 +146,20 @@ def api() -> Iterator[FakeRouterApi]:
     ],
 )
 def test_launch_warns_of_addresses_that_other_hosts_have_or_may_have(
-    engine: FakeEngine, api: FakeRouterApi, pending: str | None, expected: str
+    engine: FakeEngine, api: CannedRouterApi, pending: str | None, expected: str
 ) -> None:
     divided = ipam(("10.32.0.0", 256, _OTHER), pending=pending)
     api.answers["GET /report"] = (200, json.dumps({"Router": {"Name": _US}, "IPAM": divided}))
     reporter = FakeReporter()
     in_use = address_use.list_used(engine.client)
-    address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
+    address_use.warn_about_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
     (notice,) = reporter.notices
     assert expected in notice
 
 
 @pytest.mark.parametrize("is_pending", [False, True])
 def test_launch_warns_of_addresses_outside_the_range(
-    engine: FakeEngine, api: FakeRouterApi, is_pending: bool
+    engine: FakeEngine, api: CannedRouterApi, is_pending: bool
 ) -> None:
     network = engine.add_network("shop", "weave")
     engine.add_container("db", status="running", member_of=network.id, address="10.48.0.3")
@@ -171,7 +171,7 @@ def test_launch_warns_of_addresses_outside_the_range(
     api.answers["GET /network"] = (200, json.dumps([{"subnet": "10.32.0.0/28", "removed": False}, row]))
     reporter = FakeReporter()
     in_use = [use for use in address_use.list_used(engine.client) if use.container == "db"]
-    address_use.warn_of_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
+    address_use.warn_about_conflicts(engine.client, RouterClient(api.address), in_use, reporter)
     (notice,) = reporter.notices
     expected = (
         "yet confirmed that these addresses are free: 10.48.0.3." if is_pending else "also in use on host1"

@@ -9,10 +9,10 @@ import pytest
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import EXTERN_OWNER, PeerName
 from weave_cli.net.addresses import parse_address
-from weave_cli.net.network_scope import list_uncoordinated_subnets
-from weave_cli.router.dns.registry.ambiguity import without_ambiguous
+from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router.dns.registry.entries import Entry
-from weave_cli.router.peers.inquiry_messages import Question, decode_message, encode_message
+from weave_cli.router.dns.registry.filters import without_ambiguous
+from weave_cli.router.peers.inquiry_messages import InquiryRequest, decode_message, encode_message
 from weave_cli.router_api.report.duplicate_addresses import read_users
 
 POOLS = [{"Subnet": "172.18.0.0/16"}, {"Subnet": "fd00::/64", "IPRange": "fd00::1:0/112"}]
@@ -38,7 +38,7 @@ def test_uncoordinated_subnets(changes: dict[str, Any], is_uncoordinated: bool) 
 
 
 def test_inquiry_has_arguments() -> None:
-    question = Question(number=7, want="in-use", about=("weave/172.18.0.2",))
+    question = InquiryRequest(number=7, want="in-use", about=("weave/172.18.0.2",))
     assert decode_message(encode_message(question)) == question
     with pytest.raises(RemoteProtocolError):
         decode_message(b'{"ask":7,"want":"in-use","about":[[]]}')

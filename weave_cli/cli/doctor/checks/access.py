@@ -8,16 +8,16 @@ from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, ok, warning
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
-from weave_cli.net.proxy_listeners import Place, parse_place
-from weave_cli.router_api.report.advice import explain_ways_out
+from weave_cli.net.proxy_listeners import ListenAddress, parse_listen_address
+from weave_cli.router_api.report.advice import advise_on_refused_change
 from weave_cli.router_api.report.reports import RefusedProgram
 
 
-def check_access(context: Circumstances) -> Iterator[Finding]:
+def check_access(context: CheckContext) -> Iterator[Finding]:
     for daemon, check in ((context.proxy, _check_proxy), (context.router, _check_api)):
         if daemon is not None and daemon.is_ours and daemon.is_running and daemon.command:
             yield check(daemon.command)
@@ -36,7 +36,7 @@ def explain_refusal(client: RefusedProgram, process: str, socket: str) -> Findin
         f"the router refused {format_count(client['Count'], 'change')} by {name}{user};"
         f" the last was {client['Request']}",
         why="those changes are missing, and most such programs do not report the error",
-        fix=explain_ways_out(client["User"], socket),
+        fix=advise_on_refused_change(client["User"], socket),
     )
 
 
@@ -84,8 +84,8 @@ def _option_values(command: Sequence[str], option: str) -> list[str]:
     return [argument.removeprefix(prefix) for argument in command if argument.startswith(prefix)]
 
 
-def _parse_listener(text: str) -> Place | None:
+def _parse_listener(text: str) -> ListenAddress | None:
     try:
-        return parse_place(text)
+        return parse_listen_address(text)
     except UsageError:
         return None

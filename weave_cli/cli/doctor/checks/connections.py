@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from weave_cli.base.durations import describe_duration
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.host.devices.bridge import read_bridge
-from weave_cli.host.devices.underlay import read_underlay_mtu
+from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.router_api.report.advice import (
     NO_ADDRESS_FAMILY,
@@ -32,7 +32,7 @@ from weave_cli.router_api.report.reports import LocalConnection, Report, Router
 _CUT_OFF: Final = "containers on the two hosts cannot reach each other"
 
 
-def check_mesh(context: Circumstances) -> Iterator[Finding]:
+def check_mesh(context: CheckContext) -> Iterator[Finding]:
     if context.report is not None:
         mtu = bridge.mtu if (bridge := read_bridge()) else None
         yield from check_connections(context.report["Router"], mtu=mtu, underlay_mtu=read_underlay_mtu())

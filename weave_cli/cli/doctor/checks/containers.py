@@ -9,17 +9,17 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.attach.address_use import list_unrecorded, list_used
-from weave_cli.base.names import GLOBAL_DRIVER, GUEST_LINK, MESH_DRIVER, WAIT_LIMIT_S, WAIT_PROGRAM
+from weave_cli.base.names import GLOBAL_DRIVER, GUEST_LINK, MESH_DRIVER, WAIT_PROGRAM, WAIT_TIMEOUT_S
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker, list_container_rows
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import inspect_container
+from weave_cli.engine.lookup import inspect_container, list_container_rows
 from weave_cli.engine.networks import inspect_network
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus
 from weave_cli.host.netlink.netns import read_interfaces
@@ -31,7 +31,7 @@ from weave_cli.router_api.sync import RouterClient
 _VETH_PREFIX: Final = "vethw"
 
 
-def check_containers(context: Circumstances) -> Iterator[Finding]:
+def check_containers(context: CheckContext) -> Iterator[Finding]:
     client = context.docker
     running = list(lookup.list_running(client))
     with_network = [container for container in running if container.has_own_network]
@@ -186,7 +186,7 @@ def check_overlaps(
 
 def check_proxied(names: Sequence[str], waiting: Sequence[str], *, proxy_is_ready: bool) -> Iterator[Finding]:
     """`names` are the containers created through the proxy, `waiting` those still waiting for the network."""
-    minutes = WAIT_LIMIT_S // 60
+    minutes = WAIT_TIMEOUT_S // 60
     if waiting:
         yield failure(
             "containers.waiting",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from weave_cli.base.plurals import format_count
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
@@ -22,7 +22,7 @@ from weave_cli.router_api.report.report_states import (
 from weave_cli.router_api.report.reports import Ipam, Storage
 
 
-def check_daemons(context: Circumstances) -> Iterator[Finding]:
+def check_daemons(context: CheckContext) -> Iterator[Finding]:
     for component, container, is_ready, is_wanted in (
         ("router", context.router, context.report is not None and context.report["Ready"], True),
         ("plugin", context.plugin, is_plugin_listening(), context.settings.wants_plugin),

@@ -6,9 +6,9 @@ import socket
 from collections.abc import Iterator
 
 from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE, image_name
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.cli.launch.gateway_bridge import CONSEQUENCE, describe_fix, list_obstacles, needs_ipv6
+from weave_cli.cli.launch.gateway_bridge import NO_IPV6_CONSEQUENCE, describe_fix, list_obstacles, needs_ipv6
 from weave_cli.deploy.builds import SWARM_PLUGIN, describe_update, is_outdated
 from weave_cli.deploy.image.builder import find_image
 from weave_cli.engine import lookup, networks
@@ -19,7 +19,7 @@ from weave_cli.host.netlink.interfaces import find_dns_address, find_interface_a
 from weave_cli.net.addresses import Cidr, parse_cidr
 
 
-def check_docker(context: Circumstances) -> Iterator[Finding]:
+def check_docker(context: CheckContext) -> Iterator[Finding]:
     if error := context.docker_error:
         yield failure(
             "docker.answers",
@@ -71,7 +71,7 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
         )
 
 
-def check_image(context: Circumstances) -> Iterator[Finding]:
+def check_image(context: CheckContext) -> Iterator[Finding]:
     name, state = image_name(), find_image(context.docker)
     if state == "current":
         yield ok("image.current", f"{name} matches this installation")
@@ -111,7 +111,7 @@ def check_image(context: Circumstances) -> Iterator[Finding]:
         )
 
 
-def check_gateway(context: Circumstances) -> Iterator[Finding]:
+def check_gateway(context: CheckContext) -> Iterator[Finding]:
     """Check that containers with IPv6 addresses have external IPv6 connectivity."""
     if context.client is None or not needs_ipv6(context.client):
         return
@@ -120,6 +120,6 @@ def check_gateway(context: Circumstances) -> Iterator[Finding]:
     yield warning(
         "gateway.ipv6",
         f"{DOCKER_GATEWAY_BRIDGE} has no IPv6" + (f": {reasons}" if reasons else ""),
-        why=CONSEQUENCE,
+        why=NO_IPV6_CONSEQUENCE,
         fix=describe_fix(obstacles),
     )

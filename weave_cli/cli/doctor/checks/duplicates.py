@@ -7,14 +7,14 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import HOST_LINK_PREFIX
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
-from weave_cli.engine.client import list_container_rows
 from weave_cli.engine.facts import read_endpoints
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_bridge_addresses
 from weave_cli.net.addresses import format_address, parse_any_address
-from weave_cli.net.network_scope import list_uncoordinated_subnets
+from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
@@ -26,7 +26,7 @@ from weave_cli.router_api.report.duplicate_addresses import (
 from weave_cli.router_api.sync import RouterClient
 
 
-def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[Finding]:
+def check_duplicates(context: CheckContext, *, reported: Set[int]) -> Iterator[Finding]:
     """`reported` has the addresses that already have a finding."""
     if not any(peer.responds for peer in context.peers):
         return
@@ -62,7 +62,7 @@ def check_duplicates(context: Circumstances, *, reported: Set[int]) -> Iterator[
 
 
 def _find_other_users(
-    context: Circumstances, entries: Iterable[BridgeAddress]
+    context: CheckContext, entries: Iterable[BridgeAddress]
 ) -> Mapping[BridgeAddress, Set[str]]:
     api = RouterClient(context.settings.http_address)
     by_key = {make_key(entry.bridge, entry.cidr.address): entry for entry in entries}
@@ -75,7 +75,7 @@ def _find_other_users(
     return users
 
 
-def check_docker_ipam(context: Circumstances) -> Iterator[Finding]:
+def check_docker_ipam(context: CheckContext) -> Iterator[Finding]:
     """Find multi-host networks with running containers whose addresses Docker assigned."""
     rows = lookup.list_network_rows(context.docker)
     networks = {row["Name"]: list_uncoordinated_subnets(row) for row in rows}

@@ -10,7 +10,7 @@ from typing import Final
 
 from weave_cli.base.names import BRIDGE, DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
-from weave_cli.host.firewall.probe_results import BlockedPort, BridgeTrial, Dropper, Port, PortTrial
+from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
 from weave_cli.net.networks import BRIDGE_PREFIX
 
 _DROPS: Final = re.compile(r"-j (DROP|REJECT)\b")
@@ -40,14 +40,14 @@ class FirewallState:
     """The mesh ports, as (protocol, number)."""
     router_runs: bool
     has_bridge: bool
-    bridge_probe: BridgeTrial | None = None
+    bridge_probe: BridgeProbe | None = None
     """None if there is no bridge."""
-    port_probe: PortTrial | None = None
+    port_probe: PortProbe | None = None
     """None if there is no route to other hosts, or if the probe failed with `probe_error`."""
     probe_error: str = ""
     zone: str = ""
     """The firewalld zone of the device that leads to other hosts."""
-    dns_probe: PortTrial | None = None
+    dns_probe: PortProbe | None = None
     """The probe from containers to weaveDNS; None if weaveDNS is not running."""
     docker_bridges: tuple[str, ...] = (DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE)
     """The bridges on which DNS queries from containers arrive."""
@@ -159,18 +159,18 @@ def _report_rule_order(state: FirewallState) -> Finding:
     )
 
 
-def _check_bridge(probe: BridgeTrial) -> Iterator[Finding]:
+def _check_bridge(probe: BridgeProbe) -> Iterator[Finding]:
     if probe.passes:
         yield ok("firewall.bridge", "containers on this host can reach each other")
         return
-    culprit = "something" if probe.dropper is None else str(probe.dropper)
+    culprit = "something" if probe.dropping_chain is None else str(probe.dropping_chain)
     yield failure(
         "firewall.bridge",
         f"containers on this host cannot reach each other: {culprit} drops packets on the weave bridge",
         why="one table can drop what another accepts; Docker's own networks may be affected as well",
         fix="iptables-legacy -S; ebtables -L; nft list ruleset"
-        if probe.dropper is None
-        else _accept_bridges(probe.dropper),
+        if probe.dropping_chain is None
+        else _accept_bridges(probe.dropping_chain),
     )
 
 
@@ -190,8 +190,10 @@ def _check_ports(state: FirewallState) -> Iterator[Finding]:
         )
     named = [rule[2:] for rule in blocking]
     others = [entry for entry in blocked if entry.port not in named]
-    for dropper in dict.fromkeys(entry.dropper for entry in others):
-        yield _describe_blocked(dropper, [entry for entry in others if entry.dropper == dropper], state)
+    for dropping_chain in dict.fromkeys(entry.dropping_chain for entry in others):
+        yield _describe_blocked(
+            dropping_chain, [entry for entry in others if entry.dropping_chain == dropping_chain], state
+        )
     if state.probe_error:
         yield note("firewall.ports", f"could not probe the mesh ports: {state.probe_error}")
     elif not blocking and not others:
@@ -203,28 +205,28 @@ def _quote_rule(rule: str) -> str:
     return re.sub(r'"((?:\\.|[^"\\])*)"', lambda match: shlex.quote(re.sub(r"\\(.)", r"\1", match[1])), rule)
 
 
-def _check_dns(probe: PortTrial, docker_bridges: Sequence[str]) -> Iterator[Finding]:
+def _check_dns(probe: PortProbe, docker_bridges: Sequence[str]) -> Iterator[Finding]:
     if not probe.blocked:
         yield ok("firewall.dns", "the firewall allows containers to query weaveDNS")
     for entry in probe.blocked:
         yield failure(
             "firewall.dns",
-            f"{entry.dropper or 'an iptables-legacy rule'} blocks queries from containers to weaveDNS",
+            f"{entry.dropping_chain or 'an iptables-legacy rule'} blocks queries from containers to weaveDNS",
             why="containers cannot find each other by name",
-            fix=_accept_from(docker_bridges, entry.port, entry.dropper),
+            fix=_accept_from(docker_bridges, entry.port, entry.dropping_chain),
         )
 
 
 def _describe_blocked(
-    dropper: Dropper | None, blocked: Sequence[BlockedPort], state: FirewallState
+    dropping_chain: DroppingChain | None, blocked: Sequence[BlockedPort], state: FirewallState
 ) -> Finding:
     ports = [entry.port for entry in blocked]
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
     has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in state.listing)
     # If nftables did not drop the packet, iptables-legacy did.
-    culprit = "an iptables-legacy rule" if dropper is None else str(dropper)
-    fix = _open_ports(dropper, ports, zone=state.zone, has_ufw=has_ufw)
-    if has_ufw and (dropper is None or dropper.is_iptables):
+    culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)
+    fix = _open_ports(dropping_chain, ports, zone=state.zone, has_ufw=has_ufw)
+    if has_ufw and (dropping_chain is None or dropping_chain.is_iptables):
         culprit = "ufw"
     if state.is_ipv6:
         culprit, fix = (text.replace("iptables", "ip6tables") for text in (culprit, fix))
@@ -258,57 +260,61 @@ def _covers(line: str, port: int) -> bool:
     return False
 
 
-def _accept_bridges(dropper: Dropper) -> str:
+def _accept_bridges(dropping_chain: DroppingChain) -> str:
     """Return the command that lets containers on one host reach each other."""
-    if dropper.is_firewalld:
+    if dropping_chain.is_firewalld:
         change = (
             f"--zone=trusted --change-interface={BRIDGE} --zone=trusted --change-interface={BRIDGE_PREFIX}+"
         )
         return _configure_firewalld(change)
-    if dropper.is_iptables:
-        end = f" -o {BRIDGE}" if dropper.is_leaving else ""
-        return f"{_NFT} -t {dropper.table} -I {dropper.base_chain} -i {BRIDGE}{end} -j ACCEPT"
-    if dropper.family == "bridge":
-        return f"{dropper.insert} meta ibrname {BRIDGE} accept{_PERSIST_HINT}"
+    if dropping_chain.is_iptables:
+        end = f" -o {BRIDGE}" if dropping_chain.is_leaving else ""
+        return f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain} -i {BRIDGE}{end} -j ACCEPT"
+    if dropping_chain.family == "bridge":
+        return f"{dropping_chain.insert} meta ibrname {BRIDGE} accept{_PERSIST_HINT}"
+    both_ways = dropping_chain.is_leaving
     rules = [
-        f"{dropper.insert} 'iifname {name}{f' oifname {name}' if dropper.is_leaving else ''} accept'"
+        f"{dropping_chain.insert} 'iifname {name}{f' oifname {name}' if both_ways else ''} accept'"
         for name in (BRIDGE, f'"{BRIDGE_PREFIX}*"')
     ]
     return "; ".join(rules) + _PERSIST_HINT
 
 
-def _open_ports(dropper: Dropper | None, ports: Sequence[Port], *, zone: str, has_ufw: bool) -> str:
+def _open_ports(
+    dropping_chain: DroppingChain | None, ports: Sequence[Port], *, zone: str, has_ufw: bool
+) -> str:
     """Return the command that opens ports to other hosts.
 
     `dropper` is None for rules outside nftables. `zone` is the firewalld zone of the device to other hosts.
     """
-    if has_ufw and (dropper is None or dropper.is_iptables):
+    if has_ufw and (dropping_chain is None or dropping_chain.is_iptables):
         return "; ".join(f"ufw allow {number}/{name}" for name, number in ports)
-    if dropper is None:
+    if dropping_chain is None:
         return _accept_ports("iptables-legacy -I INPUT", ports)
-    if dropper.is_firewalld:
+    if dropping_chain.is_firewalld:
         added = " ".join([f"--zone={zone}"] * bool(zone) + [f"--add-port={n}/{name}" for name, n in ports])
         return _configure_firewalld(added)
-    if dropper.is_iptables:
-        return _accept_ports(f"{_NFT} -t {dropper.table} -I {dropper.base_chain}", ports)
+    if dropping_chain.is_iptables:
+        return _accept_ports(f"{_NFT} -t {dropping_chain.table} -I {dropping_chain.base_chain}", ports)
     return (
-        "; ".join(f"{dropper.insert} {name} dport {number} accept" for name, number in ports) + _PERSIST_HINT
+        "; ".join(f"{dropping_chain.insert} {name} dport {number} accept" for name, number in ports)
+        + _PERSIST_HINT
     )
 
 
-def _accept_from(devices: Sequence[str], port: Port, dropper: Dropper | None) -> str:
+def _accept_from(devices: Sequence[str], port: Port, dropping_chain: DroppingChain | None) -> str:
     """Return the command that opens a port to local containers, whose packets arrive on these devices."""
     protocol, number = port
-    if dropper is not None and dropper.is_firewalld:
+    if dropping_chain is not None and dropping_chain.is_firewalld:
         changes = " ".join(f"--zone=trusted --change-interface={device}" for device in devices)
         return _configure_firewalld(changes)
-    if dropper is None or dropper.is_iptables:
-        program = "iptables-legacy" if dropper is None else _NFT
+    if dropping_chain is None or dropping_chain.is_iptables:
+        program = "iptables-legacy" if dropping_chain is None else _NFT
         return "; ".join(
             f"{program} -I INPUT -i {device} -p {protocol} --dport {number} -j ACCEPT" for device in devices
         )
     rule = f"'iifname {{ {', '.join(devices)} }} {protocol} dport {number} accept'"
-    return f"{dropper.insert} {rule}{_PERSIST_HINT}"
+    return f"{dropping_chain.insert} {rule}{_PERSIST_HINT}"
 
 
 def _configure_firewalld(change: str) -> str:

@@ -8,12 +8,12 @@ from typing import Final
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
-from weave_cli.base.settings import LOWEST_KERNEL, is_older
-from weave_cli.cli.doctor.context import Circumstances, NeedsDocker, read_underlay
+from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
+from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_underlay
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.preflight import list_needed_ports
+from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.netlink.interfaces import find_interface_address
-from weave_cli.host.netlink.kernel_features import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.host.system.listeners import find_listener, find_owner
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
@@ -25,12 +25,12 @@ _MODULES: Final = {"bridge": "bridge", "veth": "veth", "vxlan": "vxlan", "tap": 
 
 def check_kernel(release: str, errors: Mapping[str, str | None]) -> Iterator[Finding]:
     """`errors` maps bridge, veth, vxlan, tap and rules to why the kernel cannot create it, or to None."""
-    if is_older(release, LOWEST_KERNEL):
+    if is_older(release, MIN_KERNEL_VERSION):
         yield warning(
             "kernel.version",
-            f"kernel {release} is older than {LOWEST_KERNEL}",
+            f"kernel {release} is older than {MIN_KERNEL_VERSION}",
             why="per-host VXLAN forwarding entries may be unsupported",
-            fix=f"Install a kernel of version {LOWEST_KERNEL} or newer.",
+            fix=f"Install a kernel of version {MIN_KERNEL_VERSION} or newer.",
         )
     else:
         yield ok("kernel.version", f"kernel {release}")
@@ -47,10 +47,10 @@ def check_kernel(release: str, errors: Mapping[str, str | None]) -> Iterator[Fin
             )
 
 
-def check_ports(context: Circumstances) -> Iterator[Finding]:
+def check_ports(context: CheckContext) -> Iterator[Finding]:
     """Check the ports that `weave launch` checks."""
     if context.client is None and context.router is None:
-        raise NeedsDocker  # the router may outlive Docker, but only Docker can identify its processes
+        raise DockerRequiredError  # the router may outlive Docker, but only Docker can identify its processes
     if context.report is None:
         dns_address = find_interface_address(context.settings.docker_bridge)
     else:
@@ -90,11 +90,11 @@ def check_ports(context: Circumstances) -> Iterator[Finding]:
             stop = "Stop that program" if process is None else f"kill {process.pid}"
             restart = "; then: docker restart weave" if context.router_runs else ""
             yield failure(
-                code, f"{label} is taken by {owner}", why=why, fix=f"{stop}{restart}. Or {needed.instead}."
+                code, f"{label} is taken by {owner}", why=why, fix=f"{stop}{restart}. Or {needed.remedy}."
             )
 
 
-def _is_router_process(pid: int, context: Circumstances) -> bool:
+def _is_router_process(pid: int, context: CheckContext) -> bool:
     """Whether a process is in the router's container, judging by the name of its control group."""
     if context.router is None:
         return False
@@ -104,7 +104,7 @@ def _is_router_process(pid: int, context: Circumstances) -> bool:
         return False
 
 
-def check_ranges(context: Circumstances) -> Iterable[Finding]:
+def check_ranges(context: CheckContext) -> Iterable[Finding]:
     if context.router_runs and context.ipam is None:
         return [
             note("ranges.routes", "address allocation is off; fixed addresses are checked when they are used")
@@ -117,7 +117,7 @@ def check_ranges(context: Circumstances) -> Iterable[Finding]:
     return list(_find_overlaps(context, ip_range)) or [ok("ranges.routes", all_clear)]
 
 
-def _find_overlaps(context: Circumstances, ip_range: Cidr) -> Iterator[Finding]:
+def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
     routes = [(_THIS_HOST, *route) for route in list_routes()]
     routes += ((peer.nickname, *overlap) for peer in context.peers for overlap in peer.overlaps)
     for host, route, device in routes:

@@ -8,16 +8,16 @@ from typing import Final
 
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
-from weave_cli.engine.client import list_container_rows
-from weave_cli.host.netlink.messages import Link, list_links
+from weave_cli.engine.lookup import list_container_rows
+from weave_cli.host.netlink.links import Link, list_links
 from weave_cli.net.networks import AUTOMATIC
 
 _GO_DEVICES: Final = ("datapath", "vethwe-")
 
 
-def check_leftovers(context: Circumstances) -> Iterable[Finding]:
+def check_leftovers(context: CheckContext) -> Iterable[Finding]:
     rows = list_container_rows(context.docker, all=True, filters={"label": TEST_LABEL})
     links = list_links()
     findings = find_leftovers(

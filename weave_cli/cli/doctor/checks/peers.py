@@ -8,7 +8,7 @@ from typing import Final
 
 from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S
 from weave_cli.base.plurals import format_count
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.router_api.report.advice import SET_CLOCK, describe_skew
@@ -48,7 +48,7 @@ def _report_skew(message: str, skew_s: float, where: str) -> Finding:
     return verdict("clocks.skew", message, why=why, fix=f"{SET_CLOCK} ({where})")
 
 
-def check_names(context: Circumstances) -> Iterator[Finding]:
+def check_names(context: CheckContext) -> Iterator[Finding]:
     if context.report is None:
         return
     router = context.report["Router"]

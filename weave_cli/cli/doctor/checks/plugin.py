@@ -8,7 +8,7 @@ from typing import Final
 
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.plugin_sockets import DIRECTORY, find_socket_state
 from weave_cli.deploy.specs import find_mesh_network_name
@@ -18,7 +18,7 @@ from weave_cli.engine.recovery import list_disconnected
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 
 
-def check_plugin(context: Circumstances) -> Iterator[Finding]:
+def check_plugin(context: CheckContext) -> Iterator[Finding]:
     client, plugin = context.docker, context.plugin
     is_running = plugin is not None and plugin.is_ours and plugin.is_running
     states = {path: state for path in sorted(DIRECTORY.glob("*.sock")) if (state := find_socket_state(path))}

@@ -13,7 +13,7 @@ from weave_cli.cli.framework.arguments import OptionalValue
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
-from weave_cli.cli.framework.suggestions import one_of, other_hosts
+from weave_cli.cli.framework.suggestions import complete_from, other_hosts
 from weave_cli.cli.output.console import choose_paint
 from weave_cli.cli.output.wrapping import wrap
 
@@ -42,7 +42,7 @@ def _is_host(host: str) -> bool:
     multiple=True,
     metavar="[HOST,...]",
     callback=_split_hosts,
-    shell_complete=one_of(other_hosts),
+    shell_complete=complete_from(other_hosts),
     help="Also test connections to other hosts: those named, or all",
 )
 def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:

@@ -16,7 +16,8 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import remove_container
 from weave_cli.deploy.plugin_sockets import is_plugin_listening
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, docker_errors, list_container_rows
+from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.netns import read_guest_addresses
 from weave_cli.net.addresses import FromSubnet, format_address, is_ipv6
 

@@ -23,9 +23,9 @@ from weave_cli.host.netlink.ip_sockets import (
 )
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.net.addresses import format_address, is_ipv6
-from weave_cli.net.checksum import internet_checksum
 from weave_cli.net.overlays import IPV6_OVERHEAD
-from weave_cli.router_api.dns_question import BadAnswer, make_question, read_addresses
+from weave_cli.net.packets import internet_checksum
+from weave_cli.router_api.dns_client import InvalidResponseError, encode_query, parse_addresses
 
 _ATTEMPTS: Final = 3
 _TIMEOUT_S: Final = 0.8
@@ -141,7 +141,7 @@ class Prober:
         """Query the DNS server, retrying while names from other hosts propagate. Raises BadName."""
         started = time.monotonic()
         ident = int.from_bytes(os.urandom(2), "big")
-        question = make_question(fqdn, ident, ipv6=self._is_ipv6)
+        question = encode_query(fqdn, ident, ipv6=self._is_ipv6)
         detail = f"{server} does not respond"
         with self._socket(socket.SOCK_DGRAM, towards=server) as sock:
             while time.monotonic() < started + _DNS_TIMEOUT_S:
@@ -149,10 +149,10 @@ class Prober:
                     sock.sendto(question, (server, 53))
                     if not _is_readable(sock, time.monotonic() + _TIMEOUT_S):
                         continue
-                    addresses = read_addresses(sock.recv(2048), ident)
+                    addresses = parse_addresses(sock.recv(2048), ident)
                 except OSError as error:
                     detail = error.strerror or str(error)
-                except BadAnswer as error:
+                except InvalidResponseError as error:
                     detail = f"invalid response from {server}: {error}"
                 else:
                     if address in addresses:

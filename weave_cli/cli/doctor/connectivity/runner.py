@@ -32,7 +32,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
-from weave_cli.router_api.dns_question import BadName, make_question
+from weave_cli.router_api.dns_client import InvalidNameError, encode_query
 from weave_cli.router_api.report.connections import find_fallback, find_peer
 from weave_cli.router_api.report.reports import FallbackCode, Report
 from weave_cli.router_api.sync import RouterClient
@@ -167,8 +167,8 @@ def _read_offers(response: Mapping[str, Any]) -> Sequence[_Target | TargetResult
             texts = (content["address"], *filter(None, [content.get("address6")]))
             cidrs, fqdn = [parse_any_cidr(str(text)) for text in texts], str(content.get("fqdn", ""))
             try:
-                make_question(fqdn, 0)
-            except BadName:
+                encode_query(fqdn, 0)
+            except InvalidNameError:
                 fqdn = ""
             return [_Target(host=host, address=format_address(cidr.address), fqdn=fqdn) for cidr in cidrs]
         except (KeyError, UsageError):

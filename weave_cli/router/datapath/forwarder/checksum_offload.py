@@ -17,7 +17,7 @@ import struct
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import IPV4_ETHERTYPE
 
 VIRTIO: Final = struct.Struct("=BBHHHH")

@@ -11,8 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.net.checksum import internet_checksum
-from weave_cli.net.icmpv6 import ETHERTYPE_IPV6, ICMPV6, wrap_icmpv6
+from weave_cli.net.packets import ETHERTYPE_IPV6, ICMPV6, internet_checksum, wrap_icmpv6
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN
 
 IPV4_ETHERTYPE: Final = b"\x08\x00"

@@ -22,8 +22,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
-from weave_cli.net.addresses import is_ipv6, join_host_port
+from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.overlays import IPV6_OVERHEAD
 from weave_cli.router.datapath.forwarder.sleeve_packets import (
     ETHERNET_HEADER_LEN,

@@ -30,7 +30,7 @@ _KEY: Final = "names"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KeptName:
+class PersistentName:
     hostname: str
     owner: str
     """A container ID, `weave:extern` or `weave:expose`."""
@@ -47,7 +47,7 @@ class KeptName:
         return parse_any_cidr(self.local_subnet) if self.local_subnet else None
 
 
-class KeptNames:
+class PersistentNames:
     """The persistent names. Every change is written to the store; the caller commits it."""
 
     def __init__(self, store: Store, boot: str | None = None) -> None:
@@ -59,7 +59,7 @@ class KeptNames:
         """Whether `recall` needs the addresses of containers."""
         return any(name.link for name in self._names)
 
-    def add(self, name: KeptName) -> None:
+    def add(self, name: PersistentName) -> None:
         """Store a name. A container's name must have its `link` set."""
         name = replace(name, boot=self._boot if name.link else "")
         self._replace([*self._others(name.hostname, name.owner, name.address), name])
@@ -79,14 +79,14 @@ class KeptNames:
             ]
         )
 
-    def recall(self, exposed: Collection[int], links: Mapping[int, Collection[int]]) -> list[KeptName]:
+    def recall(self, exposed: Collection[int], links: Mapping[int, Collection[int]]) -> list[PersistentName]:
         """Return the names that are still valid, and delete the others.
 
         `exposed` are the host's own addresses; `links` maps each container address to the links that lead to
         it.
         """
 
-        def is_valid(name: KeptName) -> bool:
+        def is_valid(name: PersistentName) -> bool:
             if name.owner == EXTERN_OWNER:
                 return True
             if name.owner == EXPOSE_OWNER:
@@ -96,7 +96,7 @@ class KeptNames:
         self._replace([name for name in self._names if is_valid(name)])
         return list(self._names)
 
-    def _others(self, hostname: str | None, owner: str | None, address: int | None) -> list[KeptName]:
+    def _others(self, hostname: str | None, owner: str | None, address: int | None) -> list[PersistentName]:
         wanted = None if hostname is None else fold_name(hostname)
         return [
             name
@@ -106,16 +106,16 @@ class KeptNames:
             or (address is not None and address not in (name.address, find_ipv4(name.address)))
         ]
 
-    def _replace(self, names: list[KeptName]) -> None:
+    def _replace(self, names: list[PersistentName]) -> None:
         if names != self._names:
             self._names = names
             self._store.save_text(_KEY, json.dumps([asdict(name) for name in names]))
 
 
-def _decode(text: str) -> list[KeptName]:
+def _decode(text: str) -> list[PersistentName]:
     """Unreadable data is discarded, because the router must start anyway."""
     try:
-        names = [KeptName(**row) for row in json.loads(text)]
+        names = [PersistentName(**row) for row in json.loads(text)]
         for name in names:
             _ = name.subnet
     except (TypeError, ValueError, UsageError) as error:
@@ -133,7 +133,7 @@ _MAX_SNAPSHOT_AGE_S: Final = 60.0
 _MAX_SNAPSHOT_NAMES: Final = 20_000
 
 
-def take_former_names(store: Store, now: float) -> list[Identity] | None:
+def take_name_snapshot(store: Store, now: float) -> list[Identity] | None:
     """Consume the previous run's snapshot: empty if it is too old, None if the names were lost."""
     text = store.find_text(_SNAPSHOT_KEY)
     store.save_text(_SNAPSHOT_KEY, _RUNNING)
@@ -153,7 +153,7 @@ def take_former_names(store: Store, now: float) -> list[Identity] | None:
     ]
 
 
-def save_former_names(
+def save_name_snapshot(
     store: Store, entries: Iterable[Entry], now: float, missing: Iterable[Identity] = ()
 ) -> None:
     """Save a snapshot. `missing` are names from the previous snapshot that have not returned yet.

@@ -13,7 +13,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices import container_links
 from weave_cli.host.devices.container_links import ContainerLink
-from weave_cli.host.netlink.messages import dump_addresses, dump_links
+from weave_cli.host.netlink.links import dump_addresses, dump_links
 from weave_cli.net.addresses import Cidr, parse_address
 from weave_cli.router.dns.registry.filters import Subnets
 

@@ -12,7 +12,13 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, Protocol
 
 from weave_cli.router.dns.registry.filters import Subnets
-from weave_cli.router.dns.server.answers import Answerer, NameSource, Ready, Unanswered, refuse_recursion
+from weave_cli.router.dns.server.responses import (
+    DnsResponder,
+    NameSource,
+    PreparedResponses,
+    Unanswered,
+    refuse_recursion,
+)
 from weave_cli.router.dns.server.sockets import DatagramSocket
 
 log = logging.getLogger(__name__)
@@ -43,7 +49,7 @@ class DatagramLoop:
         self,
         udp: DatagramSocket,
         names: VersionedNames,
-        answerer: Answerer,
+        answerer: DnsResponder,
         defer: Callable[[bytes, Any], bytes | None],
         find_subnets: Callable[[Any], Subnets],
         may_recurse: Callable[[Any], bool],
@@ -107,7 +113,7 @@ class DatagramLoop:
         if by_subnets is not None and (bodies := by_subnets.get(self._find_subnets(client))) is not None:
             return packet[:2] + next(bodies)
         prepared = self._answerer.prepare(
-            packet, is_limited=True, find_subnets=lambda: self._find_subnets(client)
+            packet, over_udp=True, find_subnets=lambda: self._find_subnets(client)
         )
         match prepared:
             case Unanswered.IGNORE:
@@ -116,11 +122,11 @@ class DatagramLoop:
                 if not self._may_recurse(client):
                     return refuse_recursion(packet, prepared)
                 return self._defer(packet, client)
-            case Ready():
+            case PreparedResponses():
                 self._add_to_cache(packet[2:], prepared)
                 return packet[:2] + next(prepared.bodies)
 
-    def _add_to_cache(self, question: bytes, prepared: Ready) -> None:
+    def _add_to_cache(self, question: bytes, prepared: PreparedResponses) -> None:
         cost = len(question) + prepared.size + _CACHE_ENTRY_OVERHEAD
         if self.cached_bytes + cost > CACHE_LIMIT:
             self._clear_cache()

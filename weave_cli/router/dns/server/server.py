@@ -18,10 +18,10 @@ from typing import Any, Final
 
 from weave_cli.host.system.host_names import read_resolv_conf
 from weave_cli.host.system.own_addresses import is_own_address
-from weave_cli.router.dns.server.answers import Answerer, Ready, Unanswered, server_failure
 from weave_cli.router.dns.server.clients import ClientSubnets
 from weave_cli.router.dns.server.datagrams import DatagramLoop, VersionedNames
 from weave_cli.router.dns.server.resolv_conf import ResolvConf
+from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered, server_failure
 from weave_cli.router.dns.server.sockets import ANY_ADDRESS, AnyAddressSocket, take_sockets, wake_reader
 from weave_cli.router.dns.server.streams import StreamService
 from weave_cli.router.dns.server.upstream import RESPONSE_TIMEOUT_S, Upstream, respond_deferred
@@ -49,22 +49,22 @@ class DnsServer:
         resolv_conf: str | Path = "/etc/resolv.conf",
         response_timeout_s: float = RESPONSE_TIMEOUT_S,
         upstream_port: int = _DNS_PORT,
-        address_may_come: bool = False,
+        freebind: bool = False,
         is_complete: Callable[[], bool],
         may_recurse: Callable[[Any], bool],
     ) -> None:
-        """`address_may_come` allows listening on an address that this host does not have yet.
+        """`freebind` allows listening on an address that this host does not have yet.
 
         `is_complete` returns whether the registry has all names, so that unknown ones get NXDOMAIN.
         `may_recurse` returns whether names outside the domain are resolved for a client.
         """
-        self._address_may_come = address_may_come
+        self._address_may_come = freebind
         self._may_recurse = may_recurse
         self.listen_address = listen_address
         self.port = port
         self.ttl = ttl
         self._registry = registry
-        self._answerer = Answerer(
+        self._answerer = DnsResponder(
             registry, domain=domain, ttl=ttl, rng=random.Random(), is_complete=is_complete
         )
         self._resolv_conf = ResolvConf(partial(read_resolv_conf, str(resolv_conf)), self._is_ours)
@@ -111,7 +111,7 @@ class _RunningServer:
         sockets: tuple[socket.socket, socket.socket],
         address: str,
         names: VersionedNames,
-        answerer: Answerer,
+        answerer: DnsResponder,
         upstream: Upstream,
         may_recurse: Callable[[Any], bool],
     ) -> None:
@@ -170,9 +170,9 @@ class _RunningServer:
         task.add_done_callback(self._relays.discard)
 
     async def _relay(self, query: bytes, client: Any) -> None:
-        def prepare() -> Ready | Unanswered:
+        def prepare() -> PreparedResponses | Unanswered:
             return self._answerer.prepare(
-                query, is_limited=True, find_subnets=lambda: self._find_subnets(client)
+                query, over_udp=True, find_subnets=lambda: self._find_subnets(client)
             )
 
         response = await respond_deferred(query, prepare, self._upstream, over_tcp=False)

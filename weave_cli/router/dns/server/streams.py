@@ -8,7 +8,13 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from weave_cli.router.dns.registry.filters import Subnets
-from weave_cli.router.dns.server.answers import Answerer, Ready, Unanswered, refuse_recursion, server_failure
+from weave_cli.router.dns.server.responses import (
+    DnsResponder,
+    PreparedResponses,
+    Unanswered,
+    refuse_recursion,
+    server_failure,
+)
 from weave_cli.router.dns.server.upstream import Upstream, respond_deferred
 
 log = logging.getLogger(__name__)
@@ -26,7 +32,7 @@ class StreamService:
 
     def __init__(
         self,
-        answerer: Answerer,
+        answerer: DnsResponder,
         upstream: Upstream,
         find_subnets: Callable[[Any], Subnets],
         may_recurse: Callable[[Any], bool],
@@ -75,9 +81,9 @@ class StreamService:
             timeout_s = _IDLE_TIMEOUT_S
 
     async def _respond(self, query: bytes, client: Any) -> bytes | None:
-        def prepare() -> Ready | Unanswered:
+        def prepare() -> PreparedResponses | Unanswered:
             return self._answerer.prepare(
-                query, is_limited=False, find_subnets=lambda: self._find_subnets(client)
+                query, over_udp=False, find_subnets=lambda: self._find_subnets(client)
             )
 
         match prepared := prepare():
@@ -89,7 +95,7 @@ class StreamService:
                 if not self._upstream.reserve():
                     return server_failure(query)
                 return await respond_deferred(query, prepare, self._upstream, over_tcp=True)
-            case Ready():
+            case PreparedResponses():
                 return query[:2] + next(prepared.bodies)
 
     def _drop_longest_idle(self) -> bool:

@@ -20,8 +20,13 @@ from itertools import chain
 from typing import Final
 
 from weave_cli.base.errors import describe_error
-from weave_cli.router.dns.server.answers import Ready, Unanswered, add_missing_opt, server_failure
 from weave_cli.router.dns.server.queries import is_response_to, query_without_edns
+from weave_cli.router.dns.server.responses import (
+    PreparedResponses,
+    Unanswered,
+    add_missing_opt,
+    server_failure,
+)
 from weave_cli.router.dns.server.upstream_order import UpstreamOrder, is_final
 
 log = logging.getLogger(__name__)
@@ -88,7 +93,7 @@ class Upstream:
             self._keep_listening(running)
         if response is None:
             return server_failure(query)
-        return add_missing_opt(query[:_ID_LENGTH] + response[_ID_LENGTH:], query, is_limited=not over_tcp)
+        return add_missing_opt(query[:_ID_LENGTH] + response[_ID_LENGTH:], query, over_udp=not over_tcp)
 
     async def _query_servers(
         self, query: bytes, running: dict[asyncio.Task[bytes], str], *, over_tcp: bool
@@ -242,7 +247,7 @@ _NAMES_POLL_S: Final = 0.05
 
 
 async def respond_deferred(
-    query: bytes, prepare: Callable[[], Ready | Unanswered], upstream: Upstream, *, over_tcp: bool
+    query: bytes, prepare: Callable[[], PreparedResponses | Unanswered], upstream: Upstream, *, over_tcp: bool
 ) -> bytes | None:
     """Answer from upstream, or from our names once they are back after a router restart.
 
@@ -264,7 +269,9 @@ async def respond_deferred(
     return query[:2] + next(prepared.bodies)
 
 
-async def _wait_for_names(prepare: Callable[[], Ready | Unanswered]) -> Ready | Unanswered:
+async def _wait_for_names(
+    prepare: Callable[[], PreparedResponses | Unanswered],
+) -> PreparedResponses | Unanswered:
     deadline = time.monotonic() + _NAMES_WAIT_S
     while (prepared := prepare()) is Unanswered.WAIT:
         if time.monotonic() >= deadline:

@@ -9,7 +9,7 @@ from typing import Any
 
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.doctor.context import Circumstances
+from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.engine.facts import OurContainer
 
@@ -27,9 +27,9 @@ def stub(**attributes: object) -> Any:
     return SimpleNamespace(**attributes)
 
 
-def make_context(**changes: Any) -> Circumstances:
+def make_context(**changes: Any) -> CheckContext:
     """A host on which Docker and the router are running."""
-    usual = Circumstances(settings=read_settings(), report=mesh_report(1), client=stub(version=dict))
+    usual = CheckContext(settings=read_settings(), report=mesh_report(1), client=stub(version=dict))
     return replace(usual, **changes)
 
 

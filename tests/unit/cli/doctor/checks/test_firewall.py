@@ -7,7 +7,7 @@ import pytest
 from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.findings import Verdict
-from weave_cli.host.firewall.probe_results import BlockedPort, BridgeTrial, Dropper, PortTrial
+from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, PortProbe
 
 _FIREWALL = FirewallState(
     backend="iptables-nft",
@@ -17,8 +17,8 @@ _FIREWALL = FirewallState(
     ports=(("tcp", 6783), ("udp", 6783), ("udp", 6784)),
     router_runs=True,
     has_bridge=True,
-    bridge_probe=BridgeTrial(passes=True),
-    port_probe=PortTrial("eth0", ()),
+    bridge_probe=BridgeProbe(passes=True),
+    port_probe=PortProbe("eth0", ()),
 )
 
 #: What Docker leaves in iptables when its firewall-backend is changed to nftables.
@@ -35,9 +35,11 @@ def listing(*rules: str, policy: str = "ACCEPT") -> FirewallState:
     return replace(_FIREWALL, listing=(f"-P INPUT {policy}", *rules))
 
 
-def blocking(port: int, *rules: str, policy: str = "ACCEPT", dropper: Dropper | None = None) -> FirewallState:
+def blocking(
+    port: int, *rules: str, policy: str = "ACCEPT", dropping_chain: DroppingChain | None = None
+) -> FirewallState:
     """A firewall that drops packets to this UDP port."""
-    probe = PortTrial("eth0", (BlockedPort(("udp", port), dropper),))
+    probe = PortProbe("eth0", (BlockedPort(("udp", port), dropping_chain),))
     return replace(listing(*rules, policy=policy), port_probe=probe)
 
 
@@ -81,11 +83,11 @@ def blocking(port: int, *rules: str, policy: str = "ACCEPT", dropper: Dropper | 
         (listing("-A INPUT -p udp -m udp --dport 6784 -j ACCEPT"), []),
         (listing("-A INPUT -p udp -m udp --dport 53 -j DROP"), []),
         (listing("-A WEAVE-INPUT -i docker0 -p udp -m udp --dport 6784 -j DROP"), []),
-        (replace(_FIREWALL, bridge_probe=BridgeTrial(passes=False)), ["firewall.bridge failure"]),
+        (replace(_FIREWALL, bridge_probe=BridgeProbe(passes=False)), ["firewall.bridge failure"]),
         (replace(_FIREWALL, bridge_probe=None), []),
-        (replace(_FIREWALL, dns_probe=PortTrial("docker_gwbridge", ())), []),
+        (replace(_FIREWALL, dns_probe=PortProbe("docker_gwbridge", ())), []),
         (
-            replace(_FIREWALL, dns_probe=PortTrial("docker_gwbridge", (BlockedPort(("udp", 53), None),))),
+            replace(_FIREWALL, dns_probe=PortProbe("docker_gwbridge", (BlockedPort(("udp", 53), None),))),
             ["firewall.dns failure"],
         ),
         (blocking(6783, policy="DROP"), ["firewall.policy warning"]),
@@ -109,24 +111,29 @@ def test_docker_may_have_no_iptables_rules() -> None:
     assert (finding.code, finding.message) == ("firewall.backend", "rules are created with iptables")
 
 
-_IPTABLES = Dropper("ip", "filter", "INPUT", "INPUT")
+_IPTABLES = DroppingChain("ip", "filter", "INPUT", "INPUT")
 
-_FIREWALLD = Dropper("inet", "firewalld", "filter_INPUT", "filter_INPUT")
+_FIREWALLD = DroppingChain("inet", "firewalld", "filter_INPUT", "filter_INPUT")
 
 
 @pytest.mark.parametrize(
     ("state", "command"),
     [
-        (blocking(6784, dropper=_IPTABLES), "iptables-nft -t filter -I INPUT -p udp --dport 6784 -j ACCEPT"),
-        (blocking(6784), "iptables-legacy -I INPUT -p udp --dport 6784 -j ACCEPT"),
-        (blocking(6784, "-N ufw-user-input", dropper=_IPTABLES), "ufw allow 6784/udp"),
         (
-            replace(blocking(6784, dropper=_FIREWALLD), zone="public"),
+            blocking(6784, dropping_chain=_IPTABLES),
+            "iptables-nft -t filter -I INPUT -p udp --dport 6784 -j ACCEPT",
+        ),
+        (blocking(6784), "iptables-legacy -I INPUT -p udp --dport 6784 -j ACCEPT"),
+        (blocking(6784, "-N ufw-user-input", dropping_chain=_IPTABLES), "ufw allow 6784/udp"),
+        (
+            replace(blocking(6784, dropping_chain=_FIREWALLD), zone="public"),
             "firewall-cmd --permanent --zone=public --add-port=6784/udp;"
             " firewall-cmd --zone=public --add-port=6784/udp",
         ),
         (
-            blocking(6784, "-N ufw-user-input", dropper=Dropper("inet", "mine", "input", "more")),
+            blocking(
+                6784, "-N ufw-user-input", dropping_chain=DroppingChain("inet", "mine", "input", "more")
+            ),
             "nft insert rule inet mine input udp dport 6784 accept"
             " (also add it to /etc/nftables.conf to make it permanent)",
         ),

@@ -6,7 +6,7 @@ import pytest
 from pytest_mock import MockerFixture
 
 from tests.fakes.mesh_reports import mesh_report
-from tests.fakes.router_http import FakeRouterApi
+from tests.fakes.router_http import CannedRouterApi
 from tests.unit.cli.doctor.checks.support import list_problems, make_context, stub
 from weave_cli.cli.doctor.checks import host
 from weave_cli.cli.doctor.checks.host import check_kernel, check_ports, check_ranges
@@ -45,9 +45,7 @@ def test_kernel(release: str, errors: dict[str, str | None], expected: list[str]
 def test_ports(
     mocker: MockerFixture, owner: str | None, router_runs: bool, is_optional: bool, expected: list[str]
 ) -> None:
-    port = stub(
-        protocol="udp", port=6783, address=None, purpose="sleeve", instead="", is_optional=is_optional
-    )
+    port = stub(protocol="udp", port=6783, address=None, purpose="sleeve", remedy="", is_optional=is_optional)
     mocker.patch.multiple(
         host,
         list_needed_ports=lambda *_: [port],
@@ -71,7 +69,7 @@ def test_ports(
     ],
 )
 def test_ranges(
-    api: FakeRouterApi, mocker: MockerFixture, route: str, report: object, expected: list[str]
+    api: CannedRouterApi, mocker: MockerFixture, route: str, report: object, expected: list[str]
 ) -> None:
     api.answers["GET /network"] = (200, "[]")
     mocker.patch.object(host, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
@@ -83,7 +81,7 @@ def test_ranges(
 
 
 def test_route_that_overlaps_with_a_shared_network_is_found(
-    api: FakeRouterApi, mocker: MockerFixture
+    api: CannedRouterApi, mocker: MockerFixture
 ) -> None:
     row = {"options": {}, "internal": False, "hosts": [], "removed": False}
     rows = [{**row, "name": "a", "subnet": "10.33.1.0/24"}, {**row, "name": "b", "subnet": "10.49.1.0/24"}]

@@ -8,7 +8,7 @@ from typing import get_args
 from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.messages import Message, ToProcess, ToRouter
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 

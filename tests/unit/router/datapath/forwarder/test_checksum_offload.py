@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.checksum_offload import (
     GSO_TCPV4,
     NEEDS_CHECKSUM,

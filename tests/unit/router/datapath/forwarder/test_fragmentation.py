@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.unit.router.datapath.forwarder.builders import DF, MACS, MORE, ip_frame, sum_of_words
-from weave_cli.net.checksum import internet_checksum
+from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import (
     fragment_frame,
     fragmentation_needed,

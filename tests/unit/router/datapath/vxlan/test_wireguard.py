@@ -8,8 +8,7 @@ from hypothesis import strategies as st
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, parse_cidr
-from weave_cli.net.kernel_ports import choose_ports
-from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, TunnelPeer
+from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, TunnelPeer, choose_ports
 from weave_cli.router.datapath.overlay.device_macs import overlay_mac
 from weave_cli.router.datapath.overlay.interface import Neighbour, negotiate
 from weave_cli.router.datapath.vxlan.forwarding import ForwardingPlan

@@ -14,7 +14,7 @@ import pytest
 from tests.unit.router.dns.registry_harness import NOW, OTHER, US, entry, make_harness
 from weave_cli.net.addresses import parse_address
 from weave_cli.router.dns.registry.recovery import RECOVERY_S, RecoveringNames
-from weave_cli.router.dns.registry.stored_names import save_former_names, take_former_names
+from weave_cli.router.dns.registry.stored_names import save_name_snapshot, take_name_snapshot
 from weave_cli.router.dns.server import upstream
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router.store.database import Store
@@ -65,15 +65,15 @@ def test_snapshot_survives_a_restart_and_expires(tmp_path: Path) -> None:
     missing = entry("missing").identity
     expected = [own.identity, alias.identity, far.identity, missing]
     store = Store(tmp_path / "weave.db")
-    assert take_former_names(store, NOW) == []
+    assert take_name_snapshot(store, NOW) == []
     for age_s, taken in ((2.0, expected), (3600.0, [])):
-        save_former_names(store, [alias, dead, far, own], NOW, [missing, own.identity])
+        save_name_snapshot(store, [alias, dead, far, own], NOW, [missing, own.identity])
         store.close()
         store = Store(tmp_path / "weave.db")
-        assert take_former_names(store, NOW + age_s) == taken
+        assert take_name_snapshot(store, NOW + age_s) == taken
     store.close()
     store = Store(tmp_path / "weave.db")
-    assert take_former_names(store, NOW) is None, "the last run was killed"
+    assert take_name_snapshot(store, NOW) is None, "the last run was killed"
     store.close()
 
 

@@ -9,15 +9,15 @@ import pytest
 
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router.dns.registry.stored_names import KeptName, KeptNames
+from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
 from weave_cli.router.store.database import Store
 
 PRINTER, GATEWAY, CONTAINER = map(parse_address, ("192.0.2.7", "10.32.0.1", "10.32.0.2"))
 ID = "a" * 64
 NAMES = [
-    KeptName(hostname="printer.weave.local.", owner=EXTERN_OWNER, address=PRINTER),
-    KeptName(hostname="gate.weave.local.", owner=EXPOSE_OWNER, address=GATEWAY),
-    KeptName(hostname="db.weave.local.", owner=ID, address=CONTAINER, link=17),
+    PersistentName(hostname="printer.weave.local.", owner=EXTERN_OWNER, address=PRINTER),
+    PersistentName(hostname="gate.weave.local.", owner=EXPOSE_OWNER, address=GATEWAY),
+    PersistentName(hostname="db.weave.local.", owner=ID, address=CONTAINER, link=17),
 ]
 
 
@@ -26,7 +26,7 @@ def path(tmp_path: Path) -> Path:
     """A database with all the names."""
     path = tmp_path / "router.db"
     with closing(Store(path)) as store:
-        kept = KeptNames(store, "boot 1")
+        kept = PersistentNames(store, "boot 1")
         for name in (*NAMES, *NAMES):
             kept.add(name)
     return path
@@ -35,7 +35,7 @@ def path(tmp_path: Path) -> Path:
 def _recall(path: Path, *, boot: str = "boot 1", exposed: int = GATEWAY, link: int = 17) -> set[str]:
     """The names that the router's next run restores, given this state of the host."""
     with closing(Store(path)) as store:
-        names = KeptNames(store, boot).recall({exposed}, {CONTAINER: [link], PRINTER: [3]})
+        names = PersistentNames(store, boot).recall({exposed}, {CONTAINER: [link], PRINTER: [3]})
     return {name.hostname.partition(".")[0] for name in names}
 
 
@@ -63,16 +63,16 @@ def test_removed_names_are_not_restored(
     path: Path, hostname: str | None, owner: str, address: int, left: set[str]
 ) -> None:
     with closing(Store(path)) as store:
-        KeptNames(store, "boot 1").remove(hostname, owner, address)
+        PersistentNames(store, "boot 1").remove(hostname, owner, address)
     assert _recall(path) == left
 
 
 def test_local_subnet_is_restored(path: Path) -> None:
     subnet = parse_cidr("10.32.0.0/24")
     with closing(Store(path)) as store:
-        KeptNames(store, "boot 1").make_local(ID, CONTAINER, subnet)
+        PersistentNames(store, "boot 1").make_local(ID, CONTAINER, subnet)
     with closing(Store(path)) as store:
-        names = KeptNames(store, "boot 1").recall({GATEWAY}, {CONTAINER: [17]})
+        names = PersistentNames(store, "boot 1").recall({GATEWAY}, {CONTAINER: [17]})
     assert [name.subnet for name in names] == [None, None, subnet]
 
 
@@ -81,4 +81,4 @@ def test_corrupt_data_does_not_prevent_startup(tmp_path: Path, text: str) -> Non
     with closing(Store(tmp_path / "router.db")) as store:
         store.save_text("names", text)
         store.commit()
-        assert KeptNames(store, "boot 1").recall((), {}) == []
+        assert PersistentNames(store, "boot 1").recall((), {}) == []

@@ -13,7 +13,7 @@ import dns.rdatatype
 
 from tests.fakes.names import FakeNames
 from weave_cli.net.addresses import parse_address
-from weave_cli.router.dns.server.answers import Answerer, Ready
+from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 
 MANY_ADDRESSES: list[int] = [parse_address(f"10.40.0.{number}") for number in range(1, 61)]
 
@@ -31,23 +31,25 @@ def recorded_names() -> FakeNames:
     )
 
 
-def make_answerer(names: FakeNames | None = None, *, seed: int = 1, domain: str = "weave.local.") -> Answerer:
-    return Answerer(
+def make_answerer(
+    names: FakeNames | None = None, *, seed: int = 1, domain: str = "weave.local."
+) -> DnsResponder:
+    return DnsResponder(
         names or recorded_names(), domain=domain, ttl=1, rng=random.Random(seed), is_complete=lambda: True
     )
 
 
-def response_to(packet: bytes, *, is_limited: bool = True, to: Answerer | None = None) -> bytes:
+def response_to(packet: bytes, *, over_udp: bool = True, to: DnsResponder | None = None) -> bytes:
     """The bytes of a response that must come from our own names."""
-    ready = (to or make_answerer()).prepare(packet, is_limited=is_limited, find_subnets=tuple)
-    assert isinstance(ready, Ready)
+    ready = (to or make_answerer()).prepare(packet, over_udp=over_udp, find_subnets=tuple)
+    assert isinstance(ready, PreparedResponses)
     return packet[:2] + next(ready.bodies)
 
 
-def ask(name: str, kind: str = "A", *, to: Answerer | None = None, is_limited: bool = True) -> Any:
+def ask(name: str, kind: str = "A", *, to: DnsResponder | None = None, over_udp: bool = True) -> Any:
     """Send a query built by dnspython, and return our response as dnspython parses it."""
     query = dns.message.make_query(name, kind)
-    response = dns.message.from_wire(response_to(query.to_wire(), to=to, is_limited=is_limited))
+    response = dns.message.from_wire(response_to(query.to_wire(), to=to, over_udp=over_udp))
     assert query.is_response(response)
     return response
 

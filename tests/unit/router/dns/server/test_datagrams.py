@@ -11,8 +11,8 @@ import dns.message
 from tests.fakes.names import FakeNames
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.filters import Subnets
-from weave_cli.router.dns.server.answers import Answerer
 from weave_cli.router.dns.server.datagrams import CACHE_LIMIT, DatagramLoop
+from weave_cli.router.dns.server.responses import DnsResponder
 
 
 class CountingNames(FakeNames):
@@ -59,7 +59,9 @@ def run(
     names: FakeNames, udp: ScriptedSocket, find_subnets: Callable[[int], Subnets] = lambda client: ()
 ) -> DatagramLoop:
     """Run a loop over all the packets; a query that would go upstream gets the response `upstream`."""
-    answerer = Answerer(names, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True)
+    answerer = DnsResponder(
+        names, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
+    )
     loop = DatagramLoop(
         udp, names, answerer, lambda query, client: b"upstream", find_subnets, lambda client: True
     )

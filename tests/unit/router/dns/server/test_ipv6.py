@@ -9,22 +9,22 @@ import dns.message
 import dns.rcode
 import pytest
 
-from tests.fakes.directory import Everybody, NoNeighbours
+from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.unit.router.dns.server.in_memory import ask, records_of
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_any_address
 from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.server.answers import Answerer, Unanswered
+from weave_cli.router.dns.server.responses import DnsResponder, Unanswered
 
 NOW = 1_700_000_000.0
 DERIVED = "fd00::ea7e:a20:1"
 
 
 def make_registry(name: int) -> NameRegistry:
-    registry = NameRegistry(name=PeerName(name), domain="weave.local.", directory=Everybody())
-    registry.channel = registry.ipv6.channel = NoNeighbours()
+    registry = NameRegistry(name=PeerName(name), domain="weave.local.", directory=AllPeersKnown())
+    registry.channel = registry.ipv6.channel = NullChannel()
     return registry
 
 
@@ -36,8 +36,10 @@ def registry() -> NameRegistry:
     return registry
 
 
-def make_answerer(registry: NameRegistry) -> Answerer:
-    return Answerer(registry, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True)
+def make_answerer(registry: NameRegistry) -> DnsResponder:
+    return DnsResponder(
+        registry, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
+    )
 
 
 @pytest.mark.parametrize(
@@ -61,7 +63,7 @@ def test_each_type_has_its_addresses(
 def test_other_reverse_names_go_upstream(registry: NameRegistry, name: str) -> None:
     query = dns.message.make_query(name, "PTR").to_wire()
     assert (
-        make_answerer(registry).prepare(query, is_limited=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
+        make_answerer(registry).prepare(query, over_udp=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
     )
 
 

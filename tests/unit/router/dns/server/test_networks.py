@@ -11,7 +11,7 @@ from tests.unit.router.dns.registry_harness import NOW, OTHER, THIRD, US, entry,
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.server.answers import Answerer, Ready
+from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses
 
 AUTOMATIC, SHOP = parse_cidr("10.32.0.0/12"), parse_cidr("10.40.1.0/24")
 ON_WEAVE, ON_SHOP = parse_address("10.32.0.5"), parse_address("10.40.1.5")
@@ -19,12 +19,12 @@ ON_WEAVE, ON_SHOP = parse_address("10.32.0.5"), parse_address("10.40.1.5")
 
 def _ask(registry: NameRegistry, name: str, subnets: Subnets) -> list[str]:
     """What a container in these subnets gets from weaveDNS."""
-    answerer = Answerer(
+    answerer = DnsResponder(
         registry, domain="weave.local.", ttl=1, rng=random.Random(1), is_complete=lambda: True
     )
     query = dns.message.make_query(name, "A").to_wire()
-    ready = answerer.prepare(query, is_limited=True, find_subnets=lambda: subnets)
-    assert isinstance(ready, Ready)
+    ready = answerer.prepare(query, over_udp=True, find_subnets=lambda: subnets)
+    assert isinstance(ready, PreparedResponses)
     response = dns.message.from_wire(query[:2] + next(ready.bodies))
     return sorted(str(data) for rrset in response.answer for data in rrset)
 

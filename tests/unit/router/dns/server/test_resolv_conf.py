@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.host.system.host_names import leave_copies, read_host_file, read_newest, renew_copies
+from weave_cli.host.system.host_names import publish_copies, read_host_file, read_newest, refresh_copies
 from weave_cli.router.dns.server.resolv_conf import CHECK_INTERVAL_S, ResolvConf, parse_nameservers
 
 
@@ -173,13 +173,13 @@ def test_container_files_are_updated_from_the_host(host: Host, tmp_path: Path) -
         (own / "etc" / name).write_text("as of the start")
         os.utime(own / "etc" / name, (1, 1))
     host.write("/etc/hosts", "10.0.0.7 host2\n")
-    leave_copies(host.root, left)
-    renew_copies(left, own)
+    publish_copies(host.root, left)
+    refresh_copies(left, own)
     assert (own / "etc/hosts").read_text() == "10.0.0.7 host2\n"
     assert (own / "etc/resolv.conf").read_text() == "as of the start", "the host has no such file"
     host.write("/etc/resolv.conf", "nameserver 10.0.0.1\n")
-    leave_copies(host.root, left)
-    renew_copies(left, own)
+    publish_copies(host.root, left)
+    refresh_copies(left, own)
     assert (own / "etc/resolv.conf").read_text() == "nameserver 10.0.0.1\n"
 
 
@@ -189,17 +189,17 @@ def test_newest_copy_wins(host: Host, tmp_path: Path) -> None:
     assert read_newest((left, own)) is None
     own.write_text("of the container's start")
     host.write("/etc/resolv.conf", "nameserver 10.0.0.1\n")
-    leave_copies(host.root, directory)
+    publish_copies(host.root, directory)
     os.utime(own, (1, 1))
     assert read_newest((left, own)) == "nameserver 10.0.0.1\n"
     os.utime(left, (0, 0))
     assert read_newest((left, own)) == "of the container's start"
-    leave_copies(host.root, directory)
+    publish_copies(host.root, directory)
     assert left.stat().st_mtime == 0, "an unchanged file is not rewritten"
-    leave_copies(host.root, directory, is_first=True)
+    publish_copies(host.root, directory, is_first=True)
     assert left.stat().st_mtime > 0, "a restarted plugin rewrites the copy"
     host.path("/etc/resolv.conf").unlink()
-    leave_copies(host.root, directory)
+    publish_copies(host.root, directory)
     assert left.read_text() == "nameserver 10.0.0.1\n"
 
 
@@ -209,9 +209,9 @@ def test_symlinks_from_the_router_cannot_redirect_plugin_writes(tmp_path: Path) 
         directory.mkdir()
     (etc / "hosts").write_text("10.0.0.2 host2")
     (left / "hosts.new").symlink_to(elsewhere / "file")
-    leave_copies(tmp_path, left)
+    publish_copies(tmp_path, left)
     assert (left / "hosts").read_text() == "10.0.0.2 host2"
     (tmp_path / "link").symlink_to(elsewhere)
     with pytest.raises(NotADirectoryError):
-        leave_copies(tmp_path, tmp_path / "link")
+        publish_copies(tmp_path, tmp_path / "link")
     assert list(elsewhere.iterdir()) == []

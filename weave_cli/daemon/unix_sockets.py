@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.base.settings import count_handed_sockets, host_root, is_restarted
+from weave_cli.base.settings import count_activated_sockets, host_root, is_restarted
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ _SD_LISTEN_FDS_START: Final = 3
 def take_systemd_sockets() -> dict[str, socket.socket]:
     """Return the sockets that systemd passed to this process, by path (sd_listen_fds(3)). Call it once."""
     sockets = {}
-    for descriptor in range(_SD_LISTEN_FDS_START, _SD_LISTEN_FDS_START + count_handed_sockets()):
+    for descriptor in range(_SD_LISTEN_FDS_START, _SD_LISTEN_FDS_START + count_activated_sockets()):
         os.set_inheritable(descriptor, False)
         listener = socket.socket(fileno=descriptor)
         listener.setblocking(False)

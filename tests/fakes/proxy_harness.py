@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from weave_cli.net.proxy_listeners import Place
+from weave_cli.net.proxy_listeners import ListenAddress
 from weave_cli.proxy.http.connection import ClientTimeouts
 from weave_cli.proxy.http.exchange import Rewriter
 from weave_cli.proxy.http.listening import open_listener
@@ -23,7 +23,7 @@ DockerHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable
 class RunningProxy:
     """A running proxy."""
 
-    place: Place
+    place: ListenAddress
     server: ProxyServer
 
     async def connect(self) -> Streams:
@@ -49,7 +49,7 @@ class RunningProxy:
 
 
 @asynccontextmanager
-async def passage(
+async def running_proxy(
     directory: Path,
     docker: DockerHandler | None,
     *,
@@ -62,7 +62,9 @@ async def passage(
     docker_socket = str(directory / "docker.sock")
     upstream = None if docker is None else await asyncio.start_unix_server(docker, docker_socket, limit=2**20)
     place = (
-        Place(path=str(directory / "weave.sock")) if port is None else Place(address="127.0.0.1", port=port)
+        ListenAddress(path=str(directory / "weave.sock"))
+        if port is None
+        else ListenAddress(address="127.0.0.1", port=port)
     )
     server = ProxyServer(
         [open_listener(place, like=docker_socket)],

@@ -91,7 +91,7 @@ class Unanswered(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ready:
+class PreparedResponses:
     """An endless sequence of responses to one query, each without the two leading ID bytes."""
 
     bodies: Iterator[bytes]
@@ -101,7 +101,7 @@ class Ready:
     """The client subnets for which the responses are valid; None for all clients."""
 
 
-class Answerer:
+class DnsResponder:
     """Answers queries from `names` for one domain (absolute, with the trailing dot); `ttl` is in seconds."""
 
     def __init__(
@@ -121,11 +121,11 @@ class Answerer:
         self._rng = rng
 
     def prepare(
-        self, packet: bytes, *, is_limited: bool, find_subnets: Callable[[], Subnets]
-    ) -> Ready | Unanswered:
+        self, packet: bytes, *, over_udp: bool, find_subnets: Callable[[], Subnets]
+    ) -> PreparedResponses | Unanswered:
         """Prepare responses to a query. They fit any query that differs only in its ID, until a name changes.
 
-        `is_limited` means UDP, where the response is truncated to the client's size limit. `find_subnets` is
+        `over_udp` means UDP, where the response is truncated to the client's size limit. `find_subnets` is
         called only if the response depends on the client.
         """
         if len(packet) < HEADER_LENGTH:
@@ -145,16 +145,16 @@ class Answerer:
             return _fixed(_body(flags & (RD | CD) | RA, _BADVERS, query))
         if not query.question_count:
             return _bare(flags, _SERVFAIL, query.edns)
-        return self._route(flags & (RD | CD), query, is_limited, find_subnets)
+        return self._route(flags & (RD | CD), query, over_udp, find_subnets)
 
     def _route(
-        self, flags: int, query: Query, is_limited: bool, find_subnets: Callable[[], Subnets]
-    ) -> Ready | Unanswered:
+        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Subnets]
+    ) -> PreparedResponses | Unanswered:
         """Choose the handler by name and record type."""
         name = tuple(label.lower() for label in query.labels)
         if query.record_type != TYPE_DS:
             if _is_below(name, self._domain):
-                return self._local(flags, query, is_limited, find_subnets)
+                return self._local(flags, query, over_udp, find_subnets)
             if _is_below(name, _REVERSE):
                 return self._reverse(flags, query, _read_reverse(query.labels))
             if (
@@ -166,12 +166,12 @@ class Answerer:
         if len(name) == 1 and query.question_count == 1:
             if query.record_type in ZONE_TYPES and not self._find_addresses(query):
                 return Unanswered.ASK_UPSTREAM
-            return self._local(flags, query, is_limited, find_subnets)
+            return self._local(flags, query, over_udp, find_subnets)
         return Unanswered.ASK_UPSTREAM
 
     def _local(
-        self, flags: int, query: Query, is_limited: bool, find_subnets: Callable[[], Subnets]
-    ) -> Ready | Unanswered:
+        self, flags: int, query: Query, over_udp: bool, find_subnets: Callable[[], Subnets]
+    ) -> PreparedResponses | Unanswered:
         """Answer for a name in our domain."""
         addresses = self._find_addresses(query) if query.question_count == 1 else []
         if not addresses:
@@ -187,7 +187,7 @@ class Answerer:
         size = 4 if query.record_type == TYPE_A else 16
         head = query.wire_name + _RECORD_HEAD.pack(query.record_type, CLASS_IN, self._ttl, size)
         records = [head + address.to_bytes(size, "big") for address in wanted]
-        limit = min(query.udp_limit, _MAX_DATAGRAM) if is_limited else _MAX_MESSAGE
+        limit = min(query.udp_limit, _MAX_DATAGRAM) if over_udp else _MAX_MESSAGE
         space = max(limit - len(_body(0, _NOERROR, query)) - _ID_LENGTH, 0)
         fitting = min(len(records), space // len(records[0]))
         truncated = TC if fitting < len(records) else 0
@@ -198,7 +198,7 @@ class Answerer:
         if len(records) == 1:
             return replace(_fixed(make_body(records[:fitting])), subnets=subnets)
         cached_bytes = len(head) * len(records) + _ORDERS * len(make_body(records[:fitting]))
-        return Ready(
+        return PreparedResponses(
             bodies=_shuffled(make_body, records, fitting, self._rng), size=cached_bytes, subnets=subnets
         )
 
@@ -207,7 +207,7 @@ class Answerer:
         labels = query.labels if len(query.labels) > 1 else (*query.labels, *self._domain)
         return self._names.lookup("".join(f"{_label_text(label)}." for label in labels), subnets)
 
-    def _reverse(self, flags: int, query: Query, address: int | None) -> Ready | Unanswered:
+    def _reverse(self, flags: int, query: Query, address: int | None) -> PreparedResponses | Unanswered:
         """Answer a reverse lookup. `address` is None if the name does not encode a valid one."""
         if query.record_type in ZONE_TYPES:
             if address is None or self._names.reverse(address) is None:
@@ -260,13 +260,13 @@ def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
     return packet[:2] + _body(flags, rcode, parse_query(packet))
 
 
-def add_missing_opt(response: bytes, packet: bytes, *, is_limited: bool) -> bytes:
+def add_missing_opt(response: bytes, packet: bytes, *, over_udp: bool) -> bytes:
     """Add the OPT record to an upstream response that lacks it because the server has no EDNS support."""
     query = parse_query(packet)
     if query.edns is None or has_opt(response):
         return response
     extended = append_opt(response, query.edns)
-    if not is_limited or len(extended) <= query.udp_limit:
+    if not over_udp or len(extended) <= query.udp_limit:
         return extended
     flags = _FLAGS.unpack_from(response, 2)[0]
     return response[:2] + _body(flags & ~QR & ~_RCODE | TC, flags & _RCODE, query)
@@ -279,15 +279,15 @@ def _body(flags: int, rcode: int, query: Query, records: Sequence[bytes] = ()) -
     return b"".join((_FLAGS.pack(QR | flags | rcode & _RCODE), counts, query.question, *records, opt))
 
 
-def _bare(flags: int, rcode: int, edns: Edns | None = None) -> Ready:
+def _bare(flags: int, rcode: int, edns: Edns | None = None) -> PreparedResponses:
     """A response without a question section, for a query that has no usable one."""
     opt = b"" if edns is None else encode_opt(edns, rcode)
     counts = _COUNTS.pack(0, 0, 0, 1 if opt else 0)
     return _fixed(_FLAGS.pack(QR | flags & (OPCODE | RD) | rcode) + counts + opt)
 
 
-def _fixed(body: bytes) -> Ready:
-    return Ready(bodies=repeat(body), size=len(body))
+def _fixed(body: bytes) -> PreparedResponses:
+    return PreparedResponses(bodies=repeat(body), size=len(body))
 
 
 def _shuffled(

@@ -94,7 +94,7 @@ def open_netlink() -> Iterator[IPRoute]:
 
 
 @contextmanager
-def explained(action: str, overrides: Mapping[int, HostError | None] | None = None) -> Iterator[None]:
+def kernel_errors(action: str, overrides: Mapping[int, HostError | None] | None = None) -> Iterator[None]:
     """Translate kernel errors into HostError, with the message "cannot `action`".
 
     `overrides` maps an errno to the error to raise instead, or to None to ignore it.
@@ -110,18 +110,18 @@ def explained(action: str, overrides: Mapping[int, HostError | None] | None = No
             if not isinstance(error, NetlinkError):
                 raise
             code = error.code
-        if (translated := (overrides or {}).get(code, refusal(action, code))) is not None:
+        if (translated := (overrides or {}).get(code, kernel_error(action, code))) is not None:
             raise translated from error
 
 
 @contextmanager
 def netlink_call(action: str, overrides: Mapping[int, HostError | None] | None = None) -> Iterator[IPRoute]:
     """Combine `open_netlink` and `kernel_errors`."""
-    with open_netlink() as netlink, explained(action, overrides):
+    with open_netlink() as netlink, kernel_errors(action, overrides):
         yield netlink
 
 
-def refusal(action: str, code: int) -> HostError:
+def kernel_error(action: str, code: int) -> HostError:
     """Return the HostError for an errno."""
     return HostError(f"cannot {action}: {os.strerror(code)}", hint=_HINTS.get(code), code=Code.KERNEL)
 
@@ -140,7 +140,7 @@ def dump(request: Callable[[], Iterable[Any]]) -> list[Any]:
 
 def find_link(name: str) -> Link | None:
     link = None
-    with explained(f"read network device {name}", {errno.ENODEV: None}):
+    with kernel_errors(f"read network device {name}", {errno.ENODEV: None}):
         link = parse_link(request(GETLINK, encode_link({IFLA_IFNAME: name})))
     return link
 
@@ -154,7 +154,7 @@ def get_link(name: str) -> Link:
 
 
 def list_links() -> list[Link]:
-    with explained("list network devices"):
+    with kernel_errors("list network devices"):
         return dump_links(must_be_consistent=True)
 
 
@@ -192,7 +192,7 @@ def remove_link(name: str) -> bool:
     """Delete a device, or both ends of a veth pair. Returns False if it does not exist."""
     response = None
     if link := find_link(name):
-        with explained(f"delete network device {name}", {errno.ENODEV: None}):
+        with kernel_errors(f"delete network device {name}", {errno.ENODEV: None}):
             response = request(DELLINK, LINK.pack(0, 0, link.index, 0, 0))
     return response is not None
 
@@ -248,13 +248,13 @@ def dump_addresses(namespace: int | None = None, *, with_ipv6: bool = False) -> 
 
 
 def list_addresses(link: Link) -> list[Cidr]:
-    with explained(f"list the addresses of {link.name}"):
+    with kernel_errors(f"list the addresses of {link.name}"):
         return dump_addresses().get(link.index, [])
 
 
 def list_addresses6(link: Link) -> list[Cidr]:
     """Return the device's IPv6 addresses, except link-local ones."""
-    with explained(f"list the addresses of {link.name}"):
+    with kernel_errors(f"list the addresses of {link.name}"):
         return [
             cidr for cidr in dump_addresses(with_ipv6=True).get(link.index, ()) if isinstance(cidr, Cidr6)
         ]

@@ -29,32 +29,32 @@ _MAX_BYTES: Final = 65535
 _POINTER: Final = 0xC0
 
 
-class BadName(ValueError):
+class InvalidNameError(ValueError):
     """The name is not a valid DNS name."""
 
 
-class BadAnswer(ValueError):
+class InvalidResponseError(ValueError):
     """The response does not conform to RFC 1035."""
 
 
-def ask_addresses(
+def resolve_addresses(
     name: str, server: str, *, timeout_s: float, port: int | None = None, ipv6: bool = False
 ) -> list[str]:
     """Return the addresses in the order of the response; an empty list for an unknown name.
 
-    Raises BadName, BadAnswer, TimeoutError, or OSError if no server listens.
+    Raises InvalidNameError, InvalidResponseError, TimeoutError, or OSError if no server listens.
     """
     query_id = int.from_bytes(os.urandom(2), "big")
-    query = make_question(name, query_id, ipv6=ipv6)
+    query = encode_query(name, query_id, ipv6=ipv6)
     target = (server, port or _PORT)
     response = _query_udp(query, query_id, target, timeout_s)
     if _parse_header(response)[1] & _FLAG_TRUNCATED:
         response = _query_tcp(query, target, timeout_s)
-    return read_addresses(response, query_id)
+    return parse_addresses(response, query_id)
 
 
-def make_question(name: str, query_id: int, *, ipv6: bool = False) -> bytes:
-    """Encode a query. Raises BadName."""
+def encode_query(name: str, query_id: int, *, ipv6: bool = False) -> bytes:
+    """Encode a query. Raises InvalidNameError."""
     return (
         _HEADER.pack(query_id, _FLAG_RECURSION_DESIRED, 1, 0, 0, 0)
         + _encode_name(name)
@@ -63,19 +63,19 @@ def make_question(name: str, query_id: int, *, ipv6: bool = False) -> bytes:
 
 
 def _parse_header(data: bytes) -> tuple[int, int]:
-    """Return ID and flags of a response. Raises BadAnswer."""
+    """Return ID and flags of a response. Raises InvalidResponseError."""
     if len(data) < _HEADER.size:
-        raise BadAnswer("the response is too short")
+        raise InvalidResponseError("the response is too short")
     query_id, flags, *_ = _HEADER.unpack_from(data)
     if not flags & _FLAG_RESPONSE:
-        raise BadAnswer("received a query instead of a response")
+        raise InvalidResponseError("received a query instead of a response")
     return query_id, flags
 
 
-def read_addresses(data: bytes, query_id: int) -> list[str]:
-    """Return the addresses in the answer section. Raises BadAnswer."""
+def parse_addresses(data: bytes, query_id: int) -> list[str]:
+    """Return the addresses in the answer section. Raises InvalidResponseError."""
     if _parse_header(data)[0] != query_id:
-        raise BadAnswer("the response belongs to another query")
+        raise InvalidResponseError("the response belongs to another query")
     _, _, questions, answers, *_ = _HEADER.unpack_from(data)
     offset, addresses = _HEADER.size, []
     try:
@@ -86,13 +86,13 @@ def read_addresses(data: bytes, query_id: int) -> list[str]:
             record_type, record_class, _, length = _RECORD.unpack_from(data, offset)
             offset += _RECORD.size
             if len(data) < offset + length:
-                raise BadAnswer("the response is truncated")
+                raise InvalidResponseError("the response is truncated")
             if record_class == _CLASS_IN and (record_type, length) in ((_TYPE_A, 4), (_TYPE_AAAA, 16)):
                 family = socket.AF_INET if record_type == _TYPE_A else socket.AF_INET6
                 addresses.append(socket.inet_ntop(family, data[offset : offset + length]))
             offset += length
     except (IndexError, struct.error) as error:
-        raise BadAnswer("the response is truncated") from error
+        raise InvalidResponseError("the response is truncated") from error
     return addresses
 
 
@@ -102,11 +102,11 @@ def _encode_name(name: str) -> bytes:
     try:
         labels = [label.encode("ascii") for label in relative.split(".")] if relative else []
     except UnicodeEncodeError as error:
-        raise BadName("it contains non-ASCII characters") from error
+        raise InvalidNameError("it contains non-ASCII characters") from error
     if not all(0 < len(label) <= _MAX_LABEL_LENGTH for label in labels):
-        raise BadName(f"each label must have 1 to {_MAX_LABEL_LENGTH} characters")
+        raise InvalidNameError(f"each label must have 1 to {_MAX_LABEL_LENGTH} characters")
     if len(relative) > _MAX_NAME_LENGTH:
-        raise BadName(f"it is longer than {_MAX_NAME_LENGTH} characters")
+        raise InvalidNameError(f"it is longer than {_MAX_NAME_LENGTH} characters")
     return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
 
 
@@ -151,6 +151,6 @@ def _receive(sock: socket.socket, count: int) -> bytes:
     while len(data) < count:
         chunk = sock.recv(count - len(data))
         if not chunk:
-            raise BadAnswer("the response is truncated")
+            raise InvalidResponseError("the response is truncated")
         data += chunk
     return data

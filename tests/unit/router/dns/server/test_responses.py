@@ -18,13 +18,13 @@ from tests.fakes.names import FakeNames
 from tests.unit.router.dns.server.in_memory import MANY_ADDRESSES, ask, make_answerer, records_of, response_to
 from tests.vectors.load import load
 from weave_cli.net.addresses import parse_address
-from weave_cli.router.dns.server.answers import Ready, Unanswered, server_failure
+from weave_cli.router.dns.server.responses import PreparedResponses, Unanswered, server_failure
 
 
 @pytest.mark.parametrize("vector", load("dns-queries")["vectors"], ids=lambda vector: str(vector["name"]))
 def test_queries_are_answered_as_by_a_go_router(vector: dict[str, Any]) -> None:
     packet = bytes.fromhex(vector["query_hex"])
-    result = make_answerer().prepare(packet, is_limited=vector["transport"] == "udp", find_subnets=tuple)
+    result = make_answerer().prepare(packet, over_udp=vector["transport"] == "udp", find_subnets=tuple)
     if vector.get("no_answer"):
         assert result is Unanswered.IGNORE
         return
@@ -32,7 +32,7 @@ def test_queries_are_answered_as_by_a_go_router(vector: dict[str, Any]) -> None:
     if any("192.0.2.1" in record for record in expected["answers"]):
         assert result is Unanswered.ASK_UPSTREAM
         return
-    assert isinstance(result, Ready)
+    assert isinstance(result, PreparedResponses)
     response = packet[:2] + next(result.bodies)
     if vector["edns_size"]:  # Go routers omit the OPT record
         assert response[10:12] == b"\0\1" and response[-11:].hex() == "00002904d0000000000000"
@@ -69,9 +69,9 @@ def test_duplicate_addresses_make_duplicate_records() -> None:
 def test_each_address_comes_first_about_equally_often() -> None:
     names = FakeNames(addresses={"web.weave.local.": [1, 2, 3]})
     ready = make_answerer(names).prepare(
-        dns.message.make_query("web", "A").to_wire(), is_limited=True, find_subnets=tuple
+        dns.message.make_query("web", "A").to_wire(), over_udp=True, find_subnets=tuple
     )
-    assert isinstance(ready, Ready)
+    assert isinstance(ready, PreparedResponses)
     first_counts = Counter(
         records_of(dns.message.from_wire(b"\0\0" + next(ready.bodies)))[0] for _ in range(16 * 8 * 30)
     )
@@ -89,7 +89,7 @@ def test_edns_size_below_512_is_treated_as_512(size: int) -> None:
 def test_tcp_response_fits_its_length_prefix() -> None:
     names = FakeNames(addresses={"huge.weave.local.": list(range(3000))})
     packet = dns.message.make_query("huge.weave.local.", "A").to_wire()
-    response = response_to(packet, to=make_answerer(names), is_limited=False)
+    response = response_to(packet, to=make_answerer(names), over_udp=False)
     assert 65000 < len(response) <= 65535 and dns.message.from_wire(response).flags & dns.flags.TC
 
 
@@ -104,9 +104,7 @@ def test_dot_inside_a_label_does_not_end_it() -> None:
     names = FakeNames(addresses={"a.b.weave.local.": [1], "a.weave.local.": [2]})
     assert ask("a\\.b.weave.local.", to=make_answerer(names)).rcode() == dns.rcode.NXDOMAIN
     packet = dns.message.make_query("x\\.weave.local.", "A").to_wire()
-    assert (
-        make_answerer(names).prepare(packet, is_limited=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
-    )
+    assert make_answerer(names).prepare(packet, over_udp=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
 
 
 def test_names_in_utf8_are_found() -> None:
@@ -121,9 +119,7 @@ def test_names_in_utf8_are_found() -> None:
 def test_hostname_that_is_invalid_in_dns_is_forwarded_upstream(hostname: str) -> None:
     names = FakeNames(hostnames={parse_address("10.0.0.1"): hostname})
     packet = dns.message.make_query("1.0.0.10.in-addr.arpa.", "PTR").to_wire()
-    assert (
-        make_answerer(names).prepare(packet, is_limited=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
-    )
+    assert make_answerer(names).prepare(packet, over_udp=True, find_subnets=tuple) is Unanswered.ASK_UPSTREAM
 
 
 @pytest.mark.parametrize(
@@ -136,9 +132,9 @@ def test_reverse_names_without_a_valid_address_get_nxdomain(name: str) -> None:
 
 @pytest.mark.parametrize("kind", ["DS", "DNSKEY", "NS", "SOA", "RRSIG", "CDS"])
 def test_zone_queries_go_upstream_unless_a_container_has_the_name(kind: str) -> None:
-    def result(name: str) -> Ready | Unanswered:
+    def result(name: str) -> PreparedResponses | Unanswered:
         return make_answerer().prepare(
-            dns.message.make_query(name, kind).to_wire(), is_limited=True, find_subnets=tuple
+            dns.message.make_query(name, kind).to_wire(), over_udp=True, find_subnets=tuple
         )
 
     for name in (".", "com.", "arpa.", "in-addr.arpa.", "8.8.8.8.in-addr.arpa."):
@@ -188,9 +184,9 @@ def test_malformed_queries_get_a_format_error(packet_hex: str) -> None:
 @example(b"\0" * 11)
 @settings(max_examples=400, deadline=None)
 def test_any_input_gives_a_parseable_response_or_none(packet: bytes) -> None:
-    for is_limited in (True, False):
-        result = make_answerer().prepare(packet, is_limited=is_limited, find_subnets=tuple)
-        if isinstance(result, Ready):
+    for over_udp in (True, False):
+        result = make_answerer().prepare(packet, over_udp=over_udp, find_subnets=tuple)
+        if isinstance(result, PreparedResponses):
             response = dns.message.from_wire(packet[:2] + next(result.bodies))
             assert response.id == int.from_bytes(packet[:2], "big") and response.flags & dns.flags.QR
         elif result is Unanswered.ASK_UPSTREAM:

@@ -14,7 +14,7 @@ from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.tap import open_tap
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.devices.vxlan import ensure_vxlan
-from weave_cli.host.firewall.iptables import find_backend, make_rules
+from weave_cli.host.firewall.iptables import apply_rules, find_backend
 from weave_cli.host.firewall.rules import FirewallFacts
 from weave_cli.host.netlink.netns import call_in_new_namespace
 
@@ -22,7 +22,7 @@ _MAC: Final = "02:00:00:00:00:01"
 _MTU: Final = 1400
 
 
-def try_kernel() -> dict[str, str | None]:
+def probe_kernel() -> dict[str, str | None]:
     """Map bridge, veth, vxlan, tap and rules to the reason why each cannot be created, or None if it can."""
     backend, missing = _find_backend()
     probes: dict[str, Callable[[], object]] = {
@@ -30,7 +30,7 @@ def try_kernel() -> dict[str, str | None]:
         "veth": lambda: create_endpoint_veth("probe-host", "probe-guest"),
         "vxlan": lambda: ensure_vxlan(_MAC, _MTU, MESH_PORT + 1),
         "tap": lambda: os.close(open_tap(name="probe-tap", control=str(on_host(TUN_CONTROL)))),
-        "rules": lambda: make_rules(backend, FirewallFacts()),
+        "rules": lambda: apply_rules(backend, FirewallFacts()),
     }
     return call_in_new_namespace(
         lambda: {

@@ -21,7 +21,7 @@ from weave_cli.router.mesh.routes import find_routes
 _LEAST_PRIVILEGE = ("setpriv", "--bounding-set=-all,+net_admin,+net_raw")
 
 
-class Plane:
+class DataPathProcess:
     """A data path process on a host. Its events are queued in order of arrival."""
 
     def __init__(
@@ -29,9 +29,9 @@ class Plane:
     ) -> None:
         self.host = host
         self.name = name
-        self._peers: dict[int, Plane] = {}
+        self._peers: dict[int, DataPathProcess] = {}
         self._skipped: list[dict[str, Any]] = []
-        self.neighbours: dict[int, Plane] = {}
+        self.neighbours: dict[int, DataPathProcess] = {}
         self._events: queue.Queue[dict[str, Any]] = queue.Queue()
         program = [sys.executable, "-m", "tests.kernel.datapath_process"]
         program += [f"{name:x}", str(linger_s), str(upkeep_s)]
@@ -79,7 +79,7 @@ class Plane:
         self.attributes(0)
         return [event for event in self._skipped if event["event"] in ("failed", "error")]
 
-    def expect_control_from(self, conn: int, second: Plane) -> None:
+    def expect_control_from(self, conn: int, second: DataPathProcess) -> None:
         """Forward the connection's control messages to `other`."""
         self._peers[conn] = second
 
@@ -113,7 +113,7 @@ class Plane:
                 self._events.put(event)
 
 
-def join(first: Plane, second: Plane, conn: int, **fields: Any) -> None:
+def join(first: DataPathProcess, second: DataPathProcess, conn: int, **fields: Any) -> None:
     """Start connection `conn` at both ends, with `one` as the dialler, and update all routes."""
     first.expect_control_from(conn, second)
     second.expect_control_from(conn, first)
@@ -132,7 +132,7 @@ def join(first: Plane, second: Plane, conn: int, **fields: Any) -> None:
     send_routes(first)
 
 
-def disconnect(first: Plane, second: Plane, conn: int) -> None:
+def disconnect(first: DataPathProcess, second: DataPathProcess, conn: int) -> None:
     """End the connection at both ends, `one` first, and update all routes."""
     for here, there in ((first, second), (second, first)):
         here.send("end", conn=conn)
@@ -141,7 +141,7 @@ def disconnect(first: Plane, second: Plane, conn: int) -> None:
         send_routes(datapath)
 
 
-def send_routes(start: Plane) -> None:
+def send_routes(start: DataPathProcess) -> None:
     """Send the current routes to every data path that is reachable from `start`, as the mesh does."""
     known = _reachable(start)
 
@@ -160,7 +160,7 @@ def send_routes(start: Plane) -> None:
         datapath.send("routes", unicast=unicast, broadcast=broadcast)
 
 
-def unicast_table(datapath: Plane) -> dict[PeerName, PeerName]:
+def unicast_table(datapath: DataPathProcess) -> dict[PeerName, PeerName]:
     """The next hops, including the peer's own name, as the mesh computes them."""
     known = _reachable(datapath)
     _, hops = find_routes(
@@ -171,7 +171,7 @@ def unicast_table(datapath: Plane) -> dict[PeerName, PeerName]:
     return hops
 
 
-def _reachable(start: Plane) -> dict[int, Plane]:
+def _reachable(start: DataPathProcess) -> dict[int, DataPathProcess]:
     known = {start.name: start}
     pending = [start]
     while pending:
@@ -182,7 +182,9 @@ def _reachable(start: Plane) -> dict[int, Plane]:
     return known
 
 
-def wait_for_overlay(datapath: Plane, name: str, *, conn: int = 1, within_s: float = 40) -> dict[str, Any]:
+def wait_for_overlay(
+    datapath: DataPathProcess, name: str, *, conn: int = 1, within_s: float = 40
+) -> dict[str, Any]:
     """Wait until the connection uses this overlay, and return its attributes."""
     deadline = time.monotonic() + within_s
     while (attributes := datapath.attributes(conn)).get("name") != name:
@@ -200,7 +202,7 @@ class Mesh:
     def __init__(
         self,
         underlay: Underlay,
-        launch: Callable[[Host], Plane],
+        launch: Callable[[Host], DataPathProcess],
         links: Collection[tuple[int, int]],
         *,
         old: Collection[int] = (),
@@ -210,21 +212,21 @@ class Mesh:
         self.hosts = [underlay.host() for _ in range(count)]
         for number in blocked:
             self.hosts[number - 1].block_udp(6784)
-        self.planes = [launch(host) for host in self.hosts]
+        self.datapaths = [launch(host) for host in self.hosts]
         self._links = dict(enumerate(links, start=1))
         for conn, (one, other) in self._links.items():
             overlays = ["sleeve"] if {one, other} & set(old) else ["vxlan", "sleeve"]
-            join(self.planes[one - 1], self.planes[other - 1], conn, overlays=overlays)
+            join(self.datapaths[one - 1], self.datapaths[other - 1], conn, overlays=overlays)
         for conn, pair in self._links.items():
             is_by_sleeve = set(pair) & {*old, *blocked}
             for number in pair:
-                datapath = self.planes[number - 1]
+                datapath = self.datapaths[number - 1]
                 wait_for_overlay(datapath, "sleeve" if is_by_sleeve else "vxlan", conn=conn)
-        for datapath in self.planes:
+        for datapath in self.datapaths:
             self._wait_until_settled(datapath, {*old, *blocked})
         self.containers = [host.container() for host in self.hosts]
 
-    def _wait_until_settled(self, datapath: Plane, without_vxlan: Collection[int]) -> None:
+    def _wait_until_settled(self, datapath: DataPathProcess, without_vxlan: Collection[int]) -> None:
         """Wait until the VXLAN modes are final: relays get only unicast frames from the kernel."""
         hops = unicast_table(datapath)
         wanted = {}

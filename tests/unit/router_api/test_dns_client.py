@@ -13,8 +13,14 @@ import dns.message
 import dns.rrset
 import pytest
 
-from weave_cli.router_api import dns_question
-from weave_cli.router_api.dns_question import BadAnswer, BadName, ask_addresses, make_question, read_addresses
+from weave_cli.router_api import dns_client as dns_question
+from weave_cli.router_api.dns_client import (
+    InvalidNameError,
+    InvalidResponseError,
+    encode_query,
+    parse_addresses,
+    resolve_addresses,
+)
 
 _ADDRESSES = [f"10.32.0.{number}" for number in range(1, 51)]
 
@@ -30,7 +36,7 @@ def _response(query: bytes, *addresses: str) -> dns.message.Message:
 
 @pytest.mark.parametrize("name", ["web", "web.weave.local", "web.weave.local.", "_x.a-b", "a" * 63, "."])
 def test_query_is_valid(name: str) -> None:
-    parsed = dns.message.from_wire(make_question(name, 7))
+    parsed = dns.message.from_wire(encode_query(name, 7))
     assert parsed.id == 7 and parsed.flags == dns.flags.RD
     (first,) = parsed.question
     assert first.name.to_text() == (name if name.endswith(".") else f"{name}.")
@@ -39,31 +45,31 @@ def test_query_is_valid(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["a..b", ".a", "a" * 64, "ü", ".".join(["a" * 60] * 5), "a.."])
 def test_invalid_name_is_rejected(name: str) -> None:
-    with pytest.raises(BadName):
-        make_question(name, 7)
+    with pytest.raises(InvalidNameError):
+        encode_query(name, 7)
 
 
 @pytest.mark.parametrize("addresses", [[], ["10.32.0.1"], _ADDRESSES])
 def test_response_is_parsed(addresses: list[str]) -> None:
-    data = _response(make_question("web", 7), *addresses).to_wire()
-    assert sorted(read_addresses(data, 7)) == sorted(addresses)  # dnspython shuffles them
+    data = _response(encode_query("web", 7), *addresses).to_wire()
+    assert sorted(parse_addresses(data, 7)) == sorted(addresses)  # dnspython shuffles them
 
 
 def test_records_of_other_types_are_skipped() -> None:
-    response = _response(make_question("web", 7), "10.32.0.1")
+    response = _response(encode_query("web", 7), "10.32.0.1")
     response.answer.insert(0, dns.rrset.from_text("web.", 1, "IN", "CNAME", "other."))
-    assert read_addresses(response.to_wire(), 7) == ["10.32.0.1"]
+    assert parse_addresses(response.to_wire(), 7) == ["10.32.0.1"]
 
 
 def test_malformed_response_raises_only_the_documented_error() -> None:
-    valid = _response(make_question("web", 7), *_ADDRESSES[:3]).to_wire()
-    with pytest.raises(BadAnswer, match="another query"):
-        read_addresses(valid, 8)
-    with pytest.raises(BadAnswer, match="a query instead"):
-        read_addresses(make_question("web", 7), 7)
+    valid = _response(encode_query("web", 7), *_ADDRESSES[:3]).to_wire()
+    with pytest.raises(InvalidResponseError, match="another query"):
+        parse_addresses(valid, 8)
+    with pytest.raises(InvalidResponseError, match="a query instead"):
+        parse_addresses(encode_query("web", 7), 7)
     for end in range(len(valid)):
-        with pytest.raises(BadAnswer):
-            read_addresses(valid[:end], 7)
+        with pytest.raises(InvalidResponseError):
+            parse_addresses(valid[:end], 7)
     rng = random.Random(4)
     rejected = 0
     for _ in range(2000):
@@ -71,8 +77,8 @@ def test_malformed_response_raises_only_the_documented_error() -> None:
         for _ in range(rng.randint(1, 6)):
             mutated[rng.randrange(2, len(mutated))] = rng.randrange(256)
         try:
-            read_addresses(bytes(mutated), 7)
-        except BadAnswer:
+            parse_addresses(bytes(mutated), 7)
+        except InvalidResponseError:
             rejected += 1
     assert 0 < rejected < 2000
 
@@ -128,7 +134,7 @@ def test_truncated_response_is_fetched_over_tcp(monkeypatch: pytest.MonkeyPatch,
 
     monkeypatch.setattr("os.urandom", lambda count: bytes([7]) * count)
     with _serving(respond, monkeypatch):
-        assert sorted(ask_addresses("web", "127.0.0.1", timeout_s=5)) == sorted(_ADDRESSES)
+        assert sorted(resolve_addresses("web", "127.0.0.1", timeout_s=5)) == sorted(_ADDRESSES)
 
 
 def test_timeout_and_closed_port_raise_different_errors(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -136,6 +142,6 @@ def test_timeout_and_closed_port_raise_different_errors(monkeypatch: pytest.Monk
         silent.bind(("127.0.0.1", 0))
         monkeypatch.setattr(dns_question, "_PORT", silent.getsockname()[1])
         with pytest.raises(TimeoutError):
-            ask_addresses("web", "127.0.0.1", timeout_s=0.05)
+            resolve_addresses("web", "127.0.0.1", timeout_s=0.05)
     with pytest.raises(ConnectionRefusedError):
-        ask_addresses("web", "127.0.0.1", timeout_s=5)
+        resolve_addresses("web", "127.0.0.1", timeout_s=5)

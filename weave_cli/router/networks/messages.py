@@ -19,8 +19,8 @@ from typing import Any, Final, Self
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.networks.definitions import (
-    LARGEST_VERSION,
     MAX_NETWORKS,
+    MAX_VERSION,
     Definition,
     decode_tables,
     encode_tables,
@@ -49,7 +49,7 @@ class Presence:
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkNews:
+class NetworkUpdate:
     """Implements GossipData."""
 
     peers: Mapping[PeerName, Presence] = field(default_factory=dict)
@@ -91,7 +91,7 @@ class NetworkNews:
         return json.dumps(message, separators=(",", ":")).encode()
 
 
-def decode_news(data: bytes) -> NetworkNews:
+def decode_update(data: bytes) -> NetworkUpdate:
     """Raises RemoteProtocolError for malformed messages."""
     if len(data) > _MAX_MESSAGE_BYTES:
         raise RemoteProtocolError(f"network update is too large: {len(data)} bytes")
@@ -106,7 +106,7 @@ def decode_news(data: bytes) -> NetworkNews:
         networks = decode_tables(message)
     except UsageError as error:
         raise RemoteProtocolError(f"network update: {error}") from error
-    return NetworkNews({_read_peer(key): _read_presence(row) for key, row in rows.items()}, networks)
+    return NetworkUpdate({_read_peer(key): _read_presence(row) for key, row in rows.items()}, networks)
 
 
 def _read_peer(text: str) -> PeerName:
@@ -118,7 +118,7 @@ def _read_peer(text: str) -> PeerName:
 def _read_presence(row: Any) -> Presence:
     match row:
         case [int(version), list(vnis)] if (
-            type(version) is int and 0 <= version <= LARGEST_VERSION and len(vnis) <= _MAX_VNIS
+            type(version) is int and 0 <= version <= MAX_VERSION and len(vnis) <= _MAX_VNIS
         ):
             if all(isinstance(vni, str) and _VNI.fullmatch(vni) for vni in vnis):
                 return Presence(version, frozenset(int(vni, 16) for vni in vnis))

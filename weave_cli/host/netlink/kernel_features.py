@@ -1,2 +1,0 @@
-from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE as ISOLATED_PORTS_ADVICE
-from weave_cli.host.devices.bridge_ports import NO_ISOLATED_PORTS as NO_ISOLATED_PORTS

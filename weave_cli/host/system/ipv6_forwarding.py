@@ -1,1 +1,0 @@
-from weave_cli.host.system.sysctls import list_autoconfigured_interfaces as list_autoconfigured_interfaces

@@ -1,1 +1,0 @@
-from weave_cli.net.packets import internet_checksum as internet_checksum

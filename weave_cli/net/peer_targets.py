@@ -1,1 +1,0 @@
-from weave_cli.net.addresses import split_target as split_target

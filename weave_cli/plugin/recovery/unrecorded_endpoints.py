@@ -1,1 +1,0 @@
-from weave_cli.plugin.recovery.reconciler import UnrecordedEndpoints as UnrecordedEndpoints

@@ -1,1 +1,0 @@
-from weave_cli.router_api.aio import tell_router as tell_router

@@ -1,1 +1,0 @@
-from weave_cli.router_api.responses import Rejoined as Rejoined
