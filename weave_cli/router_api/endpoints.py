@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
@@ -13,6 +14,7 @@ from urllib.parse import quote, urlencode
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
+from weave_cli.router_api.container_records import ContainerRecord, format_record
 from weave_cli.router_api.responses import (
     AllocatorStatus,
     MeshWideNetwork,
@@ -307,6 +309,25 @@ def remove_names(container: str, address: int | None = None, *, fqdn: str | None
 def list_names() -> Call[list[NameRecord]]:
     """All active DNS names that the router knows, including those of its peers."""
     return Call(method="GET", path="/name", form=_flags(ipv6=True), accept=_JSON, read=responses.read_names)
+
+
+def put_container(record: ContainerRecord) -> Call[None]:
+    """Add or replace the record of a container on this host. Does nothing if the router keeps no records.
+
+    Put all records again when the router's instance changes.
+    """
+    form = (("record", json.dumps(format_record(record))),)
+    return Call(method="PUT", path=_path("container", record.id), form=form, read=responses.check_present)
+
+
+def remove_container(container: str) -> Call[None]:
+    """Remove the record of a container on this host. Idempotent."""
+    return Call(method="DELETE", path=_path("container", container), read=responses.check_present)
+
+
+def list_containers() -> Call[list[ContainerRecord]]:
+    """The records that were put on this host; empty if the router keeps none. The report has all hosts'."""
+    return Call(method="GET", path="/container", accept=_JSON, read=responses.read_containers)
 
 
 def _path(*parts: str) -> str:

@@ -14,6 +14,7 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import IPV6_OPTION, PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
 from weave_cli.router_api import legacy
+from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_header
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
@@ -233,6 +234,14 @@ def read_names(response: Response) -> list[NameRecord]:
         for row in read_json(response) or ()
         if not row["Tombstone"]
     ]
+
+
+def read_containers(response: Response) -> list[ContainerRecord]:
+    """Empty if the router does not have this route."""
+    try:
+        return [] if response.status == 404 else [parse_record(row) for row in read_json(response)]
+    except UsageError as error:
+        raise RouterError(f"the router returned an {error}") from error
 
 
 def read_networks(response: Response) -> list[MeshWideNetwork]:

@@ -91,6 +91,7 @@ class RouterClient:
     remove_network = _method(endpoints.remove_network)
     add_name = _method(endpoints.add_name)
     remove_names = _method(endpoints.remove_names)
+    list_containers = _method(endpoints.list_containers)
 
     def is_ready(self) -> bool:
         """Whether the router responds and has finished starting."""

@@ -9,6 +9,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Any, Final, NotRequired, TypedDict
 
+from weave_cli.router_api.container_records import ContainerData
+
 
 class VersionCheck(TypedDict):
     """weave never checks for a newer version, but scripts expect these keys."""
@@ -259,6 +261,12 @@ class DnsEntry(TypedDict):
     Tombstone: int
 
 
+class DnsContainer(ContainerData):
+    """The record of a container on any host; `Origin` is the host's peer name."""
+
+    Origin: str
+
+
 class Dns(TypedDict):
     """weaveDNS's part of a report."""
 
@@ -267,6 +275,8 @@ class Dns(TypedDict):
     Address: str
     TTL: int
     Entries: list[DnsEntry] | None
+    Containers: NotRequired[list[DnsContainer]]
+    """Absent in reports of 0.2.0 and earlier."""
 
 
 class Proxy(TypedDict):

@@ -1,0 +1,167 @@
+"""Container records: a container's health and its names on each network, and their JSON form. No I/O.
+
+The plugin and the proxy put records, and routers replicate them (docs/protocol/names.md).
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final, NamedTuple, TypedDict, TypeVar
+
+from weave_cli.base.errors import UsageError
+from weave_cli.net.addresses import format_address, parse_any_address
+
+T = TypeVar("T")
+
+MAX_TEXT_LENGTH: Final = 255
+MAX_ENDPOINTS: Final = 64
+#: These two limits apply to each endpoint.
+MAX_ADDRESSES: Final = 32
+MAX_NAMES: Final = 256
+
+
+class Health(StrEnum):
+    """The values are part of the API and of the protocol."""
+
+    NONE = "none"
+    """The container runs and has no health check."""
+    STARTING = "starting"
+    HEALTHY = "healthy"
+    UNHEALTHY = "unhealthy"
+    PAUSED = "paused"
+
+    @property
+    def is_serving(self) -> bool:
+        return self in (Health.NONE, Health.HEALTHY)
+
+
+class EndpointRecord(NamedTuple):
+    """A container's connection to one network."""
+
+    network_id: str
+    """Equal on all hosts that share the network, unlike Docker's ID of a local-scope network."""
+    network_name: str
+    """Docker's name of the network, for NAME.NETWORK. Empty if there is none, as after `weave attach`."""
+    addresses: tuple[int, ...]
+    """IPv4 and IPv6, as from `parse_any_address`."""
+    names: tuple[str, ...] = ()
+    """All names that Docker resolves to this endpoint on this network, without NAME.NETWORK."""
+    is_local: bool = False
+    """The addresses are meaningful only on this host, so other hosts do not learn of the endpoint."""
+    interface: str = ""
+    """The host end of the veth pair, by which weaveDNS recognizes the container as a client."""
+
+
+class ContainerRecord(NamedTuple):
+    """A running container."""
+
+    id: str
+    name: str
+    service: str = ""
+    """Its Compose or swarm service."""
+    health: Health = Health.NONE
+    endpoints: tuple[EndpointRecord, ...] = ()
+
+
+class EndpointData(TypedDict):
+    """An EndpointRecord in JSON."""
+
+    NetworkID: str
+    Network: str
+    Addresses: list[str]
+    Names: list[str]
+    Local: bool
+    Interface: str
+
+
+class ContainerData(TypedDict):
+    """A ContainerRecord in JSON."""
+
+    ContainerID: str
+    Name: str
+    Service: str
+    Health: str
+    Endpoints: list[EndpointData]
+
+
+def format_record(record: ContainerRecord) -> ContainerData:
+    return {
+        "ContainerID": record.id,
+        "Name": record.name,
+        "Service": record.service,
+        "Health": record.health.value,
+        "Endpoints": [
+            {
+                "NetworkID": endpoint.network_id,
+                "Network": endpoint.network_name,
+                "Addresses": [format_address(address) for address in endpoint.addresses],
+                "Names": list(endpoint.names),
+                "Local": endpoint.is_local,
+                "Interface": endpoint.interface,
+            }
+            for endpoint in record.endpoints
+        ],
+    }
+
+
+def parse_record(data: object) -> ContainerRecord:
+    """Validate decoded JSON; unknown keys are ignored. Raises UsageError."""
+    health = _read_text(data, "Health", Health.NONE.value)
+    if health not in Health.__members__.values():
+        raise _invalid(f"Health must be one of {', '.join(Health)}")
+    return ContainerRecord(
+        id=_read_required(data, "ContainerID"),
+        name=_read_text(data, "Name"),
+        service=_read_text(data, "Service"),
+        health=Health(health),
+        endpoints=tuple(map(_parse_endpoint, _read_list(data, "Endpoints", MAX_ENDPOINTS))),
+    )
+
+
+def _parse_endpoint(data: object) -> EndpointRecord:
+    addresses = _read_list(data, "Addresses", MAX_ADDRESSES)
+    return EndpointRecord(
+        network_id=_read_required(data, "NetworkID"),
+        network_name=_read_text(data, "Network"),
+        addresses=tuple(parse_any_address(_check_text(text, "Addresses")) for text in addresses),
+        names=tuple(_check_text(name, "Names") for name in _read_list(data, "Names", MAX_NAMES)),
+        is_local=_read(data, "Local", False),
+        interface=_read_text(data, "Interface"),
+    )
+
+
+def _read(data: object, key: str, default: T) -> T:
+    """Return a value of the default's type."""
+    if not isinstance(data, dict):
+        raise _invalid("expected a JSON object")
+    value = data.get(key, default)
+    if not isinstance(value, type(default)):
+        raise _invalid(f"{key} has the wrong type")
+    return value
+
+
+def _read_text(data: object, key: str, default: str = "") -> str:
+    return _check_text(_read(data, key, default), key)
+
+
+def _read_required(data: object, key: str) -> str:
+    if not (text := _read_text(data, key)):
+        raise _invalid(f"{key} is missing")
+    return text
+
+
+def _read_list(data: object, key: str, limit: int) -> list[object]:
+    items = _read(data, key, list[object]())
+    if len(items) > limit:
+        raise _invalid(f"{key} has more than {limit} items")
+    return items
+
+
+def _check_text(value: object, key: str) -> str:
+    if not isinstance(value, str) or len(value) > MAX_TEXT_LENGTH:
+        raise _invalid(f"{key} must be text of at most {MAX_TEXT_LENGTH} characters")
+    return value
+
+
+def _invalid(reason: str) -> UsageError:
+    return UsageError(f"invalid container record: {reason}")
