@@ -50,6 +50,8 @@ class EndpointRecord(NamedTuple):
     """The addresses are meaningful only on this host, so other hosts do not learn of the endpoint."""
     interface: str = ""
     """The host end of the veth pair, by which weaveDNS recognizes the container as a client."""
+    is_isolated: bool = False
+    """The network has a bridge of its own, so no other network can reach it."""
 
 
 class ContainerRecord(NamedTuple):
@@ -71,6 +73,7 @@ class EndpointData(TypedDict):
     Addresses: list[str]
     Names: list[str]
     Local: bool
+    Isolated: bool
     Interface: str
 
 
@@ -97,6 +100,7 @@ def format_record(record: ContainerRecord) -> ContainerData:
                 "Addresses": [format_address(address) for address in endpoint.addresses],
                 "Names": list(endpoint.names),
                 "Local": endpoint.is_local,
+                "Isolated": endpoint.is_isolated,
                 "Interface": endpoint.interface,
             }
             for endpoint in record.endpoints
@@ -127,6 +131,7 @@ def _parse_endpoint(data: object) -> EndpointRecord:
         names=tuple(_check_text(name, "Names") for name in _read_list(data, "Names", MAX_NAMES)),
         is_local=_read(data, "Local", False),
         interface=_read_text(data, "Interface"),
+        is_isolated=_read(data, "Isolated", False),
     )
 
 
